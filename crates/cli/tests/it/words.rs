@@ -3,7 +3,8 @@
 //! Only identifiers count. Comments and texts may use any word, and so may names that the crates export for old programs.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+
+use crate::tidy::{rust_files, workspace};
 
 /// Words that say nothing to somebody new, each with the term to use.
 const PRIVATE_WORDS: &[(&str, &str)] = &[
@@ -127,29 +128,16 @@ fn privately_named(path: &str, source: &str) -> Vec<String> {
     found
 }
 
-fn sources(directory: &Path, into: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(directory).expect("a source directory can be read") {
-        let path = entry.expect("a directory entry can be read").path();
-        if path.is_dir() {
-            sources(&path, into);
-        } else if path.extension().is_some_and(|extension| extension == "rs")
-            && !path.ends_with(FOR_OLD_PROGRAMS)
-        {
-            into.push(path);
-        }
-    }
-}
-
 #[test]
 fn names_in_the_sources_are_the_terms_of_the_field() {
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut files = Vec::new();
-    for entry in fs::read_dir(crates).expect("crates/ can be read") {
+    for entry in fs::read_dir(workspace().join("crates")).expect("crates/ can be read") {
         let directory = entry.expect("a directory entry can be read").path().join("src");
         if directory.is_dir() {
-            sources(&directory, &mut files);
+            rust_files(&directory, &mut files);
         }
     }
+    files.retain(|file| !file.ends_with(FOR_OLD_PROGRAMS));
     assert!(files.len() > 500, "only {} files found", files.len());
     files.sort();
     let found: Vec<String> = files
