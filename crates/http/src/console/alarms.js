@@ -44,7 +44,7 @@ export async function alarms(place) {
     const [{ alarms }, { entries }] = await Promise.all([watch("alarms"), watch("alarms/history?limit=200")]);
     fill(place, el("h1", {}, "Alarms"),
       el("section", {}, el("h2", {}, "Now"), current(alarms, refresh)),
-      el("section", {}, el("h2", {}, "History"), table([
+      el("section", { class: "history" }, el("h2", {}, "History"), table([
         ["Raised", (entry) => time(entry.raised_ms)],
         ["Lasted", (entry) => (entry.cleared_ms == null ? el("strong", {}, "goes on") : seconds((entry.cleared_ms - entry.raised_ms) / 1000))],
         ["Alarm", (entry) => el("span", { class: colour[entry.severity] }, named(entry))],

@@ -58,7 +58,10 @@ async function show() {
       if (!session.user) await meet();
       if (refresh) await refresh(); else refresh = (await page(place, rest)) ?? (() => {});
       if (turn !== shown) return;
-      if (!place.isConnected) main.replaceChildren(place);
+      if (!place.isConnected) {
+        main.replaceChildren(place);
+        scrollTo(0, 0);
+      }
       complain();
     } catch (failed) {
       if (turn !== shown) return;

@@ -6,16 +6,16 @@ const EVERY_MS = 1000;
 const place = document.getElementById("lab");
 const states = { running: "good", killed: "bad", stopped: "bad", frozen: "warn" };
 
-async function refresh() {
+async function refresh(isDone) {
   const { nodes, busy } = await ask("lab");
   const act = (node, verb) => async () => {
     await ask(`lab/nodes/${node.name}/${verb}`, {});
-    await refresh();
+    await refresh(true);
   };
   const shown = nodes.map((node) => el("span", { class: "row" }, el("strong", {}, node.name), el("span", { class: states[node.state] }, node.state),
     node.state === "running" ? button("Kill", act(node, "kill"), { class: "risky" }) : button("Start", act(node, "start"))));
   // A button that is at work stays as it is.
-  if (!place.querySelector("button:disabled")) fill(place, el("span", {}, busy ? `The lab: ${busy} …` : "The lab"), shown);
+  if (isDone || !place.querySelector("button:disabled")) fill(place, el("span", {}, busy ? `The lab: ${busy} …` : "The lab"), shown);
 }
 
 /** Shows them for as long as the page is open, if there is a lab. */

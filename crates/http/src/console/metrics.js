@@ -4,7 +4,7 @@ import { ask, button, el, fill } from "./page.js";
 import { chart } from "./chart.js";
 
 const [MINUTE, HOUR] = [60_000, 3_600_000];
-const RANGES = { "10m": ["10 minutes", 10 * MINUTE], "1h": ["1 hour", HOUR], "6h": ["6 hours", 6 * HOUR], "1d": ["1 day", 24 * HOUR], "7d": ["7 days", 168 * HOUR] };
+const RANGES = { "2m": ["2 minutes", 2 * MINUTE], "10m": ["10 minutes", 10 * MINUTE], "1h": ["1 hour", HOUR], "6h": ["6 hours", 6 * HOUR], "1d": ["1 day", 24 * HOUR], "7d": ["7 days", 168 * HOUR] };
 const FIRST = ["commands", "latency_p50", "latency_p99", "memory"];
 /** Values of a longer time change more rarely than the page is brought up to date. */
 const rest = (range) => (range <= HOUR ? 1_000 : 20_000);

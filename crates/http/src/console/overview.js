@@ -4,17 +4,18 @@ import { current } from "./alarms.js";
 import { ask, bytes, button, el, fill, facts, may, number, seconds, table, watch } from "./page.js";
 
 const SAMPLES = 150;
+const NAMED = 3;
 const history = { commands: [], memory: [], rows: [] };
 let last;
 
 function curve(samples) {
   const svg = document.createElementNS("http://www.w3.org/2000/svg", "svg");
-  svg.setAttribute("viewBox", `0 0 ${SAMPLES - 1} 100`);
+  svg.setAttribute("viewBox", `0 0 ${samples.length - 1} 100`);
   svg.setAttribute("preserveAspectRatio", "none");
   svg.setAttribute("aria-hidden", "true");
   const [least, most] = [Math.min(...samples), Math.max(...samples)];
   const height = (sample) => (most > least ? 95 - (90 * (sample - least)) / (most - least) : 50);
-  const points = samples.map((sample, place) => `${SAMPLES - samples.length + place},${height(sample).toFixed(1)}`);
+  const points = samples.map((sample, place) => `${place},${height(sample).toFixed(1)}`);
   const path = document.createElementNS(svg.namespaceURI, "path");
   path.setAttribute("d", `M${points.join("L")}`);
   svg.append(path);
@@ -31,11 +32,19 @@ function note(name, sample) {
 }
 
 /** What the cluster would survive right now. */
-function survival(nodes) {
+function survival(nodes, groups) {
   const voters = nodes.filter((node) => node.role !== "follower");
   const up = voters.filter((node) => node.state === "up").length;
-  const spare = up - (Math.floor(voters.length / 2) + 1);
-  if (spare < 0) return el("p", { class: "bad" }, "Too few nodes can be reached: writes to shared tables are refused. ", el("a", { href: "#/recovery" }, "What to do"));
+  const spareVoters = up - (Math.floor(voters.length / 2) + 1);
+  if (spareVoters < 0) return el("p", { class: "bad" }, "Too few nodes can be reached: writes to shared tables are refused. ", el("a", { href: "#/recovery" }, "What to do"));
+  const fewest = Math.min(...groups.map((group) => group.up.length));
+  if (fewest <= 1) {
+    const tables = groups.filter((group) => group.up.length === fewest).flatMap((group) => group.tables);
+    const named = tables.slice(0, NAMED).join(", ") + (tables.length > NAMED ? ` and ${tables.length - NAMED} more` : "");
+    const have = `${named} ${tables.length > 1 ? "have" : "has"}`;
+    return fewest ? el("p", { class: "warn" }, `No further node may fail: ${have} one copy that is up.`) : el("p", { class: "bad" }, `${have} no copy that is up.`);
+  }
+  const spare = Math.min(spareVoters, fewest - 1);
   if (spare === 0) return el("p", { class: "warn" }, "No further node may fail.");
   return el("p", { class: "good" }, spare === 1 ? "Any one more node may fail." : `Any ${spare} more nodes may fail.`);
 }
@@ -51,7 +60,7 @@ function cluster(nodes, groups, refresh) {
     await refresh();
   };
   const copies = (node) => groups.filter((group) => group.nodes.includes(node.name)).reduce((sum, group) => sum + group.tables.length, 0);
-  return el("section", {}, el("h2", {}, "Cluster"), survival(nodes), table([
+  return el("section", {}, el("h2", {}, "Cluster"), survival(nodes, groups), table([
     ["Node", (node) => (node.is_this ? el("strong", {}, node.name) : node.name)],
     ["State", (node) => el("span", { class: states[node.state] }, node.state)],
     ["Role", (node) => node.role],

@@ -12,8 +12,24 @@ export function el(tag, attributes, ...children) {
   return made;
 }
 
-/** Puts these in the place of what an element shows. */
-export const fill = (place, ...children) => place.replaceChildren(...children.flat().filter((child) => child != null && child !== false));
+/** What tells a control from the others: its text, and the first words of its row. Not its place, which another row's button may take. */
+const identity = (control) => [control.tagName, control.firstChild?.textContent, control.getAttribute("href"),
+  control.closest("tr, li, .row")?.firstChild.textContent, control.closest("details")?.dataset.pid].join("\n");
+
+/** Puts these in the place of what an element shows. What stays: the focus, how far sections are scrolled, and why a button has failed. */
+export function fill(place, ...children) {
+  const focused = place.contains(document.activeElement) && document.activeElement;
+  const wanted = focused && identity(focused);
+  const alerts = () => [...place.querySelectorAll("span > button + [role=alert]")];
+  const failures = new Map(alerts().filter((told) => told.textContent).map((told) => [identity(told.previousSibling), told.textContent]));
+  const scrolled = [...place.querySelectorAll("section")].map((section) => section.scrollLeft);
+  place.replaceChildren(...children.flat().filter((child) => child != null && child !== false));
+  place.querySelectorAll("section").forEach((section, at) => { if (scrolled[at]) section.scrollLeft = scrolled[at]; });
+  if (failures.size) for (const told of alerts()) told.textContent = failures.get(identity(told.previousSibling)) ?? "";
+  if (!focused) return;
+  const same = focused.isConnected ? focused : [...place.querySelectorAll("a, button, summary")].find((control) => identity(control) === wanted);
+  same?.focus({ preventScroll: true });
+}
 
 export class Refused extends Error {
   constructor(status, failure) {
@@ -35,7 +51,11 @@ export async function ask(path, body) {
   }
   const response = await fetch(`/api/v1/${path}`, options);
   const answer = await response.json().catch(() => ({}));
-  if (body !== undefined) forget();
+  if (body !== undefined) {
+    // The page waits for news from the stream that is closed here, and has to open another.
+    if (answers.size) wake();
+    forget();
+  }
   session.lab = response.headers.has("x-mnemon-lab");
   if (!response.ok) throw new Refused(response.status, answer);
   return answer;
