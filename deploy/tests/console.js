@@ -3,23 +3,30 @@
 const assert = require("node:assert/strict");
 const { spawn } = require("node:child_process");
 const { createInterface } = require("node:readline");
-const { mkdirSync, statSync } = require("node:fs");
+const { on, once } = require("node:events");
+const { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } = require("node:fs");
+const { connect } = require("node:net");
+const { tmpdir } = require("node:os");
+const { basename, join } = require("node:path");
 const { gzipSync } = require("node:zlib");
 const { chromium } = require("playwright-core");
 
-const { PROGRAM, PICTURES, CHROMIUM = "/usr/bin/chromium" } = process.env;
+const { PROGRAM, PICTURES, ASSETS, CHROMIUM = "/usr/bin/chromium" } = process.env;
 const WITHIN = 60_000;
 const PICTURE_MAX = 100_000;
 const PAGES = {
   "": "Ready", alarms: "Alarms", tables: "Tables", metrics: "Metrics", clients: "Clients", processes: "Processes", backups: "Backups",
   commands: "Commands", logs: "Logs", audit: "Audit", restart: "Rolling restart", recovery: "Recovery of a lost majority",
 };
+const DESK = { viewport: { width: 1100, height: 800 } };
+const PHONE = { viewport: { width: 390, height: 800 }, colorScheme: "dark", isMobile: true, hasTouch: true };
+const PASSWORD = "correct-horse";
 
+const environment = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(MNEMON_|DISPLAY$|WAYLAND_DISPLAY$)/.test(name)));
 const step = (text) => console.log(`- ${text}`);
 
 /** A lab of three nodes: where its console is, and its command line. */
 async function lab() {
-  const environment = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(MNEMON_|DISPLAY$|WAYLAND_DISPLAY$)/.test(name)));
   const child = spawn(PROGRAM, ["lab", "3", "--console"], { stdio: ["pipe", "pipe", "inherit"], env: environment });
   const lines = createInterface({ input: child.stdout });
   const url = await new Promise((found, failed) => {
@@ -27,7 +34,54 @@ async function lab() {
     child.once("exit", (status) => failed(new Error(`the lab has ended with status ${status}`)));
   });
   const ended = new Promise((gone) => child.once("exit", gone));
-  return { url, run: (line) => child.stdin.write(`${line}\n`), end: () => { child.stdin.end(); return ended; } };
+  // The lab echoes a command when the one before it is done.
+  const run = async (line) => {
+    child.stdin.write(`${line}\nhelp\n`);
+    for await (const [said] of on(lines, "line", { signal: AbortSignal.timeout(WITHIN) })) if (said === "> help") return;
+  };
+  return { url, run, end: () => { child.stdin.end(); return ended; } };
+}
+
+/** Runs `work` with a node of its own, whose data is on a disc of 256 MiB that no other process has mounted. */
+async function withNode(flags, work) {
+  const disc = mkdtempSync(join(tmpdir(), "mnemon-console-"));
+  const serve = [PROGRAM, "serve", "--data", join(disc, "data"), "--resp", "127.0.0.1:0", "--http", "127.0.0.1:0", "--log", "error", ...flags];
+  const mount = ["--map-root-user", "--mount", "sh", "-c", 'mount -t tmpfs -o size=256m tmpfs "$0" && exec "$@"', disc];
+  const child = spawn("unshare", [...mount, ...serve], { stdio: ["ignore", "pipe", "inherit"], env: environment });
+  const ended = once(child, "exit");
+  try {
+    const banner = {};
+    for await (const line of createInterface({ input: child.stdout })) {
+      const [name, value] = line.trim().split(/\s+/);
+      banner[name.toLowerCase()] = value;
+      if (name === "stop") break;
+    }
+    assert.ok(banner.stop, "the node has not started");
+    await work({ url: new URL("/", banner.http).href, line: banner.line, disc: `/proc/${child.pid}/root${disc}` });
+  } finally {
+    child.kill();
+    await ended;
+    rmSync(disc, { recursive: true });
+  }
+}
+
+/** A page with cookies of its own. */
+async function newPage(browser, device = DESK) {
+  const page = await browser.newPage({ ...device, locale: "en-GB", timezoneId: "UTC" });
+  page.setDefaultTimeout(WITHIN);
+  if (ASSETS) await page.route("**/console/*.{js,css}", (route) => route.fulfill({ path: join(ASSETS, basename(route.request().url())) }));
+  return page;
+}
+
+const button = (place, name) => place.getByRole("button", { name, exact: true });
+const alarm = (page, hasText) => page.locator(".alarms li", { hasText });
+const row = (page, hasText) => page.locator("tbody tr", { hasText }).first();
+const inLab = (page, node, verb) => button(page.locator("#lab .row", { hasText: node }), verb);
+const redrawn = async (part) => part.page().waitForFunction((before) => !before.isConnected, await part.elementHandle());
+
+/** Presses a button that asks first, and agrees. */
+async function agree(pressed, comment) {
+  await Promise.all([pressed.page().waitForEvent("dialog").then((dialog) => dialog.accept(comment)), pressed.click()]);
 }
 
 /** Something of the API, as a page would ask for it. */
@@ -56,10 +110,9 @@ async function open(page, url, name) {
 }
 
 async function everyPage(browser, url) {
-  for (const [where, options] of [["a desk", { viewport: { width: 1280, height: 800 } }], ["a phone in the dark", { viewport: { width: 390, height: 800 }, colorScheme: "dark", isMobile: true, hasTouch: true }]]) {
+  for (const [where, options] of [["a desk", DESK], ["a phone in the dark", PHONE]]) {
     step(`Every page is there on ${where}, and nothing stands out of it.`);
-    const context = await browser.newContext(options);
-    const page = await context.newPage();
+    const page = await newPage(browser, options);
     const troubles = [];
     let bytes = 0;
     page.on("pageerror", (error) => troubles.push(error.message));
@@ -70,12 +123,14 @@ async function everyPage(browser, url) {
     });
     for (const name of Object.keys(PAGES)) {
       await open(page, url, name);
-      const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
+      // A phone widens `innerWidth` to what the page takes.
+      const wide = await page.evaluate(() => document.documentElement.scrollWidth) - options.viewport.width;
+      assert.doesNotMatch(await page.locator("main").innerText(), /\[object |undefined|NaN/);
       assert.ok(wide <= 1, `${name} is ${wide} pixels wider than the window on ${where}`);
     }
     assert.deepEqual(troubles, [], "the browser complains");
     assert.ok(bytes > 0 && bytes < 100_000, `${bytes} bytes are loaded`);
-    await context.close();
+    await page.close();
   }
 }
 
@@ -88,33 +143,219 @@ async function keyboard(page, url) {
   }
   await page.keyboard.press("Enter");
   await page.locator("h1", { hasText: "Logs" }).waitFor();
+
+  step("The focus stays where it is while a page is brought up to date.");
+  await open(page, url, "");
+  for (const control of [page.getByRole("link", { name: "What was wrong before" }), inLab(page, "n2", "Kill")]) {
+    await control.focus();
+    await redrawn(control);
+    await control.and(page.locator(":focus")).waitFor();
+  }
 }
 
 async function records(page, url) {
   step("Records are text, whatever is in them.");
   await page.goto(`${url}#/tables/orders`);
   await page.getByText("<img src=x onerror=alert(1)>").first().waitFor();
+
+  step("A record is found and edited, and a backup brings it back.");
+  await open(page, url, "backups");
+  await button(page, "Take a backup").click();
+  await button(page, "Verify").click();
+  await page.getByText(/Done: verif/).waitFor();
+  await page.goto(`${url}#/tables/orders`);
+  await row(page, "Ada").waitFor();
+  await page.getByLabel("Search").fill('{"total":13}');
+  await button(page, "Search").click();
+  await row(page, "Ada").waitFor({ state: "detached" });
+  await button(page, "Edit").click();
+  await page.getByLabel("Record as JSON").fill('{"id":1,"customer":"Barbara","total":13}');
+  await button(page, "Write").click();
+  await row(page, "Barbara").waitFor();
+  await open(page, url, "backups");
+  await agree(button(page, "Restore"));
+  await page.getByText(/Done: restor/).waitFor();
+  assert.match(await typeCommand(page, url, "T.READ orders 1"), /Grace/);
+}
+
+/** What the page Commands answers. */
+async function typeCommand(page, url, line) {
+  await open(page, url, "commands");
+  const answer = page.locator(".output pre:not(:empty)").nth(await page.locator(".output pre").count());
+  await page.getByLabel("Command", { exact: true }).fill(line);
+  await button(page, "Run").click();
+  return answer.textContent();
+}
+
+async function copies(page, url) {
+  step("The overview names a table that would not survive a node.");
+  await command(url, "T.CREATE", "carts", "ATTRS", "id:int,total:int", "COPIES", "n1");
+  await open(page, url, "");
+  await page.getByText("carts has one copy").waitFor();
+  await command(url, "T.DROP", "carts");
+  await page.getByText("Any one more node may fail.").waitFor();
 }
 
 async function alarms(page, url) {
   step("A node that is killed is an alarm within 5 seconds, and is started again from the page.");
   await open(page, url, "");
-  const row = page.locator("#lab .row", { hasText: "n2" });
-  await row.getByRole("button", { name: "Kill" }).click();
-  await page.locator(".alarms", { hasText: "n2 does not run" }).waitFor({ timeout: 5_000 });
-  await row.getByRole("button", { name: "Start" }).click();
-  await page.getByText("Nothing is wrong.").waitFor();
+  // From then on the page follows the node's events, and does not ask.
+  await redrawn(page.locator("h1"));
+  await inLab(page, "n2", "Kill").click();
+  await alarm(page, /n2 does not run.*none of them may fail now/).waitFor({ timeout: 5_000 });
+  await inLab(page, "n2", "Start").waitFor();
+  await picture(page, "overview");
+  const phone = await newPage(page.context().browser(), PHONE);
+  await open(phone, url, "alarms");
+  await row(phone, "node down n2").waitFor();
+  await agree(button(alarm(phone, "node down n2"), "Acknowledge"), "its disc is being replaced");
+  for (const each of [page, phone]) await alarm(each, "its disc is being replaced").waitFor();
+  await picture(phone, "alarms-phone");
+  await phone.close();
+  await inLab(page, "n2", "Start").click();
+  await alarm(page, "node down n2").waitFor({ state: "detached" });
+
+  step("So is the node that has served the page.");
+  await inLab(page, "n1", "Kill").click();
+  await alarm(page, "n1 does not run").waitFor({ timeout: 5_000 });
+
+  step("The history has the account after all nodes were killed and started.");
+  for (const node of ["n2", "n3"]) await inLab(page, node, "Kill").click();
+  for (const node of ["n1", "n2", "n3"]) await inLab(page, node, "Start").click();
+  await inLab(page, "n3", "Kill").waitFor();
+  await page.getByText("Any one more node may fail.").waitFor();
   await open(page, url, "alarms");
-  await page.locator("tbody tr", { hasText: "node down n2" }).first().waitFor();
+  await row(page, /node down n2.*its disc is being replaced/).waitFor();
+  await row(page, /goes on\s*node down/).waitFor({ state: "detached" });
 }
 
 async function split(page, cluster) {
   step("A cut in the network is an alarm, and is over when it is mended.");
   await open(page, cluster.url, "");
-  cluster.run("cut 3 | 1,2");
-  await page.locator(".alarms", { hasText: "nothing is heard of n3" }).waitFor();
-  cluster.run("heal");
-  await page.getByText("Nothing is wrong.").waitFor();
+  await cluster.run("cut 3 | 1,2");
+  await alarm(page, "nothing is heard of").first().waitFor();
+  await cluster.run("heal");
+  await alarm(page, "nothing is heard of").first().waitFor({ state: "detached" });
+}
+
+async function fullDisc(page, node) {
+  step("A full disc is an alarm, and is over when there is room.");
+  await open(page, node.url, "alarms");
+  const ballast = join(node.disc, "ballast");
+  assert.throws(() => writeFileSync(ballast, Buffer.alloc(256 << 20)), { code: "ENOSPC" });
+  await alarm(page, /disc full.*critical/).waitFor();
+  rmSync(ballast);
+  await alarm(page, "disc full").waitFor({ state: "detached" });
+  await row(page, "disc full").waitFor();
+}
+
+/** A bucket is one process, and each of its 1,024 clients at most waits for an answer: the node needs a lower limit than 5,000. */
+async function fullMailbox(page, node) {
+  step("A mailbox that fills is an alarm, and is over when the senders have gone.");
+  await open(page, node.url, "alarms");
+  const { hostname, port } = new URL(`tcp://${node.line}`);
+  const lines = "PUT shopping eggs 3\r\n".repeat(1_000);
+  const clients = Array.from({ length: 200 }, () => {
+    const client = connect(port, hostname);
+    let answered = 0;
+    client.write(`CREATE shopping\r\n${lines}${lines}`);
+    return client.on("data", (answers) => {
+      for (answered += answers.length / "OK\r\n".length; answered >= 1_000; answered -= 1_000) client.write(lines);
+    });
+  });
+  const waiting = alarm(page, "messages wait for the process").first();
+  try {
+    await waiting.waitFor();
+  } finally {
+    for (const client of clients) client.destroy();
+  }
+  await waiting.waitFor({ state: "detached" });
+}
+
+async function logIn(page, url, user, password = PASSWORD) {
+  await page.goto(url);
+  await page.getByLabel("User").fill(user);
+  await page.getByLabel("Password").fill(password);
+  await button(page, "Log in").click();
+}
+
+/** The status with which the node answers the page's user, whichever buttons are shown. */
+const statusOf = (page, path, body) => page.evaluate(async ([path, body]) => {
+  const headers = { "x-mnemon-console": "1", "content-type": "application/json" };
+  return (await fetch(`/api/v1/${path}`, { headers, method: body ? "POST" : "GET", body: JSON.stringify(body) })).status;
+}, [path, body]);
+
+/** Users who are named after their roles and have the table orders alone, one without a role, and an alarm that always goes on. */
+const USERS = ["--password", PASSWORD, "--alarm", "many_processes=1:off", "--user", `guest:${PASSWORD}:rw:orders`,
+  ...["viewer", "operator", "admin"].flatMap((role) => ["--user", `${role}:${PASSWORD}:rw:orders`, "--role", `${role}=${role}`])];
+
+async function roles(page, { url }) {
+  step("A wrong password and a user without a role do not get in.");
+  for (const [user, password] of [["admin", "wrong"], ["guest", PASSWORD]]) {
+    await logIn(page, url, user, password);
+    await page.locator(".login [role=alert]:not(:empty)").waitFor();
+    assert.equal(await statusOf(page, "status"), 401);
+  }
+  const as = async (user, work) => {
+    await logIn(page, url, user);
+    await page.locator("#user", { hasText: user }).waitFor();
+    await work();
+    await button(page, "Log out").click();
+    await button(page, "Log in").waitFor();
+    assert.equal(await statusOf(page, "status"), 401);
+  };
+
+  await as("default", async () => {
+    step("Scripts cannot read the session, and other origins change nothing with it.");
+    const [cookie] = await page.context().cookies();
+    assert.deepEqual([cookie.httpOnly, cookie.sameSite], [true, "Strict"]);
+    const backUp = (origin) => page.request.post(`${url}api/v1/backups`, { headers: { origin, "x-mnemon-console": "1" }, data: { name: "first" } });
+    for (const name of ["orders", "salaries"]) await typeCommand(page, url, `T.CREATE ${name} ATTRS id:int,name`);
+    await typeCommand(page, url, `T.WRITE orders '{"id":1,"name":"Ada"}'`);
+    assert.equal((await backUp("http://elsewhere.invalid")).status(), 403);
+    assert.equal((await backUp(new URL(url).origin)).status(), 202);
+  });
+
+  for (const role of ["viewer", "operator", "admin"]) {
+    await as(role, async () => {
+      step(`The role ${role} is offered what it may do, and is refused the rest.`);
+      const [operates, administers] = [role !== "viewer", role === "admin"];
+      for (const [hash, shown, name, allowed] of [
+        ["alarms", "many processes", "Clear", operates], ["backups", "first", "Verify", operates],
+        ["backups", "first", "Restore", administers], ["tables/orders", "Ada", "Edit", administers],
+      ]) {
+        await page.goto(`${url}#/${hash}`);
+        await row(page, shown).waitFor();
+        assert.equal(await button(page, name).count() > 0, allowed, name);
+      }
+      for (const [path, body, allowed] of [
+        ["command", { words: ["T.READ", "orders", "1"] }, true],
+        ["alarms/acknowledge", { name: "many_processes", subject: "", comment: "" }, operates],
+        ["backups/first/verify", {}, operates],
+        ["command", { words: ["T.WRITE", "orders", '{"id":2,"name":"Joe"}'] }, administers],
+      ]) {
+        const status = await statusOf(page, path, body);
+        assert.ok(allowed ? status < 300 : status === 403, `${path}: ${status}`);
+      }
+      const refused = [
+        ...operates ? [] : ["backups", "alarms/clear", "processes/1/end", "rolling-restart/mnemon", "tables/orders/cancel-change"],
+        ...administers ? [] : ["backups/first/restore", "tables/orders/import", "leave", "recover", "nodes/n2/forget"],
+      ];
+      for (const path of refused) assert.equal(await statusOf(page, path, {}), 403, path);
+      assert.match(await typeCommand(page, url, "T.READ salaries 1"), /NOPERM/);
+      await open(page, url, "tables");
+      assert.deepEqual(await page.locator("tbody a").allTextContents(), ["orders"]);
+    });
+  }
+}
+
+async function withoutScripts(browser, url) {
+  step("A browser without scripts is led to a page that shows the nodes.");
+  const page = await newPage(browser, { ...DESK, javaScriptEnabled: false });
+  await page.goto(url);
+  await page.locator("noscript a").click();
+  await row(page, "n3").waitFor();
+  await page.close();
 }
 
 async function logs(page, url) {
@@ -132,10 +373,11 @@ async function processes(page, url) {
   step("A process of another node is ended, and another one takes its place.");
   await open(page, url, "processes");
   await page.getByRole("navigation", { name: "Nodes" }).getByRole("link", { name: "n3" }).click();
+  await page.locator("nav [aria-current]", { hasText: "n3" }).waitFor();
   await page.locator("details a", { hasText: /^expiry$/ }).click();
-  page.once("dialog", (dialog) => dialog.accept());
-  await page.getByRole("button", { name: "End it" }).click();
+  await agree(button(page, "End it"));
   await page.getByText(/expiry was ended, and runs again as <\d+\.\d+>/).waitFor();
+  await picture(page, "processes");
   await open(page, url, "audit");
   await page.locator("tbody tr", { hasText: /end the process expiry .* of n3/ }).waitFor();
 }
@@ -144,37 +386,47 @@ async function restart(page, url) {
   step("The guide leads through a rolling restart.");
   await open(page, url, "restart");
   await page.getByRole("button", { name: "Begin" }).click();
+  // Uptimes are whole seconds, so the guide cannot tell a restart in its first second from one before it.
+  await page.waitForFunction(() => Date.now() - Number(location.hash.split("/")[2]) > 1_000);
   for (let restarted = 0; restarted < 3; restarted++) {
     await page.getByText("It is safe now").waitFor();
-    page.once("dialog", (dialog) => dialog.accept());
-    const button = page.getByRole("button", { name: /^Restart n\d$/ });
-    const name = (await button.textContent()).slice(8);
-    await button.click();
+    const next = page.getByRole("button", { name: /^Restart n\d$/ });
+    const name = (await next.textContent()).slice(8);
+    await agree(next);
     await page.locator("tr", { hasText: name }).getByText("was restarted").waitFor();
   }
   await page.getByText("All nodes were restarted, and are back.").waitFor();
 }
 
-async function pictures(browser, url) {
-  step(`Pictures are taken: ${PICTURES}.`);
+async function picture(page, name) {
+  if (!PICTURES) return;
   mkdirSync(PICTURES, { recursive: true });
-  const context = await browser.newContext({ viewport: { width: 1100, height: 720 }, locale: "en-GB", timezoneId: "UTC" });
-  const page = await context.newPage();
-  for (const [name, hash] of Object.entries({ overview: "", metrics: "metrics", processes: "processes", logs: "logs" })) {
-    await open(page, url, hash);
-    // Curves need some values, and the page tells when it has them.
-    if (name === "overview") await page.locator(".cards path").first().waitFor();
-    const path = `${PICTURES}/${name}.png`;
-    await page.screenshot({ path });
-    assert.ok(statSync(path).size < PICTURE_MAX, `${path} has ${statSync(path).size} bytes`);
+  const path = join(PICTURES, `${name}.png`);
+  await page.screenshot({ path });
+  assert.ok(statSync(path).size < PICTURE_MAX, `${path} has ${statSync(path).size} bytes`);
+}
+
+async function metrics(page, cluster) {
+  step("A chart grows while it is looked at, with one node beside another.");
+  await page.goto(`${cluster.url}#/metrics/2m/commands/memory/@n2/@n3`);
+  await page.getByText("n3: memory").first().waitFor();
+  for (let points = 2; points <= (PICTURES ? 24 : 3); points++) {
+    for (const node of [1, 2, 3]) await cluster.run(`fill ${node} ${node * (100 + 5 * points)}`);
+    await page.waitForFunction((least) => [...document.querySelectorAll("main svg path")].some((line) => line.getAttribute("d")?.split("L").length >= least), points);
   }
-  await context.close();
+  await picture(page, "metrics");
 }
 
 async function recovery(page, url) {
   step("The guide lets the last node go on alone.");
   for (const node of ["n2", "n3"]) await api(url, `lab/nodes/${node}/kill`, {});
-  await open(page, url, "recovery");
+  await open(page, url, "");
+  // Recovery is refused while the majority ran a moment ago.
+  await alarm(page, "no node leads the cluster").first().waitFor();
+  await page.getByRole("link", { name: "What to do" }).click();
+  await button(page, "Go on with n1 alone").click();
+  await redrawn(page.locator("h1"));
+  await page.getByText("Type n1 to confirm.").waitFor();
   await page.getByLabel("The node's name").fill("n1");
   await page.getByRole("button", { name: "Go on with n1 alone" }).click();
   await page.getByText("n1 goes on alone, and takes writes.").waitFor();
@@ -182,30 +434,38 @@ async function recovery(page, url) {
 }
 
 async function main() {
-  const cluster = await lab();
   const browser = await chromium.launch({
     executablePath: CHROMIUM,
     chromiumSandbox: process.getuid() !== 0,
-    args: ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"],
+    args: ["--disable-gpu", "--disable-lcd-text", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"],
   });
+  let cluster;
   try {
+    cluster = await lab();
     await fill(cluster.url);
-    const page = await browser.newPage();
-    page.setDefaultTimeout(WITHIN);
+    const page = await newPage(browser);
     await everyPage(browser, cluster.url);
     await keyboard(page, cluster.url);
     await records(page, cluster.url);
+    await withoutScripts(browser, cluster.url);
+    await copies(page, cluster.url);
+    await metrics(page, cluster);
     await alarms(page, cluster.url);
     await split(page, cluster);
     await logs(page, cluster.url);
     await processes(page, cluster.url);
     await restart(page, cluster.url);
-    if (PICTURES) await pictures(browser, cluster.url);
     await recovery(page, cluster.url);
+    await withNode([], (node) => fullDisc(page, node));
+    await withNode(["--line", "127.0.0.1:0", "--alarm", "queue=10:off"], (node) => fullMailbox(page, node));
+    await withNode(USERS, (node) => roles(page, node));
     step("All is as it should be.");
+  } catch (failed) {
+    for (const page of browser.contexts().flatMap((context) => context.pages())) console.error(`${page.url()} shows:\n${await page.innerText("body")}`);
+    throw failed;
   } finally {
     await browser.close();
-    await cluster.end();
+    await cluster?.end();
   }
 }
 
