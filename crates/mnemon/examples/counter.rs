@@ -5,9 +5,9 @@
 //! terminals each is a program of its own, which takes a number every second; stop any of them:
 //!
 //! ```text
-//! counter oslo 127.0.0.1:7101
-//! counter rome 127.0.0.1:7102 127.0.0.1:7101
-//! counter cairo 127.0.0.1:7103 127.0.0.1:7101
+//! cargo run -p mnemon --example counter -- oslo 127.0.0.1:7101
+//! cargo run -p mnemon --example counter -- rome 127.0.0.1:7102 127.0.0.1:7101
+//! cargo run -p mnemon --example counter -- cairo 127.0.0.1:7103 127.0.0.1:7101
 //! ```
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
