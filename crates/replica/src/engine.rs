@@ -1,6 +1,8 @@
-//! The thread that owns a member of a group: it alone talks to the library and writes to the copy's store.
+//! The engine of a member of a group: it alone talks to the library and writes to the copy's store. `engine/driver.rs` runs it.
 
+mod announcing;
 mod applying;
+mod driver;
 mod full_disc;
 mod membership;
 mod peer_activity;
@@ -15,7 +17,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
+use std::sync::mpsc::Sender;
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
@@ -37,8 +39,10 @@ use crate::snapshots::{Arrived, Done, Job, Sending};
 use crate::state_machine::StateMachine;
 use crate::timing::Timing;
 use crate::wire::{Frame, encode_message};
+use announcing::Announcement;
+pub(crate) use driver::Driver;
 use peer_activity::PeerActivity;
-use quiescence::{LONGEST_SLEEP_MS, Quiescence};
+use quiescence::Quiescence;
 
 /// Ticks between two attempts to write the log on a full disc.
 const FULL_DISC_TICKS: u64 = 4;
@@ -71,6 +75,8 @@ pub(crate) enum Input {
     Frame(Frame),
     /// The copy has new proposals or reads, or the disc has done something.
     Look,
+    /// The task of a group in RAM has left work to the thread.
+    Resume,
     Change(MemberChange),
     HandOver(u64),
     /// An operator wants this member to vote alone.
@@ -127,8 +133,13 @@ pub(crate) struct Engine {
     pub(crate) jobs: Vec<Job>,
     writing: SnapshotState,
     arrived: Option<Unpublished>,
-    /// This member leads, and the others do not know yet what has been agreed on last.
+    /// This member leads and has just applied entries: proposals may have waited for that.
     has_committed: bool,
+    announcement: Announcement,
+    /// How many callers the last entries have answered.
+    answered: usize,
+    /// Work that may take long, and has to be done before anything else.
+    postponed: Option<Work>,
     ticks: u64,
     /// The tick from which on another member may be asked to lead as this one's disc is full.
     next_hand_over: u64,
@@ -179,6 +190,9 @@ impl Engine {
             writing: SnapshotState::None,
             arrived: None,
             has_committed: false,
+            announcement: Announcement::default(),
+            answered: 0,
+            postponed: None,
             ticks: 0,
             next_hand_over: 0,
             next_write: 0,
@@ -190,79 +204,17 @@ impl Engine {
         }
     }
 
-    /// Works until it is told to end, or this copy cannot go on. Then nobody is left waiting.
-    /// Gives back who writes the log.
-    pub(crate) fn run(mut self, inbox: &Receiver<Input>, outlet: &Sender<Input>) -> Option<Committer> {
-        let shared = self.around.shared.clone();
-        // The library panics on what it takes for impossible: that ends this copy, and no other.
-        let served = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| self.serve(inbox, outlet)));
-        let failure = match served {
-            Ok(Ok(())) => None,
-            Ok(Err(cause)) => Some(cause.to_string()),
-            Err(_) => Some("the consensus library has panicked; see the log".to_owned()),
-        };
-        if let Some(cause) = &failure {
-            tracing::error!(cause, "this node's copy of the cluster's tables cannot go on, and closes");
-        }
-        shared.close(failure);
-        self.committer
-    }
-
-    fn serve(&mut self, inbox: &Receiver<Input>, outlet: &Sender<Input>) -> Result<(), GroupError> {
-        let tick_ms = self.around.timing.tick_ms();
-        let mut next_tick_ms = self.now_ms() + tick_ms;
-        self.member.lead_alone(self.base.own);
-        loop {
-            self.work()?;
-            for job in self.jobs.drain(..) {
-                let (shared, links, outlet) =
-                    (self.around.shared.clone(), self.around.links.clone(), outlet.clone());
-                let work = move || {
-                    // An engine that has ended needs not know.
-                    let _ = outlet.send(Input::Done(job.run(&shared.store, &*links)));
-                };
-                let thread = std::thread::Builder::new().name("group-image".to_owned());
-                thread.spawn(work).map_err(GroupError::Thread)?;
-            }
-            let is_asleep = self.is_asleep();
-            let wait_ms =
-                if is_asleep { LONGEST_SLEEP_MS } else { next_tick_ms.saturating_sub(self.now_ms()) };
-            let first = match inbox.recv_timeout(Duration::from_millis(wait_ms)) {
-                Ok(input) => Some(input),
-                Err(RecvTimeoutError::Timeout) if is_asleep => Some(Input::Look),
-                Err(RecvTimeoutError::Timeout) => None,
-                Err(RecvTimeoutError::Disconnected) => return Ok(()),
-            };
-            if is_asleep {
-                next_tick_ms = self.now_ms() + tick_ms;
-            }
-            // All that waits, so that it shares an entry and a message.
-            for input in first.into_iter().chain(inbox.try_iter()) {
-                if matches!(input, Input::End) {
-                    return Ok(());
-                }
-                self.take(input)?;
-            }
-            let now_ms = self.now_ms();
-            if now_ms >= next_tick_ms && !self.is_asleep() {
-                // Ticks that were missed are not made up for.
-                next_tick_ms = now_ms + tick_ms;
-                self.tick()?;
-            }
-        }
-    }
-
     fn now_ms(&self) -> u64 {
         self.around.shared.store.monotonic_ms()
     }
 
     pub(crate) fn take(&mut self, input: Input) -> Result<(), GroupError> {
-        if !matches!(input, Input::Frame(_) | Input::Parted(..)) {
+        if !matches!(input, Input::Frame(_) | Input::Parted(..) | Input::Resume) {
             self.stir();
         }
         match input {
             Input::Frame(frame) => self.take_frame(frame),
-            Input::Look | Input::End => {}
+            Input::Look | Input::Resume | Input::End => {}
             Input::Change(change) => self.change_members(change)?,
             Input::HandOver(to) => self.hand_over(to),
             Input::Alone => self.stand_alone()?,
@@ -355,6 +307,12 @@ impl Engine {
     /// # Errors
     /// Why this copy cannot go on.
     pub(crate) fn work(&mut self) -> Result<(), GroupError> {
+        self.work_on(|_| true)?;
+        self.make_snapshot()
+    }
+
+    /// Proposes, sends and applies, up to the first work that `may_do` refuses. That is postponed.
+    fn work_on(&mut self, may_do: fn(&Work) -> bool) -> Result<(), GroupError> {
         self.begin_start();
         if !self.member.is_leader() {
             self.leasing.follow(&self.around.shared.lease);
@@ -362,21 +320,22 @@ impl Engine {
         loop {
             self.send_proposals();
             let has_more = self.propose();
-            if std::mem::take(&mut self.has_committed) && !has_more {
-                self.member.announce_committed();
-            }
+            self.announce(has_more);
             self.ask();
-            self.carry_out_all()?;
-            if !self.has_committed {
-                break;
+            self.carry_out_all(may_do)?;
+            if !std::mem::take(&mut self.has_committed) || self.postponed.is_some() {
+                return Ok(());
             }
         }
-        self.make_snapshot()
     }
 
-    fn carry_out_all(&mut self) -> Result<(), GroupError> {
+    fn carry_out_all(&mut self, may_do: fn(&Work) -> bool) -> Result<(), GroupError> {
         loop {
             while let Some(work) = self.member.work() {
+                if !may_do(&work) {
+                    self.postponed = Some(work);
+                    return Ok(());
+                }
                 self.carry_out(work)?;
             }
             self.write_log()?;
@@ -429,6 +388,7 @@ impl Engine {
         self.around.shared.lease.note_committed(self.member.committed());
         self.send(messages);
         let last = committed.last().map(|entry| entry.index);
+        self.plan_announcement(&committed);
         for entry in committed {
             self.apply(entry)?;
         }
@@ -438,6 +398,7 @@ impl Engine {
             self.around.shared.note_applied(last);
             self.around.shared.note_machine(&self.machine);
             let answered = self.around.shared.proposals.lock().take_answered();
+            self.answered = answered.len();
             for (caller, answer) in answered {
                 // It may have gone.
                 let _ = caller.send(answer);

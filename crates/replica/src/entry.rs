@@ -1,6 +1,6 @@
 //! What an entry of a group's log holds: the proposals that waited at the leader, and its time.
 
-use mnemon_store::{Commit, NewTable, Occupied, SchemaChange, StoreError, TableId};
+use mnemon_store::{Check, Commit, NewTable, Occupied, Op, SchemaChange, StoreError, TableId};
 use serde::{Deserialize, Serialize};
 
 use crate::names::NameChange;
@@ -80,6 +80,32 @@ pub(crate) fn in_parts(proposals: Vec<Proposal>) -> impl Iterator<Item = Vec<Pro
         }
         Some(part)
     })
+}
+
+/// Whether applying an entry takes a time that its length bounds, however large the tables and their values are.
+pub(crate) fn is_bounded(entry: &[u8]) -> bool {
+    let is_simple = |op: &Op<'_>| {
+        matches!(
+            op,
+            Op::Get { .. }
+                | Op::Put { .. }
+                | Op::Delete { .. }
+                | Op::Increment { .. }
+                | Op::Counter { .. }
+                | Op::ExpireAt { .. }
+                | Op::FieldPut { .. }
+                | Op::FieldDelete { .. }
+                | Op::FieldIncrement { .. }
+        )
+    };
+    let is_simple_commit = |proposal: &Proposal| match decode(&proposal.body) {
+        Ok(Body::Commit(Commit { checks, ops, .. })) => {
+            ops.iter().all(|op| is_simple(&op.op))
+                && !checks.iter().any(|check| matches!(check, Check::Scan { .. }))
+        }
+        _ => false,
+    };
+    decode(entry).is_ok_and(|entry: Entry| entry.proposals.iter().all(is_simple_commit))
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, StoreError> {

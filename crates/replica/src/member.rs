@@ -134,6 +134,11 @@ impl Member {
         self.node.raft.raft_log.committed
     }
 
+    /// The last entry of the log, those included that have just been proposed.
+    pub(crate) fn last_index(&self) -> u64 {
+        self.node.raft.raft_log.last_index()
+    }
+
     /// Who votes and follows.
     pub(crate) fn voters(&self) -> &Voters {
         &self.voters

@@ -1,7 +1,7 @@
 //! A member from its directory to the moment from which it takes part.
 
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 
 use mnemon_disc::LogConfig;
@@ -9,10 +9,11 @@ use mnemon_disc::log::Opened;
 use mnemon_disc::time::{MonotonicClock, SystemMonotonicClock};
 use mnemon_store::{SchemaWatcher, Store};
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 
 use crate::clock::GroupClock;
 use crate::directory::{GroupDirectory, Membership, place};
-use crate::engine::{Engine, EngineContext, Input, Links, Wakeup};
+use crate::engine::{Driver, Engine, EngineContext, Input, Links, Wakeup};
 use crate::error::GroupError;
 use crate::journal::{Found, Journal};
 use crate::log::MemoryLog;
@@ -85,8 +86,9 @@ impl RaftReplica {
             EngineContext { shared: shared.clone(), links: links.clone(), watcher, clock, waker, timing };
         *shared.last.lock() = member.log().last_entry();
         let engine = Engine::new(member, journal, base, around);
-        let running = Mutex::new(None);
-        let raft_replica = Arc::new(Self { membership, shared, links, inbox: outlet, arrivals, running });
+        let (task, running) = (OnceLock::new(), Mutex::new(None));
+        let raft_replica =
+            Arc::new(Self { membership, shared, links, inbox: outlet, task, arrivals, running });
         Ok(Opening { raft_replica, engine, opened, inbox })
     }
 }
@@ -98,7 +100,8 @@ impl Opening {
         &self.raft_replica
     }
 
-    /// Loads the tables and lets the member take part, on a thread of its own. Blocks while tables are loaded.
+    /// Loads the tables and lets the member take part, on a thread of its own; one in RAM also on the present tokio runtime, if there is
+    /// one. Blocks while tables are loaded.
     ///
     /// # Errors
     /// `Disc` when there are no threads; `Damaged` when the tables cannot be loaded.
@@ -114,10 +117,23 @@ impl Opening {
                 tracing::warn!(%file, offset, "a write that a crash had left unfinished was cut off the cluster's log");
             }
         }
-        let outlet = raft_replica.inbox.clone();
+        let (driver, shared) = (Driver::new(engine, raft_replica.inbox.clone()), raft_replica.shared.clone());
+        let task =
+            Handle::try_current().ok().filter(|_| workers.is_none()).map(|runtime| (runtime, driver.clone()));
         let thread = std::thread::Builder::new().name("group-main".to_owned());
-        let engine = thread.spawn(move || engine.run(&inbox, &outlet));
+        let engine = thread.spawn(move || {
+            let (failure, committer) = driver.run_thread(&inbox);
+            if let Some(cause) = &failure {
+                tracing::error!(cause, "this node's copy of the cluster's tables cannot go on, and closes");
+            }
+            shared.close(failure);
+            committer
+        });
         let engine = engine.map_err(GroupError::Thread)?;
+        if let Some((runtime, driver)) = task {
+            raft_replica.task.get_or_init(|| Arc::downgrade(&driver));
+            runtime.spawn(driver.run_task());
+        }
         *raft_replica.running.lock() = Some(Running { engine, workers });
         Ok(())
     }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::future::Future;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::Sender;
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use crate::directory::Membership;
-use crate::engine::{Input, Links};
+use crate::engine::{Driver, Input, Links};
 use crate::entry::{Body, LONGEST_PROPOSAL, encode};
 use crate::error::GroupError;
 use crate::members::{self, MemberChange, Status};
@@ -35,6 +35,8 @@ pub struct RaftReplica {
     pub(crate) shared: Arc<Shared>,
     pub(crate) links: Arc<dyn Links>,
     pub(crate) inbox: Sender<Input>,
+    /// Of a group in RAM, while its task runs.
+    pub(crate) task: OnceLock<Weak<Driver>>,
     pub(crate) arrivals: Mutex<Arrivals>,
     pub(crate) running: Mutex<Option<Running>>,
 }
@@ -232,7 +234,10 @@ impl RaftReplica {
 
     /// The engine ends before its callers do only when it cannot go on; then they are told by their answers.
     fn tell(&self, input: Input) {
-        let _ = self.inbox.send(input);
+        match self.task.get().and_then(Weak::upgrade) {
+            Some(task) if matches!(input, Input::Frame(_) | Input::Look) => task.queue(input),
+            _ => drop(self.inbox.send(input)),
+        }
     }
 
     /// The proposal is under way when this returns.
@@ -364,6 +369,6 @@ impl Drop for RaftReplica {
 
 impl std::fmt::Debug for RaftReplica {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Strong").field("applied", &self.applied()).finish_non_exhaustive()
+        f.debug_struct("RaftReplica").field("applied", &self.applied()).finish_non_exhaustive()
     }
 }

@@ -45,11 +45,15 @@ impl Engine {
         // A new leader first applies what those who propose have applied. So whatever they knew of the members when they proposed, a
         // majority of those members has noted when the proposal is applied.
         let applied = self.around.shared.applied();
-        // What comes while an entry is being synced shares the next one.
         if self.waiting.is_empty() {
             return false;
         }
-        if self.journal.is_syncing() || self.waiting.iter().any(|proposal| proposal.made_at > applied) {
+        // What comes while an entry is being synced shares the next one. In RAM the way to the followers takes the place of the sync.
+        let is_replicating = self.journal.is_in_ram() && self.member.last_index() > self.member.committed();
+        if self.journal.is_syncing()
+            || is_replicating
+            || self.waiting.iter().any(|proposal| proposal.made_at > applied)
+        {
             return true;
         }
         let store = &self.around.shared.store;
@@ -59,11 +63,15 @@ impl Engine {
             self.has_time = true;
         }
         let time_ms = store.now_ms();
+        let do_others_wait = self.waiting.iter().any(|proposal| proposal.proposer.member != self.base.own);
         for proposals in in_parts(std::mem::take(&mut self.waiting)) {
             match encode(&Entry { time_ms, proposals }) {
                 Ok(data) => drop(self.member.propose(data)),
                 Err(cause) => tracing::error!(%cause, "proposals that cannot be encoded are dropped"),
             }
+        }
+        if do_others_wait {
+            self.announcement.awaited = self.member.last_index();
         }
         true
     }

@@ -84,10 +84,14 @@ pub(crate) struct Group {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) copies: Vec<Arc<RaftReplica>>,
     network: Arc<Network>,
+    /// Runs the tasks of a group in RAM.
+    _runtime: tokio::runtime::Runtime,
 }
 
 impl Group {
     pub(crate) fn start(in_ram: bool) -> Self {
+        let runtime = tokio::runtime::Builder::new_multi_thread().enable_time().build().unwrap();
+        let _entered = runtime.enter();
         let network = Arc::new(Network::default());
         let mut copies = Vec::new();
         let mut start = |config, number| {
@@ -100,7 +104,7 @@ impl Group {
         // Copies may differ in how they hash and shard.
         start(StoreConfig { shards: 3, ..config() }, 2);
         start(StoreConfig { shards: 64, ..config() }, 3);
-        Self { catalog: Arc::new(catalog), copies, network }
+        Self { catalog: Arc::new(catalog), copies, network, _runtime: runtime }
     }
 
     /// Cuts a member off from the others; 0: nobody.

@@ -1,0 +1,201 @@
+//! What runs an engine: a thread, and for a group in RAM also a task beside the links.
+//!
+//! A commit in RAM costs little more than the wake-ups on its way. So frames and proposals go to the task, on the runtime where they arrive,
+//! and it does what is short. The thread keeps the time and does all that may block: schemas, members, snapshots, long commits.
+//!
+//! What must stay true: the task never waits for the engine's lock; frames reach the engine in their order, whichever of the two takes them.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
+use std::time::Duration;
+
+use mnemon_disc::log::Committer;
+use parking_lot::{Mutex, MutexGuard};
+use raft::eraftpb::EntryType;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use super::announcing::LINGER_MS;
+use super::quiescence::LONGEST_SLEEP_MS;
+use super::{Engine, Input};
+use crate::entry::is_bounded;
+use crate::error::GroupError;
+use crate::member::Work;
+
+/// Bytes of entries that the task applies at once: about a millisecond's work.
+const SHORT_BYTES: usize = 128 << 10;
+
+/// An engine, shared by its thread and its task.
+pub(crate) struct Driver {
+    state: Mutex<State>,
+    /// What has come for the task.
+    queue: Mutex<Vec<Input>>,
+    queued: Notify,
+    /// To the thread.
+    outlet: Sender<Input>,
+}
+
+enum State {
+    Running(Box<Engine>),
+    /// The task has failed, and the thread closes the copy.
+    Failed(String),
+    Ended,
+}
+
+/// How a turn of the task has ended.
+enum Progress {
+    /// Whether an announcement is due soon, and whether several callers were answered last.
+    Done {
+        lingers: bool,
+        is_busy: bool,
+    },
+    LeftToThread,
+    Ended,
+}
+
+fn is_short(work: &Work) -> bool {
+    let mut entries = work.committed.iter();
+    work.snapshot.is_none()
+        && entries.clone().map(|entry| entry.data.len()).sum::<usize>() <= SHORT_BYTES
+        && entries.all(|entry| entry.get_entry_type() == EntryType::EntryNormal && is_bounded(&entry.data))
+}
+
+/// The library panics on what it takes for impossible: that ends this copy, and no other.
+fn guarded<T>(work: impl FnOnce() -> Result<T, GroupError>) -> Result<T, String> {
+    match catch_unwind(AssertUnwindSafe(work)) {
+        Ok(done) => done.map_err(|cause| cause.to_string()),
+        Err(_) => Err("the consensus library has panicked; see the log".to_owned()),
+    }
+}
+
+impl Driver {
+    pub(crate) fn new(mut engine: Engine, outlet: Sender<Input>) -> Arc<Self> {
+        engine.member.lead_alone(engine.base.own);
+        let state = Mutex::new(State::Running(Box::new(engine)));
+        Arc::new(Self { state, queue: Mutex::default(), queued: Notify::new(), outlet })
+    }
+
+    /// Gives the task a frame, or has it look for proposals and reads.
+    pub(crate) fn queue(&self, input: Input) {
+        let mut queue = self.queue.lock();
+        let was_empty = queue.is_empty();
+        queue.push(input);
+        drop(queue);
+        if was_empty {
+            self.queued.notify_one();
+        }
+    }
+
+    fn take_queued(&self, engine: &mut Engine) -> Result<(), GroupError> {
+        let queued = std::mem::take(&mut *self.queue.lock());
+        queued.into_iter().try_for_each(|input| engine.take(input))
+    }
+
+    /// The thread. Works until it is told to end, or this copy cannot go on: then it says why. Gives back the writer of the log.
+    pub(crate) fn run_thread(&self, inbox: &Receiver<Input>) -> (Option<String>, Option<Committer>) {
+        let mut state = self.state.lock();
+        let failure = guarded(|| self.serve(&mut state, inbox)).err();
+        let ended = std::mem::replace(&mut *state, State::Ended);
+        drop(state);
+        self.queued.notify_one();
+        match ended {
+            State::Running(engine) => (failure, engine.committer),
+            State::Failed(cause) => (Some(cause), None),
+            State::Ended => (failure, None),
+        }
+    }
+
+    fn serve(&self, state: &mut MutexGuard<'_, State>, inbox: &Receiver<Input>) -> Result<(), GroupError> {
+        let (mut first, mut next_tick_ms) = (None, None);
+        while let State::Running(engine) = &mut **state {
+            if let Some(work) = engine.postponed.take() {
+                engine.carry_out(work)?;
+            }
+            // All that waits, so that it shares an entry and a message. The task's queue comes last: a `Resume` is sent after it was filled.
+            for input in first.into_iter().chain(inbox.try_iter()) {
+                if matches!(input, Input::End) {
+                    return Ok(());
+                }
+                engine.take(input)?;
+            }
+            self.take_queued(engine)?;
+            let (now_ms, tick_ms) = (engine.now_ms(), engine.around.timing.tick_ms());
+            if now_ms >= *next_tick_ms.get_or_insert(now_ms + tick_ms) && !engine.is_asleep() {
+                // Ticks that were missed are not made up for.
+                next_tick_ms = Some(now_ms + tick_ms);
+                engine.tick()?;
+            }
+            engine.work()?;
+            self.start_jobs(engine)?;
+            next_tick_ms = next_tick_ms.filter(|_| !engine.is_asleep());
+            let until_ms = next_tick_ms.into_iter().chain(engine.announcement.due_ms).min();
+            let wait_ms =
+                until_ms.map_or(LONGEST_SLEEP_MS, |until_ms| until_ms.saturating_sub(engine.now_ms()));
+            first = match MutexGuard::unlocked(state, || inbox.recv_timeout(Duration::from_millis(wait_ms))) {
+                Ok(input) => Some(input),
+                Err(RecvTimeoutError::Timeout) => until_ms.is_none().then_some(Input::Look),
+                Err(RecvTimeoutError::Disconnected) => return Ok(()),
+            };
+        }
+        Ok(())
+    }
+
+    fn start_jobs(&self, engine: &mut Engine) -> Result<(), GroupError> {
+        for job in engine.jobs.drain(..) {
+            let (shared, links, outlet) =
+                (engine.around.shared.clone(), engine.around.links.clone(), self.outlet.clone());
+            // An engine that has ended needs not know.
+            let work = move || drop(outlet.send(Input::Done(job.run(&shared.store, &*links))));
+            std::thread::Builder::new()
+                .name("group-snapshot".to_owned())
+                .spawn(work)
+                .map_err(GroupError::Thread)?;
+        }
+        Ok(())
+    }
+
+    /// The task. Ends with the thread.
+    pub(crate) async fn run_task(self: Arc<Self>) {
+        let linger = sleep(Duration::ZERO);
+        tokio::pin!(linger);
+        let (mut is_lingering, mut was_busy) = (false, false);
+        loop {
+            tokio::select! {
+                () = self.queued.notified() => {}
+                () = &mut linger, if is_lingering => is_lingering = false,
+            }
+            if was_busy && matches!(self.queue.lock().first(), Some(Input::Look)) {
+                // The other callers that were answered are about to propose again.
+                tokio::task::yield_now().await;
+            }
+            match self.work_briefly() {
+                Progress::Done { lingers, is_busy } => {
+                    was_busy = is_busy;
+                    if lingers && !std::mem::replace(&mut is_lingering, true) {
+                        linger.as_mut().reset(Instant::now() + Duration::from_millis(LINGER_MS));
+                    }
+                }
+                Progress::LeftToThread => drop(self.outlet.send(Input::Resume)),
+                Progress::Ended => return,
+            }
+        }
+    }
+
+    fn work_briefly(&self) -> Progress {
+        let Some(mut state) = self.state.try_lock() else { return Progress::LeftToThread };
+        let State::Running(engine) = &mut *state else { return Progress::Ended };
+        // A member that wakes needs its ticks again.
+        if engine.is_asleep() || engine.postponed.is_some() {
+            return Progress::LeftToThread;
+        }
+        if let Err(cause) = guarded(|| self.take_queued(engine).and_then(|()| engine.work_on(is_short))) {
+            *state = State::Failed(cause);
+            return Progress::LeftToThread;
+        }
+        if engine.postponed.is_some() || !engine.jobs.is_empty() || engine.member.log().is_snapshot_wanted() {
+            return Progress::LeftToThread;
+        }
+        Progress::Done { lingers: engine.announcement.due_ms.is_some(), is_busy: engine.answered > 1 }
+    }
+}
