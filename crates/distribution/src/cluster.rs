@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
-use crate::events::{DownReason, NodeEvent, NodeEvents, Nodes, note};
+use crate::events::{DownReason, NodeEvent, NodeEvents, Nodes, note, note_leaving};
 use crate::exposed::{Exposed, ServersOf};
 use crate::functions::{Function, function};
 use crate::groups::Groups;
@@ -128,6 +128,17 @@ impl Cluster {
             !events.is_empty()
         });
         events
+    }
+
+    /// The same for a node that has begun to leave.
+    #[doc(hidden)]
+    pub fn set_leaving(&self, name: &str) -> Option<NodeEvent> {
+        let mut event = None;
+        self.0.others.send_if_modified(|known| {
+            event = note_leaving(known, name);
+            event.is_some()
+        });
+        event
     }
 
     /// Lets all nodes call `body` by this name. An earlier function of the name is replaced.

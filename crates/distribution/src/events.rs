@@ -40,7 +40,12 @@ pub enum NodeEvent {
         /// Its name.
         node: String,
     },
-    /// There is none any more.
+    /// It has begun to leave the cluster, and hands its tables over. It can still be called.
+    Leaving {
+        /// Its name.
+        node: String,
+    },
+    /// There is no connection any more.
     Down {
         /// Its name.
         node: String,
@@ -58,6 +63,8 @@ pub(crate) struct Seen {
     last: DownReason,
     /// How often it has come or gone.
     changes: u64,
+    /// After which of these changes it began to leave.
+    leaving_after: Option<u64>,
 }
 
 /// All nodes that were ever seen, by name.
@@ -71,7 +78,12 @@ pub(crate) fn note(nodes: &mut Nodes, mut now: BTreeMap<String, Option<DownReaso
     let mut events = Vec::new();
     for (node, down) in now {
         let is_new = !nodes.contains_key(&node);
-        let seen = nodes.entry(node.clone()).or_insert(Seen { down, last: DownReason::Stopped, changes: 0 });
+        let seen = nodes.entry(node.clone()).or_insert(Seen {
+            down,
+            last: DownReason::Stopped,
+            changes: 0,
+            leaving_after: None,
+        });
         if !is_new && seen.down.is_some() == down.is_some() {
             // Why it is away may become clearer, which is no event.
             seen.down = down;
@@ -86,6 +98,13 @@ pub(crate) fn note(nodes: &mut Nodes, mut now: BTreeMap<String, Option<DownReaso
         }
     }
     events
+}
+
+/// Notes that a node has begun to leave. Gives the event, if that is new.
+pub(crate) fn note_leaving(nodes: &mut Nodes, name: &str) -> Option<NodeEvent> {
+    let seen = nodes.get_mut(name).filter(|seen| seen.leaving_after != Some(seen.changes))?;
+    seen.leaving_after = Some(seen.changes);
+    Some(NodeEvent::Leaving { node: name.to_owned() })
 }
 
 fn event(node: String, down: Option<DownReason>) -> NodeEvent {
@@ -124,9 +143,14 @@ impl NodeEvents {
                     let earlier = if seen.down.is_none() { Some(seen.last) } else { None };
                     self.next.push_back(event(name.clone(), earlier));
                 }
+                let known = self.known.get(name).and_then(|before| before.leaving_after);
+                let mut leaving =
+                    (seen.leaving_after != known).then(|| NodeEvent::Leaving { node: name.clone() });
+                self.next.extend(leaving.take_if(|_| seen.leaving_after < Some(seen.changes)));
                 if seen.changes > before {
                     self.next.push_back(event(name.clone(), seen.down));
                 }
+                self.next.extend(leaving);
             }
             self.known = now;
         }
@@ -161,6 +185,20 @@ mod tests {
         );
         assert_eq!(note(&mut nodes, now(&[("n2", Some(DownReason::Stopped)), ("n3", None)])), []);
         assert_eq!(note(&mut nodes, now(&[("n2", None)])), [up("n2"), down("n3", DownReason::Left)]);
+    }
+
+    #[tokio::test]
+    async fn a_node_is_leaving_once_and_before_it_has_left() {
+        let (tell, nodes) = watch::channel(Nodes::new());
+        let mut events = NodeEvents::new(nodes);
+        tell.send_modify(|nodes| {
+            note(nodes, now(&[("n2", None)]));
+            assert!(note_leaving(nodes, "n2").is_some() && note_leaving(nodes, "n2").is_none());
+            note(nodes, now(&[]));
+        });
+        for event in [up("n2"), NodeEvent::Leaving { node: "n2".to_owned() }, down("n2", DownReason::Left)] {
+            assert_eq!(events.recv().await, Some(event));
+        }
     }
 
     #[tokio::test]

@@ -270,6 +270,7 @@ impl Cluster {
                 event = events.recv() => match event {
                     Some(NodeEvent::Down { node, .. }) => drop(self.0.groups.others.lock().remove(&node)),
                     Some(NodeEvent::Up { .. }) => self.tell_last(),
+                    Some(NodeEvent::Leaving { .. }) => {}
                     None => return,
                 },
                 _ = next.tick() => self.tell_last(),
