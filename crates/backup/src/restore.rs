@@ -31,7 +31,7 @@ pub enum Mode {
     /// Its rows stay unless the backup has one with the same key; a bag keeps its records and gets those of the backup.
     Keep,
     /// It is made anew with the schema and the rows of the backup; handles and subscriptions of the old one end. For
-    /// `db0`…`db15`, partitioned tables and those of other nodes this is `clear`.
+    /// `db0`…`db15`, partitioned and eventual tables and those of other nodes this is `clear`.
     Recreate,
     /// Nothing.
     Skip,
@@ -210,7 +210,12 @@ fn decide(catalog: &Catalog, table: &BackedTable, plan: &RestorePlan) -> Result<
         Some(present) if present.is_database() != table.database => {
             misfit("one is a numbered database and the other is not")
         }
-        Some(present) if mode != Mode::Recreate || table.database || present.is_remote() => {
+        Some(present)
+            if mode != Mode::Recreate
+                || table.database
+                || present.is_remote()
+                || present.schema().is_eventual() =>
+        {
             if mode == Mode::Keep && !present.is_remote() {
                 // Of a damaged table nothing is there to be kept.
                 present.check_open()?;
@@ -352,7 +357,7 @@ impl<R: Read> Run<'_, R> {
         let mut bulk_load = self.catalog.bulk_load_aside(table.schema.clone()).await?;
         let filled = self.fill(&mut bulk_load, table, action).await;
         if filled.is_err() && bulk_load.is_elsewhere() {
-            // Its partitions were made for the restore.
+            // It was made for the restore.
             drop(bulk_load);
             drop(self.catalog.drop_table(table.name()).await);
             return filled;

@@ -82,6 +82,9 @@ fn single_copy(group: &Group) -> String {
         _ if up.is_empty() => {
             format!("no node can be reached that has {tables}: start {}\n", group.nodes.join(", "))
         }
+        1 if group.tables.iter().all(|table| mnemon_table::is_partition(table)) => format!(
+            "{up} has the only copy of {tables}; when it is stopped in order, others take over those that are in RAM\n"
+        ),
         1 => format!("{up} has the only copy of {tables}; add one with T.COPY ADD\n"),
         _ => format!("{up} must not fail: it is the only one up of those that have {tables}\n"),
     }
@@ -173,7 +176,12 @@ mod tests {
     fn tables_with_one_copy_are_named() {
         let told = |nodes: &[&str], up: &[&str]| {
             let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-            single_copy(&Group { tables: names(&["carts"]), nodes: names(nodes), up: names(up) })
+            single_copy(&Group {
+                tables: names(&["carts"]),
+                nodes: names(nodes),
+                up: names(up),
+                moving: [].into(),
+            })
         };
         assert!(told(&["n3"], &["n3"]).starts_with("n3 has the only copy of carts"));
         assert!(told(&["n2", "n3"], &["n3"]).starts_with("n3 must not fail"));

@@ -26,6 +26,9 @@ pub(crate) struct Change<'a> {
     #[serde(borrow)]
     pub(crate) elements: Vec<Element<'a>>,
     pub(crate) shares: Vec<(Place, Share)>,
+    /// The elements are members of a set. In a message the kind of item says so.
+    #[serde(skip)]
+    pub(crate) is_set: bool,
 }
 
 /// The value as a whole.
@@ -39,7 +42,7 @@ pub(crate) struct Whole<'a> {
     pub(crate) is_lost: bool,
 }
 
-/// A field of a hash, or an object of a bag.
+/// A field of a hash, a member of a set, or an object of a bag.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Element<'a> {
     #[serde(borrow, with = "serde_bytes")]
@@ -74,11 +77,12 @@ fn body_without<'r>(body: &'r [u8], parts: &Parts) -> Bytes<'r> {
     written
 }
 
-/// The value of an element; `None`: it is not there. An object of a bag is its own name.
+/// The value of an element; `None`: it is not there. Members of sets and objects of bags are their own names.
 pub(crate) fn value_of<'r>(row: Option<&'r Row>, name: &[u8]) -> Option<&'r [u8]> {
     match row?.value() {
         Value::Collection(Collection::Hash(hash)) => hash.get(name),
         Value::Collection(Collection::Bag(bag)) => bag.contains(name).then_some(&[]),
+        Value::Collection(Collection::Set(set)) => set.contains(name).then_some(&[]),
         _ => None,
     }
 }
@@ -88,8 +92,13 @@ pub(crate) fn names_of(row: &Row) -> Vec<&[u8]> {
     match row.value() {
         Value::Collection(Collection::Hash(hash)) => hash.iter().map(|element| element.field()).collect(),
         Value::Collection(Collection::Bag(bag)) => bag.iter().collect(),
+        Value::Collection(Collection::Set(set)) => set.iter().collect(),
         _ => Vec::new(),
     }
+}
+
+pub(crate) fn is_set(row: Option<&Row>) -> bool {
+    matches!(row.map(Row::value), Some(Value::Collection(Collection::Set(_))))
 }
 
 /// Which parts of a key are to be told.
@@ -98,13 +107,16 @@ pub(crate) enum Told<'n> {
     All,
     /// Those with this timestamp; of the elements these only, if they are named.
     At(HybridTimestamp, Option<&'n [Box<[u8]>]>),
+    /// Those that this node wrote after this time.
+    WrittenBy(u64, HybridTimestamp),
 }
 
 impl Told<'_> {
-    fn has(self, timestamp: HybridTimestamp) -> bool {
+    pub(crate) fn has(self, timestamp: HybridTimestamp) -> bool {
         match self {
             Self::All => true,
             Self::At(told, _) => told == timestamp,
+            Self::WrittenBy(node, after) => timestamp > after && timestamp.is_of(node),
         }
     }
 }
@@ -131,7 +143,7 @@ impl<'a> Change<'a> {
         });
         let expires_at = row.map_or(parts.expires_at, Row::expires_at);
         let (expiry, elements) = (parts.expiry, elements_of(parts, row, told));
-        Self { table, key: key.into(), expiry, expires_at, whole, elements, shares }
+        Self { table, key: key.into(), expiry, expires_at, whole, elements, shares, is_set: is_set(row) }
     }
 
     /// The latest of its timestamps.
@@ -142,9 +154,16 @@ impl<'a> Change<'a> {
         whole.chain(elements).chain(shares).max().unwrap_or_default().max(self.expiry)
     }
 
-    /// Whether it says anything beside what was told before.
-    pub(crate) fn is_news(&self, only: HybridTimestamp) -> bool {
-        self.whole.is_some() || !self.elements.is_empty() || !self.shares.is_empty() || self.expiry == only
+    /// When the last of its elements was written or counted in; `None`: it adds no element.
+    pub(crate) fn latest_element(&self) -> Option<HybridTimestamp> {
+        let written = self.elements.iter().filter(|element| element.value.is_some());
+        let counted = self.shares.iter().filter(|(place, _)| matches!(place, Place::Field(_)));
+        written.map(|element| element.timestamp).chain(counted.map(|(_, share)| share.last)).max()
+    }
+
+    /// Whether it has any of the parts that are to be told.
+    pub(crate) fn is_news(&self, told: Told<'_>) -> bool {
+        self.whole.is_some() || !self.elements.is_empty() || !self.shares.is_empty() || told.has(self.expiry)
     }
 }
 

@@ -1,4 +1,5 @@
-//! Writes of other nodes that were lost to later ones of this node, which did not know of them.
+//! Writes that were lost to later ones made without knowledge of them. The node of the later write notes that; if the earlier one
+//! was never sent there, its own node does.
 
 use std::collections::VecDeque;
 

@@ -22,12 +22,13 @@ use crate::writing::{Before, check};
 
 type Tables = BTreeMap<TableId, Arc<Table>>;
 
-/// This node's copy of all tables that every node writes by itself.
+/// This node's copy of eventual tables that are on the same nodes: of those that all nodes have, or of one partition.
 pub struct EventualReplica {
     pub(crate) store: Store,
     pub(crate) clock: HybridClock,
     /// This node's number among all nodes.
     pub(crate) node: u64,
+    pub(crate) name: String,
     pub(crate) tables: ArcSwap<Tables>,
     pub(crate) peers: Arc<Peers>,
     /// Told when there is something that the other nodes do not know.
@@ -40,11 +41,12 @@ impl EventualReplica {
     /// An engine without tables over an empty store. `node`: this node's number among all nodes. `start`: a number that no other start of any
     /// node has.
     #[must_use]
-    pub fn new(store: Store, node: u64, start: u64) -> Self {
+    pub fn new(store: Store, node: u64, name: String, start: u64) -> Self {
         Self {
             store,
             clock: HybridClock::new(node),
             node,
+            name,
             tables: ArcSwap::default(),
             peers: Arc::new(Peers::new(start)),
             news: Notify::new(),

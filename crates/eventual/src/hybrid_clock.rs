@@ -30,7 +30,12 @@ impl HybridTimestamp {
     /// When something ends whose expiry was written at a time: all nodes find the same moment. It is after that write also if the expiry was in
     /// the past by then.
     pub(crate) fn end(written: Self, expires_at: u64) -> Self {
-        Self::at(expires_at).max(Self(written.0 + 1))
+        Self::at(expires_at).max(written.next())
+    }
+
+    /// The earliest timestamp after this one.
+    pub(crate) fn next(self) -> Self {
+        Self(self.0 + 1)
     }
 
     /// Whether it is of a write on this node.
@@ -80,6 +85,11 @@ impl HybridClock {
     /// A timestamp that is not before any that was given so far, and before all that will be.
     pub(crate) fn limit(&self, now_ms: u64) -> HybridTimestamp {
         HybridTimestamp(self.tick(now_ms).0 | ((1 << NODE_BITS) - 1))
+    }
+
+    /// The time of the last timestamp that was given or seen.
+    pub(crate) fn latest_ms(&self) -> u64 {
+        self.latest.load(Ordering::SeqCst) >> COUNT_BITS
     }
 
     /// What is written here from now on comes after that timestamp.

@@ -1,6 +1,6 @@
 //! What a copy knows of a key beside its row: when each part of it was written.
 //!
-//! The parts are the value as a whole, the time to live, the fields of a hash or objects of a bag, and the shares that nodes have counted in.
+//! The parts are the value as a whole, the time to live, the elements of a hash, set or bag, and the shares that nodes have counted in.
 //! Each merges by itself: the latest write stays, and shares are added up. A write of the whole value ends what is older.
 
 use std::borrow::Cow;
@@ -149,10 +149,14 @@ impl Parts {
 
     /// The latest of all timestamps.
     pub(crate) fn latest(&self) -> HybridTimestamp {
+        self.latest_element().max(self.whole).max(self.expiry)
+    }
+
+    /// When an element was last written, deleted or counted in.
+    pub(crate) fn latest_element(&self) -> HybridTimestamp {
         let elements = self.elements.values().copied();
         let shares = self.shares.values().flatten().map(|share| share.last);
-        let own = [self.whole, self.expiry, self.rest];
-        own.into_iter().chain(elements).chain(shares).max().unwrap_or_default()
+        elements.chain(shares).fold(self.rest, Ord::max)
     }
 
     /// The whole is written or deleted now: all that is older ends.

@@ -14,6 +14,7 @@
 mod change;
 mod conflicts;
 mod eventual_replica;
+mod hand_over;
 mod hybrid_clock;
 mod key_timestamps;
 mod merging;
@@ -26,5 +27,6 @@ mod table;
 mod writing;
 
 pub use eventual_replica::EventualReplica;
+pub use hand_over::HandOver;
 pub use messages::Told;
 pub use repair::Repair;

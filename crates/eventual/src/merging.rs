@@ -2,12 +2,14 @@
 //!
 //! What must stay true: the row and its timestamps depend on which changes have been taken in, and not on their order or how often.
 
+mod losers;
+
 use std::collections::BTreeSet;
 
+use mnemon_store::op::SetStep;
 use mnemon_store::{Cause, Commit, ExpireWhen, Expiry, Kind, Op, Row, TableOp, Value, When};
 
-use crate::change::{Bytes, Change, Element, Whole, names_of, value_of};
-use crate::conflicts::Lost;
+use crate::change::{Bytes, Change, Element, Whole, is_set, names_of, value_of};
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
 use crate::key_timestamps::{Parts, Place, Share};
@@ -30,6 +32,7 @@ struct Merging<'c> {
     shape: Shape,
     key: &'c [u8],
     is_bag: bool,
+    is_set: bool,
     ops: Vec<Op<'c>>,
     lost: Vec<Box<[u8]>>,
     /// Elements that the row is made with, all at one time.
@@ -43,6 +46,8 @@ struct Merging<'c> {
 pub(crate) struct Origin<'n> {
     pub(crate) name: &'n str,
     pub(crate) heard: HybridTimestamp,
+    /// Up to when it was sent this node's writes.
+    pub(crate) sent: HybridTimestamp,
 }
 
 impl EventualReplica {
@@ -64,16 +69,19 @@ impl EventualReplica {
             for lost in merging.lost_to(self.node, change, from.heard) {
                 table.lost.lock().note(&change.key, from.name, lost);
             }
+            for lost in merging.lost_unsent(self.node, change, from.sent) {
+                table.lost.lock().note(&change.key, &self.name, lost);
+            }
         }
         merging.clear(table.cleared());
         let is_complete = merging.take_expiry(change, now_ms);
         let has_ended = merging.end_life(change, now_ms);
-        merging.take(change);
+        let has_changed_type = merging.take(change);
         if merging.parts.expires_at.is_some_and(|at_ms| at_ms <= now_ms) {
             merging.lose(locked.row().as_ref());
         }
         self.apply(&mut locked, merging, now_ms, change.latest());
-        if let Some(end) = has_ended {
+        if let Some(end) = has_changed_type.or(has_ended) {
             self.expect_news(table);
             locked.tell(end, None);
         }
@@ -92,6 +100,7 @@ impl EventualReplica {
             whole,
             elements,
             shares,
+            is_set: false,
         };
         self.merge(table, &change, None);
     }
@@ -134,6 +143,7 @@ impl<'c> Merging<'c> {
             Some(Value::Collection(_)) => Shape::Elements,
         };
         Self {
+            is_set: is_set(row.as_ref()),
             parts,
             row,
             shape,
@@ -144,22 +154,6 @@ impl<'c> Merging<'c> {
             made: BTreeSet::new(),
             needs_expiry: false,
         }
-    }
-
-    /// The parts of a change that were written without knowledge of later writes of this node, and are lost to them. `heard`: what was written
-    /// before was known when this node wrote, or has been counted.
-    fn lost_to(&self, node: u64, change: &Change<'_>, heard: HybridTimestamp) -> Vec<Lost> {
-        let is_lost = |timestamp: HybridTimestamp, own: HybridTimestamp| {
-            timestamp > heard && timestamp < own && own.is_of(node)
-        };
-        let whole = change.whole.iter().filter(|whole| is_lost(whole.timestamp, self.parts.whole));
-        let whole = whole.map(|whole| Lost::new(None, whole.body.as_deref(), whole.timestamp));
-        let elements = change.elements.iter();
-        let elements = elements.filter(|element| is_lost(element.timestamp, self.written(&element.name)));
-        let lost = |element: &Element<'_>| {
-            Lost::new(Some(&element.name), element.value.as_deref(), element.timestamp)
-        };
-        whole.chain(elements.map(lost)).collect()
     }
 
     /// All rows of the table were deleted at this time.
@@ -207,6 +201,9 @@ impl<'c> Merging<'c> {
                 Op::FieldPut { fields, .. } => {
                     fields.iter().for_each(|(name, _)| drop(self.parts.elements.remove_entry(&**name)));
                 }
+                Op::ChangeSet { step: SetStep::Add(members), .. } => {
+                    members.iter().for_each(|name| drop(self.parts.elements.remove_entry(&**name)));
+                }
                 Op::FieldIncrement { field: name, .. } | Op::Put { body: name, .. } => {
                     self.parts.elements.remove(&*name);
                 }
@@ -223,18 +220,37 @@ impl<'c> Merging<'c> {
         (self.row, self.shape) = (None, Shape::Nothing);
     }
 
-    fn take(&mut self, change: &'c Change<'c>) {
+    /// Gives the timestamp of a deletion that the other nodes have to hear of.
+    fn take(&mut self, change: &'c Change<'c>) -> Option<HybridTimestamp> {
         if let Some(Whole { timestamp, body, is_lost }) = &change.whole {
             let is_newer = *timestamp > self.parts.whole;
             self.take_whole(*timestamp, body.as_deref());
             self.parts.is_lost |= is_newer && *is_lost;
         }
+        let deleted = self.choose_type(change);
         self.take_elements(&change.elements);
         change.shares.iter().for_each(|(place, share)| self.take_share(place, *share));
         if self.shape != Shape::Nothing && self.needs_expiry {
             let (key, at_ms) = (self.key.into(), self.parts.expires_at);
             self.ops.push(Op::ExpireAt { key, at_ms, when: ExpireWhen::Always });
         }
+        deleted
+    }
+
+    /// A key that one node wrote as a hash and another as a set keeps the type that was written last. The other one goes by an ordinary
+    /// deletion, dated just after its last write; so nodes that date it differently still become equal.
+    fn choose_type(&mut self, change: &Change<'_>) -> Option<HybridTimestamp> {
+        let theirs = change.latest_element().filter(|_| change.is_set != self.is_set)?;
+        let mut deleted = None;
+        if self.shape == Shape::Elements {
+            let end = self.parts.latest_element().min(theirs).next();
+            deleted = Some(end).filter(|end| *end > self.parts.whole);
+            self.take_whole(end, None);
+        }
+        if self.shape != Shape::Elements {
+            self.is_set = change.is_set;
+        }
+        deleted
     }
 
     fn take_whole(&mut self, timestamp: HybridTimestamp, body: Option<&'c [u8]>) {
@@ -284,6 +300,8 @@ impl<'c> Merging<'c> {
         self.needs_expiry |= self.parts.expires_at.is_some();
         self.ops.push(if self.is_bag {
             Op::DeleteObject { key, body: name }
+        } else if self.is_set {
+            Op::ChangeSet { key, step: SetStep::Remove(vec![name]) }
         } else {
             Op::FieldDelete { key, fields: vec![name] }
         });
@@ -341,6 +359,8 @@ impl<'c> Merging<'c> {
         self.ops.push(if self.is_bag {
             let (expiry, when) = (Expiry::Keep, When::Always);
             Op::Put { key, body: name, expiry, when, over_bytes_only: false }
+        } else if self.is_set {
+            Op::ChangeSet { key, step: SetStep::Add(vec![name]) }
         } else {
             Op::FieldPut { key, fields: vec![(name, value)], when: When::Always }
         });

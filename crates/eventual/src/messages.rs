@@ -22,15 +22,17 @@ const AHEAD_MAX: Duration = Duration::from_secs(60);
 
 /// What one node tells or asks another.
 #[derive(Serialize, Deserialize)]
-enum Message {
+pub(crate) enum Message {
     News(Header),
     Digests,
     Page(Asked),
+    /// Writes of a copy that was removed, which follow; with its time.
+    HandOver(HybridTimestamp),
 }
 
 /// What stands before the news.
 #[derive(Serialize, Deserialize)]
-struct Header {
+pub(crate) struct Header {
     /// The sender's start.
     start: u64,
     /// The sender's time.
@@ -52,6 +54,7 @@ pub(crate) enum Item<'a> {
         table: u32,
         timestamp: HybridTimestamp,
     },
+    SetChange(#[serde(borrow)] Change<'a>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -70,6 +73,8 @@ pub(crate) enum Answer {
     Page(Page),
     /// The message makes no sense to this version.
     Unknown,
+    /// What was handed over is here.
+    Taken,
 }
 
 /// What came of news that were sent.
@@ -119,7 +124,7 @@ impl EventualReplica {
         self.collect();
         let stretch = self.peers.stretch(peer, NEWS_AT_ONCE)?;
         let waits = self.waits();
-        let is_awaited = is_due && (waits || self.peers.does_any_wait());
+        let is_awaited = is_due && (waits || stretch.is_unconfirmed || self.peers.does_any_wait());
         if stretch.news.is_empty() && !stretch.is_first && !is_awaited {
             return None;
         }
@@ -161,10 +166,10 @@ impl EventualReplica {
         let Some(parts) = locked.known().map(KeyTimestamps::parts) else { return to };
         let row = locked.row();
         let change = Change::of(table.number(), key, &parts, row.as_ref(), told);
-        match told {
-            Parted::At(timestamp, _) if !change.is_news(timestamp) => to,
-            _ => append(&Item::Change(change), to),
+        if !change.is_news(told) {
+            return to;
         }
+        append(&if change.is_set { Item::SetChange(change) } else { Item::Change(change) }, to)
     }
 
     /// A node has answered what it was told.
@@ -198,6 +203,7 @@ impl EventualReplica {
             Ok((Message::News(header), items)) => self.hear(from, &header, items),
             Ok((Message::Digests, _)) => Answer::Digests(self.digests()),
             Ok((Message::Page(asked), _)) => Answer::Page(self.page(&asked)),
+            Ok((Message::HandOver(now), items)) => self.take_over(now, items),
             Err(_) => Answer::Unknown,
         };
         append(&answer, Vec::new())
@@ -205,7 +211,8 @@ impl EventualReplica {
 
     /// By how many milliseconds a clock is ahead of this node's, if that is too much.
     pub(crate) fn ahead_by(&self, now: HybridTimestamp) -> Option<u64> {
-        let by_ms = now.time_ms().saturating_sub(self.store.now_ms());
+        // When the cluster's time is set back, the timestamps of all nodes stay where they were.
+        let by_ms = now.time_ms().saturating_sub(self.store.now_ms().max(self.clock.latest_ms()));
         (u128::from(by_ms) > AHEAD_MAX.as_millis()).then_some(by_ms)
     }
 
@@ -213,10 +220,14 @@ impl EventualReplica {
         if let Some(by_ms) = self.ahead_by(header.now) {
             return Answer::Ahead { by_ms };
         }
+        let (name, heard) = self.peers.heard_of(from);
+        if self.peers.is_overtaken(from, header.start, header.now) {
+            // It may have rows that were deleted since, and whose tombstones are gone.
+            return Answer::Heard { start: self.peers.start, heard, waits: self.waits() };
+        }
         self.clock.see(header.now);
         self.peers.meet(from, header.start);
-        let (name, heard) = self.peers.heard_of(from);
-        if !self.take_in(items, Some(Origin { name: &name, heard })) {
+        if !self.take_in(items, Some(Origin { name: &name, heard, sent: self.peers.sent_to(from) })) {
             self.peers.lack_survivor(from);
         }
         let heard = self.peers.hear(from, (header.from, header.until), header.knows, header.waits);
@@ -229,8 +240,10 @@ impl EventualReplica {
         while !items.is_empty() {
             let Ok((item, rest)) = postcard::take_from_bytes(items) else { return false };
             items = rest;
+            let is_set = matches!(item, Item::SetChange(_));
             match item {
-                Item::Change(change) => {
+                Item::Change(change) | Item::SetChange(change) => {
+                    let change = Change { is_set, ..change };
                     // A table that is not here yet gets its rows as soon as it is.
                     let table = self.table_numbered(change.table);
                     is_complete &= table.is_some_and(|table| self.merge(&table, &change, from));

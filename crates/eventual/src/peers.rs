@@ -17,7 +17,7 @@ use crate::table::LocalWrite;
 /// News that are kept for nodes that have not heard them; beyond, those get the rows that differ.
 const NEWS_MAX: usize = if cfg!(test) { 64 } else { 1 << 20 };
 /// News that are kept although all have heard them, for nodes that start again.
-const NEWS_KEPT: usize = if cfg!(test) { 8 } else { 1 << 14 };
+const NEWS_KEPT: usize = if cfg!(test) { 8 } else { 1 << 8 };
 
 /// Another node.
 #[derive(Debug, Default)]
@@ -29,6 +29,8 @@ struct Peer {
     next: u64,
     /// It has all writes of this node up to then.
     told: HybridTimestamp,
+    /// The same by its own word.
+    confirmed: HybridTimestamp,
     /// This node has all of its writes up to then.
     heard: HybridTimestamp,
     /// Behind a gap, this node has all of its writes between these two moments.
@@ -48,6 +50,8 @@ struct Peer {
     /// Whether it has answered last time.
     answers: bool,
     sent: Option<Sent>,
+    /// In which start and when it sent the latest message that has arrived.
+    last_message: (u64, HybridTimestamp),
 }
 
 /// A stretch that is on its way.
@@ -69,6 +73,8 @@ pub(crate) struct Stretch {
     is_all: bool,
     /// Nothing was heard of the node: it may not know that this one has started.
     pub(crate) is_first: bool,
+    /// The node has not confirmed all that it was sent: it had to close a gap first.
+    pub(crate) is_unconfirmed: bool,
 }
 
 impl Peer {
@@ -192,7 +198,8 @@ impl Peers {
         let skipped = usize::try_from(first - state.first).ok()?;
         let news: Vec<LocalWrite> = state.news.iter().skip(skipped).take(most).cloned().collect();
         let is_all = skipped + news.len() >= state.news.len();
-        Some(Stretch { first, news, from, until: state.limit, is_all, is_first: peer.start == 0 })
+        let (is_first, is_unconfirmed) = (peer.start == 0, peer.confirmed < peer.told);
+        Some(Stretch { first, news, from, until: state.limit, is_all, is_first, is_unconfirmed })
     }
 
     /// Whether any node waits to hear how much the others know: then each has to tell each.
@@ -224,7 +231,7 @@ impl Peers {
         let mut state = self.state.lock();
         let (first, lost) = (state.first, state.lost);
         let Some(peer) = state.peers.get_mut(&number) else { return };
-        (peer.waits, peer.answers) = (waits, true);
+        (peer.waits, peer.answers, peer.confirmed) = (waits, true, heard);
         if let Some(sent) = peer.sent.take() {
             if heard >= sent.until || heard < lost {
                 // What it lacks and is not kept here it has to ask for.
@@ -243,6 +250,23 @@ impl Peers {
             (peer.sent, peer.answers) = (None, false);
         }
         self.answers.send_modify(|answers| *answers += 1);
+    }
+
+    /// Whether a later message of a node has arrived than the one that it sent at this time.
+    pub(crate) fn is_overtaken(&self, number: u64, start: u64, sent_at: HybridTimestamp) -> bool {
+        let mut state = self.state.lock();
+        let Some(peer) = state.peers.get_mut(&number) else { return false };
+        let is_overtaken = peer.last_message.0 == start && sent_at <= peer.last_message.1;
+        if !is_overtaken {
+            peer.last_message = (start, sent_at);
+        }
+        is_overtaken
+    }
+
+    /// Up to when this node's writes have arrived at another one, or are on their way.
+    pub(crate) fn sent_to(&self, number: u64) -> HybridTimestamp {
+        let state = self.state.lock();
+        state.peers.get(&number).map_or(state.limit, |peer| peer.sent.map_or(peer.told, |sent| sent.until))
     }
 
     /// The name of a node, and up to when its writes are here.
@@ -283,6 +307,17 @@ impl Peers {
     pub(crate) fn with_gaps(&self) -> Vec<u64> {
         let state = self.state.lock();
         state.peers.iter().filter(|(_, peer)| peer.is_incomplete()).map(|(number, _)| *number).collect()
+    }
+
+    pub(crate) fn has_compared(&self, number: u64) -> bool {
+        self.state.lock().peers.get(&number).is_some_and(|peer| peer.cleared > 0)
+    }
+
+    /// Up to when one of these nodes has all writes of this one. If none of them is known here, up to when all known ones have.
+    pub(crate) fn confirmed_by_any(&self, numbers: &[u64]) -> HybridTimestamp {
+        let peers = &self.state.lock().peers;
+        let of_these = numbers.iter().filter_map(|number| Some(peers.get(number)?.confirmed)).max();
+        of_these.or_else(|| peers.values().map(|peer| peer.confirmed).min()).unwrap_or_default()
     }
 
     /// How often there was reason to think that something is missing that a node has.
@@ -362,69 +397,4 @@ impl Peers {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn at(time_ms: u64) -> HybridTimestamp {
-        HybridTimestamp::at(time_ms)
-    }
-
-    fn news(timestamp: HybridTimestamp) -> LocalWrite {
-        LocalWrite { table: 1, key: Some(b"k"[..].into()), timestamp, names: None }
-    }
-
-    #[test]
-    fn who_misses_a_stretch_gets_it_again() {
-        let peers = Peers::new(1);
-        peers.set(vec![(2, "n2".to_owned())]);
-        peers.add(vec![news(at(1)), news(at(2))], at(3));
-        let stretch = peers.stretch(2, 1).unwrap();
-        assert_eq!(peers.sending(2, 1, &stretch), HybridTimestamp::ZERO, "there are more");
-        assert!(peers.stretch(2, 1).is_none(), "one at a time");
-        peers.answered(2, HybridTimestamp::ZERO, false);
-        let stretch = peers.stretch(2, 9).unwrap();
-        assert_eq!((stretch.news.len(), peers.sending(2, 1, &stretch)), (1, at(3)));
-        peers.answered(2, at(3), false);
-        peers.add(vec![news(at(4))], at(5));
-        let stretch = peers.stretch(2, 9).unwrap();
-        assert_eq!((stretch.from, stretch.news.len()), (at(3), 1));
-        peers.sending(2, 1, &stretch);
-        peers.answered(2, HybridTimestamp::ZERO, false);
-        assert_eq!(peers.stretch(2, 9).unwrap().news.len(), 3);
-    }
-
-    #[test]
-    fn who_was_away_for_too_long_notices_what_he_was_not_told() {
-        let peers = Peers::new(1);
-        peers.set(vec![(2, "n2".to_owned())]);
-        let stretch = peers.stretch(2, 9).unwrap();
-        peers.sending(2, 0, &stretch);
-        peers.answered(2, stretch.until, false);
-        for time in 1..=200 {
-            peers.add(vec![news(at(time))], at(time + 1));
-        }
-        let stretch = peers.stretch(2, 9).unwrap();
-        assert!(stretch.from > at(100) && stretch.news[0].timestamp <= stretch.from, "{:?}", stretch.from);
-    }
-
-    #[test]
-    fn a_gap_is_noticed_and_closed() {
-        let peers = Peers::new(1);
-        peers.set(vec![(2, "n2".to_owned()), (3, "n3".to_owned())]);
-        peers.caught_up(2, at(10), &[(3, at(8))], peers.suspicions(2));
-        assert_eq!(peers.with_gaps(), [3]);
-        assert_eq!(peers.hear(2, (at(10), at(20)), at(1), false), at(20));
-        assert_eq!(peers.hear(2, (at(30), at(40)), at(1), false), at(20));
-        assert_eq!(peers.hear(2, (at(40), at(50)), at(1), false), at(20));
-        assert_eq!(peers.with_gaps(), [2, 3]);
-        peers.caught_up(2, at(35), &[], peers.suspicions(2));
-        assert_eq!(peers.heard(), [(2, at(50)), (3, at(8))]);
-        assert_eq!(peers.knows(), HybridTimestamp::ZERO, "nobody has been asked for what the third node had");
-        let before = peers.suspicions(3);
-        peers.suspect_all();
-        peers.caught_up(3, at(9), &[], before);
-        assert_eq!(peers.with_gaps(), [2, 3], "something came up while the third node was asked");
-        [2, 3].into_iter().for_each(|number| peers.caught_up(number, at(9), &[], peers.suspicions(number)));
-        assert_eq!((peers.knows(), peers.known_to_all()), (at(9), HybridTimestamp::ZERO));
-    }
-}
+mod tests;

@@ -32,7 +32,7 @@ pub(crate) struct Digests {
 
 /// Where a page of rows begins.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Cursor {
+pub(crate) struct Cursor {
     table: u32,
     /// `None`: the rows are done, and what is gone comes next, from this shard on, after this hash.
     rows: Option<Bound<Vec<u8>>>,
@@ -45,7 +45,7 @@ struct Cursor {
 pub(crate) struct Asked {
     #[serde(with = "serde_bytes")]
     buckets: Vec<u8>,
-    from: Option<Cursor>,
+    pub(crate) from: Option<Cursor>,
 }
 
 /// Some of them.
@@ -66,6 +66,11 @@ impl Digests {
 }
 
 impl Asked {
+    /// All keys, from the first on.
+    pub(crate) fn all() -> Self {
+        Self { buckets: vec![u8::MAX; BUCKETS / 8], from: None }
+    }
+
     fn has(&self, bucket: usize) -> bool {
         self.buckets.get(bucket / 8).is_some_and(|byte| byte >> (bucket % 8) & 1 == 1)
     }
@@ -105,6 +110,7 @@ fn digest(table: u32, row: &Row, parts: &Parts, settled: HybridTimestamp) -> u64
                     hash.iter().fold(1, |sum, field| sum ^ element(field.field(), field.value()))
                 }
                 Collection::Bag(bag) => bag.iter().fold(1, |sum, object| sum ^ element(object, &[])),
+                Collection::Set(set) => set.iter().fold(2, |sum, member| sum ^ element(member, &[])),
                 _ => 0,
             }
         }
@@ -140,11 +146,12 @@ impl EventualReplica {
     }
 
     pub(crate) fn page(&self, asked: &Asked) -> Page {
-        let (items, next) = self.items(asked);
+        let (items, next) = self.items(asked, Told::All);
         Page { now: self.clock.limit(self.store.now_ms()), items, next }
     }
 
-    fn items(&self, asked: &Asked) -> (Vec<u8>, Option<Cursor>) {
+    /// These parts of some of the keys that are asked for, and where the next ones begin.
+    pub(crate) fn items(&self, asked: &Asked, told: Told<'_>) -> (Vec<u8>, Option<Cursor>) {
         let tables = self.tables.load_full();
         let mut items = Vec::new();
         let first = asked.from.as_ref().map_or(0, |from| from.table);
@@ -157,7 +164,7 @@ impl EventualReplica {
                 items = append(&Item::Cleared { table: table.number(), timestamp: table.cleared() }, items);
             }
             let next;
-            (items, next) = self.page_of(table, cursor, asked, items);
+            (items, next) = self.page_of(table, cursor, asked, told, items);
             if next.is_some() {
                 return (items, next);
             }
@@ -171,6 +178,7 @@ impl EventualReplica {
         table: &Table,
         mut cursor: Cursor,
         asked: &Asked,
+        told: Told<'_>,
         mut items: Vec<u8>,
     ) -> (Vec<u8>, Option<Cursor>) {
         let is_asked = |key: &[u8]| asked.has(bucket_of(table.number(), key));
@@ -179,7 +187,7 @@ impl EventualReplica {
             let mut scan = Scan::new(Source::Rows, from, Bound::Unbounded, false);
             while let Ok(Some(page)) = scan.next_page(&self.store, &table.copy, None) {
                 for key in page.rows.iter().map(Row::key).filter(|key| is_asked(key)) {
-                    items = self.append_key(table, key, Told::All, items);
+                    items = self.append_key(table, key, told, items);
                     if items.len() >= LONG_MESSAGE {
                         cursor.rows = Some(Bound::Excluded(table.copy.position(key)));
                         return (items, Some(cursor));
@@ -196,7 +204,7 @@ impl EventualReplica {
                 gone.map(|(hash, gone)| (*hash, gone.key.clone())).collect();
             drop(shard);
             for (hash, key) in gone {
-                items = self.append_key(table, &key, Told::All, items);
+                items = self.append_key(table, &key, told, items);
                 if items.len() >= LONG_MESSAGE {
                     cursor.hash = Some(hash);
                     return (items, Some(cursor));
@@ -231,6 +239,12 @@ impl EventualReplica {
     #[must_use]
     pub fn repair_from(&self, peer: u64) -> Repair {
         Repair { peer, suspicions: self.peers.suspicions(peer), step: Step::Compare }
+    }
+
+    /// Whether this copy has got the rows of that one at least once.
+    #[must_use]
+    pub fn has_loaded_from(&self, peer: u64) -> bool {
+        self.peers.has_compared(peer)
     }
 
     /// The nodes from which something may be missing.

@@ -1,10 +1,13 @@
 //! Nodes that write at random, hear of each other late, twice or not at all, and must end equal.
 
+mod last_write;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mnemon_sim::{Random, Seed};
 use mnemon_store::group::EVENTUAL_GROUP;
+use mnemon_store::op::SetStep;
 use mnemon_store::{
     Cause, Clock, ExpireWhen, Expiry, Group, Kind, ManualClock, NewTable, Op, Outcome, Replica, Row, Scan,
     Store, StoreConfig, TableId, TableOptions, When,
@@ -43,7 +46,7 @@ impl Node {
     fn start(place: usize, start: u64, now_ms: u64) -> Self {
         let clock = Arc::new(ManualClock::at(now_ms));
         let store = Store::new(StoreConfig { shards: 2, ..StoreConfig::new(Box::new(clock.clone())) });
-        let engine = Arc::new(EventualReplica::new(store, number(place), start));
+        let engine = Arc::new(EventualReplica::new(store, number(place), format!("n{place}"), start));
         for (table, kind) in [(STRINGS, Kind::Set), (RECORDS, Kind::OrderedSet), (BAG, Kind::Bag)] {
             let new = NewTable {
                 name: table.to_string(),
@@ -107,7 +110,8 @@ fn elements(row: &Row) -> String {
     names.sort_unstable();
     let value = |name: &&[u8]| crate::change::value_of(Some(row), name).map(<[u8]>::to_vec);
     let shown = names.iter().map(|name| (String::from_utf8_lossy(name), value(name)));
-    format!("{:?}", shown.collect::<Vec<_>>())
+    let is_set = crate::change::is_set(Some(row));
+    format!("set: {is_set}, {:?}", shown.collect::<Vec<_>>())
 }
 
 fn put_until(key: &str, body: &str, expiry: Expiry) -> Op<'static> {
@@ -191,7 +195,10 @@ impl Cluster {
             };
             return (BAG, op);
         }
-        let op = match random.below(20) {
+        let op = match random.below(26) {
+            20..23 => Op::ChangeSet { key: key.into(), step: SetStep::Add(vec![name.into()]) },
+            23..25 => Op::ChangeSet { key: key.into(), step: SetStep::Remove(vec![name.into()]) },
+            25 => Op::ChangeSet { key: key.into(), step: SetStep::Pop { count: 1, seed: random.below(100) } },
             0..4 => put_until(&text, &value, expiry),
             4 => put_until(&text, "no number", expiry),
             5..7 => delete(&text),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use mnemon_store::bits::{BitStep, grown_len};
 use mnemon_store::collection::Collection;
+use mnemon_store::op::SetStep;
 use mnemon_store::{Cause, Expiry, Kind, Op, OpError, Outcome, Row, StoreError, TableId, Value, When};
 
 use crate::change::value_of;
@@ -27,7 +28,7 @@ enum Written<'o> {
     Elements,
     Deleted,
     Expiry,
-    /// These fields, or this object, and perhaps the time to live.
+    /// These fields or members, or this object, and perhaps the time to live.
     Some {
         names: Vec<&'o [u8]>,
         sets_expiry: bool,
@@ -47,13 +48,11 @@ pub(crate) fn check(table: TableId, op: &Op<'_>) -> Result<(), StoreError> {
     if relies_on_absence {
         return Err(StoreError::Eventual(table));
     }
-    let is_mergeable =
-        |collection: &Collection| matches!(collection, Collection::Hash(_) | Collection::Bag(_));
+    let is_mergeable = |collection: &Collection| {
+        matches!(collection, Collection::Hash(_) | Collection::Set(_) | Collection::Bag(_))
+    };
     match op {
-        Op::ChangeList { .. }
-        | Op::ChangeSet { .. }
-        | Op::ChangeSortedSet { .. }
-        | Op::ChangeStream { .. } => {
+        Op::ChangeList { .. } | Op::ChangeSortedSet { .. } | Op::ChangeStream { .. } => {
             return Err(StoreError::Unmergeable(table));
         }
         Op::PutCollection { collection, .. } if !is_mergeable(collection) => {
@@ -82,6 +81,7 @@ fn brought(op: &Op<'_>) -> usize {
         Op::FieldIncrement { field, .. } | Op::FieldIncrementFloat { field, .. } => {
             field.len() + LONGEST_NUMBER
         }
+        Op::ChangeSet { step: SetStep::Add(members), .. } => members.iter().map(|member| member.len()).sum(),
         // What is not valid is refused by the store.
         Op::Bits { steps, .. } if steps.iter().any(BitStep::writes) => grown_len(0, steps).unwrap_or(0),
         _ => 0,
@@ -98,7 +98,7 @@ fn length_after(row: Option<&Row>, op: &Op<'_>, earlier: Option<usize>) -> Resul
         Some(Value::Collection(collection)) => collection.memory(),
     });
     let length = match op {
-        Op::Append { .. } => present + brought(op),
+        Op::Append { .. } | Op::ChangeSet { .. } => present + brought(op),
         Op::Put { .. } if matches!(row.map(Row::value), Some(Value::Collection(Collection::Bag(_)))) => {
             present + brought(op)
         }
@@ -294,7 +294,7 @@ impl EventualReplica {
         &self,
         locked: &Locked<'_>,
         op: &'o Op<'_>,
-        outcome: &Outcome,
+        outcome: &'o Outcome,
         clock: u64,
     ) -> Option<Written<'o>> {
         // Whether an operation has written that may find nothing to do.
@@ -329,6 +329,14 @@ impl EventualReplica {
             }
             (Op::FieldDelete { fields, .. }, Outcome::Int(1..)) => {
                 some(fields.iter().map(|field| &**field).collect())
+            }
+            // As in a bag, a member that is there already is written again.
+            (Op::ChangeSet { step: SetStep::Add(members), .. }, _)
+            | (Op::ChangeSet { step: SetStep::Remove(members), .. }, Outcome::Int(1..)) => {
+                some(members.iter().map(|member| &**member).collect())
+            }
+            (Op::ChangeSet { .. }, Outcome::Elements(Some(taken))) if !taken.is_empty() => {
+                some(taken.iter().map(|member| &**member).collect())
             }
             (Op::FieldIncrementFloat { field, .. }, _) => some(vec![&**field]),
             (Op::Bits { steps, .. }, _) if !steps.iter().any(BitStep::writes) => return None,
@@ -373,7 +381,7 @@ impl EventualReplica {
         let count = row.as_ref().and_then(Row::as_collection).map_or(0, |collection| collection.len());
         if are_there && count == names.len() {
             // The row has been made of them: one timestamp is enough.
-            parts.elements.retain(|name, _| !names.contains(&&**name));
+            parts.elements.retain(|name, _| names.binary_search(&&**name).is_err());
             parts.rest = timestamp;
         } else {
             parts.elements.extend(names.iter().map(|name| (Box::from(*name), timestamp)));

@@ -296,6 +296,9 @@ pub struct Group {
     pub nodes: Vec<String>,
     /// Those of them that can be reached.
     pub up: Vec<String>,
+    /// Partitions among the tables that move next, each with the nodes that it will be on.
+    #[serde(default)]
+    pub moving: std::collections::BTreeMap<String, Vec<String>>,
 }
 
 /// `GET /api/v1/recovery`: what would be kept if the cluster went on with one of its nodes alone.

@@ -195,7 +195,7 @@ mod tests {
     fn tables_whose_only_copy_goes_are_named() {
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<String>>();
         let tables: Vec<String> = (0..11).map(|number| format!("t{number}")).collect();
-        let group = Group { tables, nodes: names(&["n2", "n3"]), up: names(&["n2"]) };
+        let group = Group { tables, nodes: names(&["n2", "n3"]), up: names(&["n2"]), moving: [].into() };
         let told = |name| risks(&nodes(&[None; 3]), std::slice::from_ref(&group), 0, name);
         assert!(told("n3").is_empty());
         assert!(told("n2")[0].contains("t0, t1, t2, t3, t4, t5, t6, t7 and 3 more"), "{:?}", told("n2"));

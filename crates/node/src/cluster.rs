@@ -7,8 +7,10 @@ mod alarms;
 mod balancing;
 mod client_ports;
 mod conditions;
+mod copies;
 mod discovering;
 mod eventual;
+mod forwarding;
 mod founding;
 mod group_links;
 mod groups;
@@ -28,6 +30,7 @@ mod service;
 mod sightings;
 mod splits;
 mod status;
+mod stopping;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -47,9 +50,10 @@ use crate::cluster_settings::{ClusterSettings, DIRECTORY, FOREIGN_DIRECTORY, mul
 use crate::disc::{Disc, random_uuid};
 use crate::error::NodeError;
 use balancing::REPLACE_AFTER;
+use copies::{Copies, close_all};
 use discovering::Beacon;
 use group_links::GroupCopy;
-use groups::{Copies, GroupController, close_all};
+use groups::GroupController;
 use joining::{Entering, enter};
 use leaving::notice_removal;
 use names::ClusterNames;
@@ -87,17 +91,17 @@ async fn look(
 }
 
 /// Keeps the groups of some nodes from when this one is a member, and hands partitions on.
-async fn keep_groups(
-    controller: GroupController,
-    mut member: watch::Receiver<Option<Arc<RaftReplica>>>,
-    replace_after: Duration,
-) {
+async fn keep_groups(controller: GroupController, mut member: watch::Receiver<Option<Arc<RaftReplica>>>) {
     let main = match member.wait_for(Option::is_some).await {
         Ok(main) => main.clone(),
         Err(_) => return,
     };
     if let Some(main) = main {
-        tokio::join!(controller.clone().keep(main.clone()), controller.balance(main, replace_after));
+        tokio::join!(
+            controller.clone().keep(main.clone()),
+            controller.clone().replicate_eventual(main.clone()),
+            controller.balance(main)
+        );
     }
 }
 
@@ -213,12 +217,12 @@ impl Cluster {
         let usual = Timing::default();
         let patience = settings.quorum_wait.unwrap_or(usual.patience);
         let timing = Timing { snapshot_bytes, patience, ..usual };
-        let replace_after = settings.replace_after.unwrap_or(REPLACE_AFTER);
         let controller = GroupController {
             peers: peers.clone(),
             copies: copies.clone(),
             catalog: catalog.clone(),
             timing,
+            replace_after: settings.replace_after.unwrap_or(REPLACE_AFTER),
             started: tokio::time::Instant::now(),
         };
         let tables = Arc::new(ClusterTables { controller: controller.clone() });
@@ -247,8 +251,7 @@ impl Cluster {
             tokio::spawn(enter(entering)),
             tokio::spawn(look(Arc::downgrade(&peers), copies.clone(), member.clone(), splits.clone())),
             tokio::spawn(notice_removal(Arc::downgrade(&peers), member.clone(), tell.clone())),
-            tokio::spawn(keep_groups(controller, member.clone(), replace_after)),
-            tokio::spawn(eventual::spread(Arc::downgrade(&peers), member.clone())),
+            tokio::spawn(keep_groups(controller.clone(), member.clone())),
         ];
         tasks.extend(answering.map(tokio::spawn));
         let status = ClusterStatus {
@@ -258,6 +261,7 @@ impl Cluster {
             copies,
             catalog: catalog.clone(),
             peers,
+            controller,
             splits,
             lab: settings.lab,
             start: settings.start_command,
@@ -338,9 +342,11 @@ impl Cluster {
         }
     }
 
-    /// Has another node lead, if this one does.
+    /// Gives other nodes what would end with this one, and has them lead where it does.
     pub(crate) async fn hand_over(&self) {
-        eventual::tell_all(&self.status.peers).await;
+        if *self.status.state.borrow() == State::In {
+            self.status.controller.hand_on_only_copies().await;
+        }
         for copy in self.status.copies.all() {
             hand_over(&copy).await;
         }
@@ -348,6 +354,9 @@ impl Cluster {
 
     /// Ends the node's part. The members go on without it.
     pub(crate) async fn shutdown(mut self) {
+        if let Some(replicas) = self.status.peers.eventual.get() {
+            replicas.flush().await;
+        }
         self.tasks.iter().for_each(JoinHandle::abort);
         let copies = self.status.copies.clone();
         if let Err(stopped) = tokio::task::spawn_blocking(move || close_all(&copies)).await {

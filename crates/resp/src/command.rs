@@ -49,7 +49,7 @@ mod table_row;
 mod table_schema;
 mod table_transform;
 mod table_wait;
-mod transaction;
+pub(crate) mod transaction;
 
 pub(crate) use channel::channel_ended;
 pub(crate) use client::{command_code, command_name};

@@ -72,8 +72,8 @@ impl Session {
     /// The answer to a command on tables that other nodes have and this one has not; `None`: it runs here.
     #[cold]
     pub(crate) fn forward(&mut self, command: &Command, args: Args<'_>) -> Option<Execution> {
-        if command.name == "t.backup" {
-            // What it names first is the backup.
+        if matches!(command.name, "t.backup" | "t.conflicts") {
+            // The first names a backup, and the second asks for what this node has seen.
             return None;
         }
         let catalog = self.host().catalog.clone();
@@ -174,6 +174,10 @@ impl Host {
         }
         let mut answer = session.answer(args).await;
         for args in &behind {
+            if answer.is_error() {
+                // It says more than `EXECABORT` would, as that the partition has just moved.
+                break;
+            }
             answer = session.answer(args.as_args()).await;
         }
         Some(answer.to_bytes(version))

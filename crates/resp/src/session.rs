@@ -16,6 +16,7 @@ mod lookups;
 mod moves;
 mod overlay;
 mod partition_transactions;
+mod partition_watches;
 mod partitioned_tables;
 mod partitions;
 mod rejected_commands;

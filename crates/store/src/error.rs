@@ -101,7 +101,7 @@ pub enum StoreError {
     Eventual(TableId),
     /// The table is written by each node at any time, and there is no rule by which such values would merge.
     #[error(
-        "table {0:?} is written by all nodes at once, which lists, sets and sorted sets cannot be; keep them in a database whose \
+        "table {0:?} is written by all nodes at once, which lists, sorted sets and streams cannot be; keep them in a database whose \
          copies agree"
     )]
     Unmergeable(TableId),

@@ -203,7 +203,9 @@ fn way_out_of(name: &str) -> &'static str {
 
 impl TableError {
     /// Refuses what needs all nodes to agree, for a table that each writes by itself.
-    pub(crate) fn eventual(table: &str) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn eventual(table: &str) -> Self {
         let cause = "each node writes it at any time, so nothing can rely on what was read or absent before, nor change its schema; take a \
                      table with consistency strong";
         Self::Unsupported { table: table.to_owned(), cause }

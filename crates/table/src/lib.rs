@@ -32,9 +32,10 @@ pub use backup_handler::{BackupHandler, BackupRefused, BackupTaken, TakingBackup
 pub use batch::epoch_checks;
 pub use catalog::TableChange;
 pub use catalog::{
-    BulkLoad, Catalog, CatalogSnapshot, CopyChange, DATABASES, DefaultStorage, GroupPlace, PARTITIONS_MAX,
-    Pages, PartitionLayout, Partitioned, Placer, Placing, SLOTS, StorageController, TableSnapshot,
-    check_whole, database_number, is_partition, partition_number, slot, table_of_partition,
+    BulkLoad, Catalog, CatalogSnapshot, CopyChange, DATABASES, DefaultStorage, EventualPartition, GroupPlace,
+    PARTITIONS_MAX, Pages, PartitionLayout, PartitionReplica, Partitioned, Placer, Placing, SLOTS,
+    StorageController, TableSnapshot, check_whole, database_number, is_partition, partition_number, slot,
+    table_of_partition,
 };
 pub use error::TableError;
 pub use feed::{DEFAULT_QUEUE, Detail, Event, Subscription};

@@ -28,7 +28,22 @@ pub(super) fn list_groups(groups: &[Group]) -> String {
             group.nodes.iter().filter(|node| !group.up.contains(node)).map(String::as_str).collect();
         vec![shown(group.tables.iter()), group.nodes.join(", "), absent.join(", ")]
     });
-    table(&["tables", "nodes", "not reached"], rows)
+    table(&["tables", "nodes", "not reached"], rows) + &list_moves(groups)
+}
+
+/// Nothing while no partition is about to move.
+fn list_moves(groups: &[Group]) -> String {
+    let mut rows = Vec::new();
+    for Group { nodes, moving, .. } in groups {
+        rows.extend(
+            moving.iter().map(|(partition, to)| vec![partition.clone(), nodes.join(", "), to.join(", ")]),
+        );
+    }
+    if rows.is_empty() {
+        String::new()
+    } else {
+        format!("\n{}", table(&["moves next", "from", "to"], rows.into_iter()))
+    }
 }
 
 /// Tables by name. Partitions are counted: `-o json` has their names.

@@ -75,6 +75,12 @@ impl Cluster {
         drop(self.nodes[at].take().map(Running::stop));
     }
 
+    /// Stops a node in good order.
+    pub(crate) fn stop(&mut self, at: usize) {
+        self.node(at).signal("TERM");
+        drop(self.nodes[at].take().map(Running::end));
+    }
+
     /// Starts a killed node at its old address, which is all that it has to be told.
     pub(crate) fn restart(&mut self, at: usize) {
         self.restart_all(&[at]);
@@ -470,4 +476,7 @@ fn clients_hear_of_nodes_that_come_and_go() {
     assert!(["stopped", "silent"].contains(&down["reason"].as_str().unwrap()), "{down}");
     cluster.restart(1);
     assert_eq!(next(), serde_json::json!({ "event": "up", "node": "n2" }));
+    crate::partitions::ctl(&cluster, 1, &["leave"]);
+    assert_eq!(next(), serde_json::json!({ "event": "leaving", "node": "n2" }));
+    assert_eq!(next()["event"], "down");
 }

@@ -5,6 +5,10 @@ use std::collections::HashMap;
 use redis::{Connection, FromRedisValue, Value};
 
 use crate::cluster::{Cluster, ask, refusal};
+use crate::data::place;
+use crate::nemesis::faults::{self, Machine};
+use crate::partitioned_tables::size;
+use crate::partitions::ctl;
 use crate::process::wait_until;
 
 /// More keys than one message holds.
@@ -26,7 +30,7 @@ fn time_us(client: &mut Connection) -> u64 {
     seconds * 1_000_000 + us
 }
 
-fn wait_for(client: &mut Connection, words: &[&str], expected: &str) {
+pub(crate) fn wait_for(client: &mut Connection, words: &[&str], expected: &str) {
     wait_until(|| ask::<Option<String>>(client, words).is_ok_and(|got| got.as_deref() == Some(expected)));
 }
 
@@ -71,11 +75,13 @@ fn every_node_writes_a_database_through_splits_and_restarts() {
         wait_until(|| ask::<usize>(client, &["EXISTS", "of0"]).unwrap() == 0);
     }
 
-    // What was lost to a later write is told where that was made.
+    // What was lost to a later write is told by one of the two nodes.
     let mut lost = HashMap::new();
     wait_until(|| {
-        lost = conflicts(&mut clients[0]);
-        lost["count"] == Value::Int(1)
+        [0, 2].into_iter().any(|at| {
+            lost = conflicts(&mut clients[at]);
+            lost["count"] == Value::Int(1)
+        })
     });
     let Value::Array(latest) = &lost["latest"] else { panic!("{lost:?}") };
     let fact = HashMap::<String, Value>::from_redis_value(latest[0].clone()).unwrap();
@@ -100,15 +106,13 @@ fn every_node_writes_a_database_through_splits_and_restarts() {
     // What relies on a state that all would have to agree on is refused, and says why.
     let cause = refusal(&mut back, &["SET", "lock", "me", "NX"]);
     assert!(cause.contains("each node writes it"), "{cause}");
-    ask::<()>(&mut back, &["WATCH", "place"]).unwrap();
-    ask::<()>(&mut back, &["MULTI"]).unwrap();
-    ask::<()>(&mut back, &["SET", "place", "new"]).unwrap();
-    let cause = refusal(&mut back, &["EXEC"]);
+    assert!(refusal(&mut back, &["RPUSH", "list", "a"]).contains(r#""db3""#));
+    let cause = refusal(&mut back, &["WATCH", "place"]);
     assert!(cause.contains("each node writes it"), "{cause}");
 }
 
 #[test]
-fn a_table_that_every_node_writes_is_made_and_dropped_everywhere() {
+fn a_table_that_every_node_writes_is_made_dropped_and_restored_everywhere() {
     let mut cluster = Cluster::found("eventual-table", &[]);
     cluster.join();
     let mut clients: Vec<Connection> = (0..2).map(|at| cluster.client(at)).collect();
@@ -130,8 +134,35 @@ fn a_table_that_every_node_writes_is_made_and_dropped_everywhere() {
         });
     }
     assert!(refusal(&mut clients[1], &["T.ADDINDEX", "seen", "times"]).contains("each node writes it"));
+    ctl(&cluster, 0, &["backup", "create", "both"]);
+    ask::<()>(&mut clients[0], &["T.DELETE", "seen", "ada"]).unwrap();
+    ctl(&cluster, 0, &["restore", "both"]);
+    assert_eq!(size(&mut clients[0], "seen"), Some(2));
     ask::<()>(&mut clients[1], &["T.DROP", "seen"]).unwrap();
     for client in &mut clients {
         assert!(refusal(client, &["T.INFO", "seen"]).contains("no table"));
     }
+    ctl(&cluster, 0, &["restore", "both"]);
+    wait_until(|| size(&mut clients[1], "seen") == Some(2));
+    ask::<Value>(&mut clients[1], &["T.CONFLICTS", "seen"]).expect("it is eventual again");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_node_whose_clock_is_an_hour_ahead_dates_its_writes_by_the_time_of_the_cluster() {
+    let place = place("eventual-clock");
+    std::fs::create_dir_all(&place).unwrap();
+    faults::build(&place);
+    let machines = ["n1", "n2"].map(|name| Machine::new(&place.join(name)));
+    machines[1].set_clock_ahead(3_600);
+    let mut cluster = Cluster::found_in(place, &[], faults::environment);
+    cluster.join();
+    ask::<()>(&mut cluster.client(0), &["T.PLACE", "db3", "CONSISTENCY", "eventual"]).unwrap();
+    let (mut right, mut ahead) = (client(&cluster, 0), client(&cluster, 1));
+    assert!(time_us(&mut ahead) > time_us(&mut right) + 3_000_000_000);
+    ask::<()>(&mut ahead, &["SET", "k", "first", "EX", "600"]).unwrap();
+    wait_for(&mut right, &["GET", "k"], "first");
+    assert!((500..=601).contains(&ask::<u64>(&mut right, &["TTL", "k"]).unwrap()));
+    ask::<()>(&mut right, &["SET", "k", "second", "EX", "600"]).unwrap();
+    wait_for(&mut ahead, &["GET", "k"], "second");
 }

@@ -16,6 +16,8 @@ mod deploy;
 mod erlang;
 #[cfg(unix)]
 mod eventual;
+#[cfg(unix)]
+mod eventual_partitions;
 mod fetch;
 mod full;
 #[cfg(unix)]

@@ -5,7 +5,7 @@
 //! `MNEMON_NEMESIS_ROUNDS` says how often something happens (10 unless told otherwise; `just nemesis N`), `MNEMON_NEMESIS_SEED` repeats a run's
 //! choices.
 
-mod faults;
+pub(crate) mod faults;
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
@@ -23,9 +23,12 @@ use crate::nemesis::faults::Machine;
 use crate::process::wait_until;
 
 const NODES: usize = 3;
-const WRITERS: usize = 4;
+const WRITERS: usize = 6;
 const READERS: usize = 3;
 const SMALL_DISC: usize = 1;
+/// A table that all nodes have in RAM only.
+const IN_RAM: &str = "register:4";
+const ONLY_MEMBER: &str = "redis.call('DEL', KEYS[1]) return redis.call('SADD', KEYS[1], ARGV[1])";
 
 /// A key that one writer sets to 1, 2, 3, … Each has a value of another type.
 #[derive(Default)]
@@ -68,6 +71,8 @@ impl World {
                 0 => cmd("SET").arg(&key).arg(value).query::<()>(client),
                 1 => cmd("LPUSH").arg(&key).arg(value).query(client),
                 2 => cmd("ZADD").arg(&key).arg(value).arg("member").query(client),
+                4 => cmd("T.WRITE").arg(IN_RAM).arg(format!("[1,{value}]")).query(client),
+                5 => cmd("EVAL").arg(ONLY_MEMBER).arg(1).arg(&key).arg(value).query(client),
                 _ => cmd("XADD").arg(&key).arg(&["MAXLEN", "9", "*", "value"]).arg(value).query(client),
             };
             match &answer {
@@ -150,6 +155,8 @@ fn read_of(writer: usize) -> Cmd {
         0 => ("GET", &[]),
         1 => ("LINDEX", &["0"]),
         2 => ("ZSCORE", &["member"]),
+        4 => ("T.READ", &["1"]),
+        5 => ("SMEMBERS", &[]),
         _ => ("XREVRANGE", &["+", "-", "COUNT", "1"]),
     };
     let mut read = cmd(name);
@@ -161,7 +168,10 @@ fn read_of(writer: usize) -> Cmd {
 fn last_of(answer: &Value) -> u64 {
     match answer {
         Value::Array(values) => values.last().map_or(0, last_of),
-        Value::BulkString(text) => String::from_utf8_lossy(text).parse().expect("a number"),
+        Value::BulkString(text) => {
+            let value: serde_json::Value = serde_json::from_slice(text).expect("a number or a record");
+            value.get("val").unwrap_or(&value).as_u64().expect("a number")
+        }
         _ => 0,
     }
 }
@@ -240,6 +250,8 @@ impl Storm {
         cluster.join();
         cluster.join();
         ask::<()>(&mut cluster.client(0), &["T.PLACE", "db1", "COPIES", "n1,n2"]).expect("all are there");
+        ask::<()>(&mut cluster.client(0), &["T.CREATE", IN_RAM, "STORAGE", "ram", "COPIES", "all"])
+            .expect("all are there");
         Self { cluster, machines, small_disc: small_disc.ok() }
     }
 

@@ -77,9 +77,6 @@ fn a_divided_database_is_used_from_all_nodes_and_goes_with_them() {
         assert_eq!(ask::<usize>(client, &["INCR", "{u}a"]).unwrap(), 2);
         assert!(refusal(client, &["MSET", "a", "1", "b", "2"]).contains("different partitions"));
         assert_eq!(ask::<usize>(client, &["DEL", "{u}a", "{u}b", "{u}h", "none"]).unwrap(), 3);
-        ask::<()>(client, &["MULTI"]).unwrap();
-        assert!(refusal(client, &["SET", "a", "1"]).contains("partitioned"));
-        assert!(refusal(client, &["EXEC"]).contains("discarded"));
     }
     // One behind the other, as pipelines have it.
     let mut pipeline = redis::pipe();
@@ -124,6 +121,87 @@ fn a_divided_database_is_used_from_all_nodes_and_goes_with_them() {
 }
 
 #[test]
+fn transactions_and_watches_hold_within_a_partition_from_any_node() {
+    let mut cluster = Cluster::found("divided_transactions", &[]);
+    cluster.join();
+    ask::<()>(&mut cluster.client(0), &["T.PLACE", "db1", "PARTITIONS", "4", "COPIES", "1"]).unwrap();
+    // One of the two nodes has the keys, and the other one forwards.
+    for at in 0..2 {
+        let (mut one, mut other) = (client(&cluster, at), client(&cluster, 1 - at));
+        let script = format!("return redis.call('INCRBY', KEYS[1], 10) -- known to node {at}");
+        let script: String = ask(&mut one, &["SCRIPT", "LOAD", &script]).unwrap();
+        let mut all = redis::pipe();
+        all.atomic().ping().set("{u}a", 1).ignore().cmd("EVALSHA").arg(&script).arg(1).arg("{u}a");
+        let answers: (String, u64, Option<u64>) = all.get("{u}none").query(&mut one).unwrap();
+        assert_eq!(answers, ("PONG".to_owned(), 11, None));
+
+        let increment = |client: &mut Connection| -> Option<(u64,)> {
+            redis::pipe().atomic().incr("{u}a", 1).query(client).unwrap()
+        };
+        ask::<()>(&mut one, &["WATCH", "{u}a", "{u}none"]).unwrap();
+        assert_eq!(increment(&mut one), Some((12,)));
+        ask::<()>(&mut one, &["WATCH", "{u}a"]).unwrap();
+        assert_eq!(increment(&mut other), Some((13,)));
+        ask::<()>(&mut one, &["WATCH", "{u}a"]).unwrap();
+        assert_eq!(increment(&mut one), None, "the first WATCH counts");
+        ask::<()>(&mut one, &["WATCH", "{u}none"]).unwrap();
+        redis::pipe().set("{u}none", 1).del("{u}none").exec(&mut other).unwrap();
+        assert_eq!(increment(&mut one), None, "the key was there in between");
+        assert_eq!(increment(&mut one), Some((14,)), "EXEC ends the watches");
+
+        assert!(refusal(&mut one, &["WATCH", "a", "b"]).contains("one partition"));
+        for elsewhere in [&["SET", "b", "1"][..], &["DBSIZE"], &["SELECT", "0"], &["MOVE", "a", "0"]] {
+            ask::<()>(&mut one, &["MULTI"]).unwrap();
+            ask::<()>(&mut one, &["SET", "a", "1"]).unwrap();
+            assert!(refusal(&mut one, elsewhere).contains("one partition"), "{elsewhere:?}");
+            assert!(refusal(&mut one, &["EXEC"]).contains("discarded"));
+        }
+        assert_eq!(ask::<usize>(&mut one, &["DBSIZE"]).unwrap(), 1);
+    }
+}
+
+#[test]
+fn a_rolling_restart_under_load_empties_no_cache_with_one_copy() {
+    let mut cluster = Cluster::found("divided_rolling", &[]);
+    cluster.join();
+    cluster.join();
+    let place = ["T.PLACE", "db1", "PARTITIONS", "6", "COPIES", "1", "STORAGE", "ram"];
+    ask::<()>(&mut cluster.client(0), &place).unwrap();
+    let mut written = 0;
+    for at in 0..3 {
+        let mut writer = client(&cluster, (at + 1) % 3);
+        std::thread::scope(|scope| {
+            let restart = scope.spawn(|| {
+                cluster.stop(at);
+                cluster.restart(at);
+            });
+            while !restart.is_finished() {
+                // A write whose outcome is not known is made again.
+                written += usize::from(ask::<()>(&mut writer, &["SET", &written.to_string(), "v"]).is_ok());
+            }
+        });
+    }
+    let mut reader = client(&cluster, 0);
+    ask::<()>(&mut reader, &["SET", &written.to_string(), "v"]).unwrap();
+    assert!(written > 50, "{written}");
+    assert_eq!(ask::<usize>(&mut reader, &["DBSIZE"]).unwrap(), written + 1);
+}
+
+#[test]
+fn a_partitioned_database_is_followed_from_any_node() {
+    let mut cluster = Cluster::found("divided_followed", &[]);
+    cluster.join();
+    ask::<()>(&mut cluster.client(0), &["T.PLACE", "db1", "PARTITIONS", "2", "COPIES", "1"]).unwrap();
+    let mut follower = cluster.client(1);
+    ask::<Value>(&mut follower, &["T.SUBSCRIBE", "db1"]).unwrap();
+    for key in ["{a}one", "{b}other"] {
+        ask::<()>(&mut client(&cluster, 0), &["SET", key, "v"]).unwrap();
+        let event = format!("{:?}", follower.recv_response().unwrap());
+        assert!(event.contains(key), "{event}");
+    }
+}
+
+#[test]
 fn a_partitioned_database_cannot_be_dropped() {
     let mut cluster = Cluster::found("divided_dropped", &[]);
     cluster.join();
@@ -138,7 +216,7 @@ fn a_partitioned_database_cannot_be_dropped() {
 }
 
 /// Runs `mnemon ctl` against a node. Gives what it prints.
-fn ctl(cluster: &Cluster, at: usize, words: &[&str]) -> String {
+pub(crate) fn ctl(cluster: &Cluster, at: usize, words: &[&str]) -> String {
     let target = cluster.node(at).http();
     let done = finished(binary().arg("ctl").args(words).args(["--connect", &target]));
     let (told, failed) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
@@ -212,6 +290,7 @@ fn partitions_on_disc_are_there_after_a_restart_of_all_nodes_and_leave_with_a_no
     assert_eq!(ask::<usize>(&mut first, &["DBSIZE"]).unwrap(), KEYS);
     let facts: std::collections::HashMap<String, String> = ask(&mut first, &["T.INFO", "db1"]).unwrap();
     assert_eq!((facts["partitions"].as_str(), facts["size"].as_str()), ("6", "600"));
+    assert!(facts["risk"].starts_with("one copy"), "{facts:?}");
 }
 
 #[test]

@@ -9,6 +9,7 @@ async function main() {
   assert.deepEqual(await client.mget('{tag}a', '{tag}b'), ['1', null]);
   assert.deepEqual(await client.pipeline().incr('{tag}a').get('{tag}a').exec(), [[null, 2], [null, '2']]);
   assert.equal(await client.del('{tag}a'), 1);
+  console.log('ready');
 
   let ended = false;
   process.stdin.on('end', () => { ended = true; }).resume();

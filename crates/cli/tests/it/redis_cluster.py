@@ -10,9 +10,15 @@ client.mset_nonatomic({'x': 1, 'y': 2})
 assert client.mget_nonatomic('x', 'y', 'none') == ['1', '2', None]
 client.hset('h', 'f', 'v')
 assert client.hgetall('h') == {'f': 'v'}
+with client.lock('lock', timeout=60):
+    assert not client.lock('lock').acquire(blocking=False)
+client.mset_nonatomic({f'scanned:{number}': 1 for number in range(100)})
+assert len(set(client.scan_iter('scanned:*', count=1000))) == 100
+assert not client.get_replicas()
 client.set('{tag}a', 1, ex=1000)
 assert client.mget('{tag}a', '{tag}b') == ['1', None]
 assert client.delete('x', 'y', 'h', '{tag}a') == 4
+print('ready', flush=True)
 
 ended = threading.Event()
 threading.Thread(target=lambda: (sys.stdin.read(), ended.set()), daemon=True).start()

@@ -1,10 +1,12 @@
 //! Clients that speak to clusters of Redis, while nodes come and go.
 
+use std::io::Read as _;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use redis::Connection;
+use redis::cluster::ClusterClient;
+use redis::{Commands as _, Connection};
 
 use crate::cluster::{Cluster, ask, refusal};
 use crate::process::wait_until;
@@ -51,7 +53,10 @@ fn clients() -> Vec<Command> {
 fn start(mut client: Command, port: u16) -> Child {
     let client =
         client.arg(port.to_string()).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    client.spawn().expect("the client starts")
+    let mut client = client.spawn().expect("the client starts");
+    // It says when its first checks are done, which need all nodes. Why it has not is told when it is finished.
+    drop(client.stdout.as_mut().expect("it is piped").read(&mut [0]));
+    client
 }
 
 /// Ends the writes of a client, and waits until it has read everything.
@@ -86,12 +91,18 @@ fn clients_of_redis_cluster_go_on_through_a_kill_and_a_join() {
         let shown: String = ask(own, &["CLUSTER", "NODES"]).expect("a list");
         shown.lines().count() == nodes
     };
-    wait_until(|| knows_all(&mut own, 3));
+    ask::<()>(&mut own, &["ASKING"]).unwrap();
+    ports[..3].iter().for_each(|port| wait_until(|| knows_all(&mut cluster_client(*port), 3)));
 
     let running: Vec<Child> = clients().into_iter().map(|client| start(client, ports[0])).collect();
-    let mut size = 0;
+    let mut rust = ClusterClient::new([("127.0.0.1", ports[0])]).unwrap().get_connection().unwrap();
+    let (mut size, mut written) = (0, 0);
     let mut grows = |cluster: &Cluster| {
         // All of them write, and go on.
+        for key in written..written + 50 {
+            wait_until(|| rust.set::<_, _, ()>(format!("rust:{key}"), key).is_ok());
+        }
+        written += 50;
         wait_until(|| {
             ask::<usize>(&mut cluster.client(0), &["DBSIZE"])
                 .is_ok_and(|now| now > size + 200 || running.is_empty())
@@ -106,6 +117,7 @@ fn clients_of_redis_cluster_go_on_through_a_kill_and_a_join() {
     wait_until(|| knows_all(&mut own, 3));
     grows(&cluster);
     running.into_iter().for_each(finish);
+    (0..written).for_each(|key| assert_eq!(rust.get::<_, usize>(format!("rust:{key}")).unwrap(), key));
 }
 
 fn cluster_client(port: u16) -> Connection {

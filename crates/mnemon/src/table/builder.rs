@@ -172,7 +172,7 @@ impl<T> TableBuilder<T> {
     }
 
     /// Whether the nodes agree on each write, as they do by default, or each writes by itself at any time. With [`Consistency::Eventual`] all
-    /// nodes have the table, in RAM, and it takes writes whatever the network does. Nothing can rely on what was read: transactions that read
+    /// nodes have the table, or some have each of its [partitions](Self::partitioned), in RAM, and it takes writes whatever the network does. Nothing can rely on what was read: transactions that read
     /// it, `insert_new` and changes of its schema are refused.
     pub fn consistency(self, consistency: Consistency) -> Self {
         self.with(|schema| schema.consistency(consistency))

@@ -63,12 +63,16 @@ impl ClusterTables {
         };
         let (numbers, nodes): (Vec<u128>, Vec<ClusterNode>) =
             self.controller.copies.members().iter().filter_map(shown).unzip();
-        let placed = self.placed();
+        let mut firsts = vec![0_usize; nodes.len()];
         let holders = |table: &String| {
             let group = self.controller.catalog.group_of(table);
-            let holders = group.and_then(|group| placed.get(&group)).map(|placed| placed.nodes.as_slice());
+            let holders = group.and_then(|group| self.controller.nodes_of(group));
             let place = |node: &u128| numbers.iter().position(|known| known == node);
-            holders.unwrap_or_default().iter().filter_map(place).collect()
+            let mut holders: Vec<usize> = holders.unwrap_or_default().iter().filter_map(place).collect();
+            // Clients ask the first one, so the nodes take turns at being that.
+            holders.sort_by_key(|place| firsts[*place]);
+            holders.first().into_iter().for_each(|place| firsts[*place] += 1);
+            holders
         };
         ClusterMap { nodes, holders: tables.iter().map(holders).collect() }
     }

@@ -6,6 +6,7 @@ use mnemon_cluster::NodeId;
 use mnemon_http::api::{Alarm, Severity};
 use mnemon_replica::Member;
 
+use super::eventual::EventualReplicas;
 use super::peers::Absence;
 use super::status::ClusterStatus;
 
@@ -34,9 +35,17 @@ impl ClusterStatus {
                 ..Alarm::default()
             });
         }
+        if let Some(by_ms) = self.peers.eventual.get().and_then(EventualReplicas::ahead_ms) {
+            alarms.push(Alarm {
+                name: "clock_ahead".to_owned(),
+                text: format!("this node dates its writes to eventual tables {} s ahead, and other nodes refuse them", by_ms / 1_000),
+                severity: Severity::Critical,
+                cure: "Set its clock. The writes arrive when their time has come; a restart of this node gives them up.".to_owned(),
+                ..Alarm::default()
+            });
+        }
         let all = self.catalog.everything_partitioned().into_iter();
-        // One copy is what caches in RAM are best made with.
-        let single = all.filter(|(_, of)| of.partition_layout.copies == 1 && !of.partition_layout.in_ram);
+        let single = all.filter(|(_, of)| of.partition_layout.copies == 1);
         alarms.extend(one_copy(&single.map(|(name, _)| name).collect::<Vec<_>>()));
         alarms
     }
@@ -96,7 +105,7 @@ impl ClusterStatus {
     }
 }
 
-/// That tables on disc have one copy of each partition: one alarm for all, as there may be thousands.
+/// That tables have one copy of each partition: one alarm for all, as there may be thousands.
 fn one_copy(names: &[String]) -> Option<Alarm> {
     let first = names.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
     let text = match names.len() {
@@ -113,7 +122,7 @@ fn one_copy(names: &[String]) -> Option<Alarm> {
         name: "one_copy".to_owned(),
         subject: "tables".to_owned(),
         text,
-        cure: "Leave it so for what can be made again. T.PLACE with COPIES 2 or more is for what cannot."
+        cure: "For a cache that can be filled again, acknowledge or clear this alarm. Partition other tables with COPIES 2 or more."
             .to_owned(),
         ..Alarm::default()
     })

@@ -1,185 +1,170 @@
-//! Carries what is written to the tables that every node writes by itself: each node tells each other one.
+//! This node's replicas of eventual tables: one for the tables of all nodes, and one for each partition that it has.
+//!
+//! What must stay true: they date writes by the cluster's time, which the group of all nodes measures over its links. So they talk to no other
+//! node before that time is known, or has been waited for.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Weak};
+mod moving;
+mod partitions;
+mod replication;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use mnemon_eventual::{EventualReplica, Told};
-use mnemon_replica::RaftReplica;
-use mnemon_store::Group as _;
-use tokio::sync::watch;
-use tokio::task::{AbortHandle, JoinSet, spawn_blocking};
+use mnemon_cluster::NodeId;
+use mnemon_eventual::EventualReplica;
+use mnemon_replica::{GroupClock, Member, RaftReplica};
+use mnemon_store::{Group as _, Replica as _, Store};
+use mnemon_table::Catalog;
+use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::groups::GroupController;
 use super::peers::Peers;
-use super::service::{Reply, Request, decode, encode};
+use super::service::Reply;
+use crate::disc::random_uuid;
+use partitions::LocalPartition;
+pub(super) use partitions::PartitionRequest;
+use replication::{Remote, Replication, Route};
 
-const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// After a node has not answered, or while it cannot be reached.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How often nodes tell each other how much they know while one of them waits for that.
-const TELL_EVERY: Duration = Duration::from_secs(1);
-/// How often all rows are compared, though nothing is known to be missing.
-const COMPARE_EVERY: Duration = Duration::from_secs(600);
+/// How long a node that starts waits to hear the cluster's time. Without a majority it goes by its own.
+const TIME_WITHIN: Duration = Duration::from_secs(5);
 /// How long a node that starts waits for the rows of the others.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(60);
 /// How long one that stops waits until the others have its last writes.
 const TELL_ALL_WITHIN: Duration = Duration::from_secs(2);
+/// For how long a refusal of this node's timestamps counts. While the cause lasts there is one each second.
+const REFUSAL_COUNTS: Duration = Duration::from_secs(3);
 
-/// Tells all members, as they come and go, and asks them for what is missing here.
-pub(super) async fn spread(peers: Weak<Peers>, mut member: watch::Receiver<Option<Arc<RaftReplica>>>) {
-    let main = match member.wait_for(Option::is_some).await {
-        Ok(main) => main.clone(),
-        Err(_) => return,
-    };
-    let eventual = peers.upgrade().and_then(|peers| peers.eventual.get().cloned());
-    let Some((main, eventual)) = main.zip(eventual) else { return };
-    let (own, mut status) = (main.membership().member, main.status());
-    drop(main);
-    let mut tasks = JoinSet::new();
-    tasks.spawn(tend(peers.clone(), eventual.clone()));
-    let mut telling: HashMap<u64, AbortHandle> = HashMap::new();
-    loop {
-        let others = status.borrow_and_update().members.clone().into_iter();
-        let others: Vec<(u64, String)> =
-            others.filter(|member| member.number != own).map(|member| (member.number, member.name)).collect();
-        telling.retain(|number, task| {
-            let stays = others.iter().any(|(other, _)| other == number);
-            if !stays {
-                task.abort();
+/// This node's replicas.
+pub(super) struct EventualReplicas {
+    /// This node's number among all nodes.
+    member: u64,
+    name: String,
+    /// The clock of the group of all nodes.
+    clock: Arc<GroupClock>,
+    /// The time and the other members are known, and the node does not stop.
+    is_started: AtomicBool,
+    everywhere: Arc<EventualReplica>,
+    /// By group.
+    partitions: Mutex<BTreeMap<u32, LocalPartition>>,
+    /// When another node last refused writes for being dated ahead, and by how many milliseconds.
+    refused: Mutex<Option<(Instant, u64)>>,
+}
+
+fn new_replica(
+    catalog: &Catalog,
+    (member, name): (u64, &str),
+    clock: &Arc<GroupClock>,
+) -> Arc<EventualReplica> {
+    let store = Store::new(catalog.group_store(Box::new(clock.clone())));
+    let start = random_uuid().first_chunk().copied().map_or(1, u64::from_be_bytes);
+    Arc::new(EventualReplica::new(store, member, name.to_owned(), start))
+}
+
+impl EventualReplicas {
+    /// Gives the catalog its replica for the tables of all nodes.
+    pub(super) fn new(catalog: &Catalog, member: u64, name: String, clock: Arc<GroupClock>) -> Self {
+        let everywhere = new_replica(catalog, (member, &name), &clock);
+        catalog.add_eventual(everywhere.clone());
+        let is_started = AtomicBool::new(false);
+        Self {
+            member,
+            name,
+            clock,
+            is_started,
+            everywhere,
+            partitions: Mutex::default(),
+            refused: Mutex::default(),
+        }
+    }
+
+    /// By how many milliseconds this node's timestamps are ahead, while another node refuses them for that.
+    pub(super) fn ahead_ms(&self) -> Option<u64> {
+        self.refused.lock().filter(|(at, _)| at.elapsed() < REFUSAL_COUNTS).map(|(_, by_ms)| by_ms)
+    }
+
+    /// For a node that stops, after its clients have gone: waits until the others have what was written here last.
+    pub(super) async fn flush(&self) {
+        let mut replicas: Vec<_> = self.partitions.lock().values().map(|of| of.replica.clone()).collect();
+        // They must not confirm writes that they no longer take.
+        self.is_started.store(false, Ordering::SeqCst);
+        // What other nodes forward is refused from here on, and they try again elsewhere.
+        replicas.iter().for_each(|replica| replica.refuse_writes());
+        replicas.extend(self.everywhere.is_used().then(|| self.everywhere.clone()));
+        let until = Instant::now() + TELL_ALL_WITHIN;
+        for replica in replicas {
+            replica.copied(None, Some(until.saturating_duration_since(Instant::now()))).await;
+        }
+    }
+}
+
+impl GroupController {
+    /// Keeps this node's replicas in step with the others, as members and partitions come and go. Ends with the node.
+    pub(super) async fn replicate_eventual(self, main: Arc<RaftReplica>) {
+        let Some(replicas) = self.peers.eventual.get() else { return };
+        let mut status = main.status();
+        drop(timeout(TIME_WITHIN, status.wait_for(|now| now.leader.is_some())).await);
+        replicas.everywhere.store().begin_time(main.time_ms().0);
+        let route = Route { peers: self.peers.clone(), partition: None };
+        let mut replication = Replication::new(route, replicas.everywhere.clone());
+        let remote =
+            |member: Member| Remote { id: member.number, node: NodeId(member.node), name: member.name };
+        let follow_members = async {
+            let mut is_first = true;
+            loop {
+                let members = status.borrow_and_update().members.clone().into_iter();
+                replication
+                    .set_remotes(members.filter(|of| of.number != replicas.member).map(remote).collect());
+                if std::mem::take(&mut is_first) {
+                    replicas.is_started.store(true, Ordering::SeqCst);
+                }
+                if status.changed().await.is_err() {
+                    return;
+                }
             }
-            stays
-        });
-        for (number, _) in &others {
-            let tell = || tasks.spawn(tell(peers.clone(), eventual.clone(), *number));
-            telling.entry(*number).or_insert_with(tell);
-        }
-        eventual.set_peers(others);
-        if status.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Sends a message to a member. `None`: it has not answered.
-async fn ask(peers: &Weak<Peers>, number: u64, message: Vec<u8>) -> Option<Vec<u8>> {
-    let (links, node) = {
-        let peers = peers.upgrade()?;
-        (peers.links().clone(), peers.members.node_of(number)?)
-    };
-    let reply = links.call(node, encode(&Request::Eventual(message)), ANSWER_WITHIN).await.ok()?;
-    match decode(&reply) {
-        Some(Reply::Ran(answer)) => Some(answer),
-        _ => None,
-    }
-}
-
-fn is_reached(peers: &Weak<Peers>, number: u64) -> bool {
-    peers.upgrade().is_some_and(|peers| peers.is_connected(number))
-}
-
-/// Tells one member what is written here. Goes on until it is aborted.
-async fn tell(peers: Weak<Peers>, eventual: Arc<EventualReplica>, number: u64) {
-    let mut told_at = Instant::now();
-    loop {
-        let news = eventual.has_news();
-        tokio::pin!(news);
-        news.as_mut().enable();
-        if !is_reached(&peers, number) {
-            sleep(PAUSE).await;
-            continue;
-        }
-        let is_due = told_at.elapsed() >= TELL_EVERY;
-        let found = if eventual.is_used() {
-            let eventual = eventual.clone();
-            spawn_blocking(move || eventual.news_for(number, is_due)).await.ok().flatten()
-        } else {
-            None
         };
-        let Some(message) = found else {
-            // Until there are tables nobody waits for anything.
-            if eventual.is_used() {
-                drop(timeout(TELL_EVERY, news).await)
-            } else {
-                news.await
-            }
-            continue;
+        tokio::join!(follow_members, self.keep_eventual_partitions(&main));
+    }
+
+    /// Waits until this node has the rows of all members that can be reached.
+    pub(super) async fn eventual_caught_up(&self) {
+        let Some(replicas) = self.peers.eventual.get() else { return };
+        let (everywhere, until) = (&replicas.everywhere, Instant::now() + CATCH_UP_WITHIN);
+        let lacks_rows = || {
+            everywhere.is_used()
+                && everywhere.incomplete().iter().any(|number| self.peers.is_connected(*number))
         };
-        told_at = Instant::now();
-        match ask(&peers, number, message).await.map(|answer| eventual.told(number, &answer)) {
-            Some(Told::Taken) => {}
-            Some(Told::Ahead(by_ms)) => {
-                tracing::error!(
-                    by_ms,
-                    "this node's clock is ahead of another one's, which takes none of its writes to eventual tables; set the clocks"
-                );
-                sleep(TELL_EVERY).await;
+        while !replicas.is_started.load(Ordering::SeqCst)
+            || lacks_rows()
+            || self.is_loading_partitions(replicas)
+        {
+            if Instant::now() >= until {
+                tracing::warn!("this node serves its eventual tables before it has all rows of the others");
+                return;
             }
-            _ => {
-                eventual.not_told(number);
-                sleep(PAUSE).await;
-            }
+            sleep(PAUSE / 4).await;
         }
     }
 }
 
-/// Asks for what is missing here, and forgets what all know to be gone.
-async fn tend(peers: Weak<Peers>, eventual: Arc<EventualReplica>) {
-    let (mut forgot_at, mut compared_at) = (Instant::now(), Instant::now());
-    while peers.strong_count() > 0 {
-        sleep(PAUSE).await;
-        if !eventual.is_used() {
-            continue;
-        }
-        if compared_at.elapsed() >= COMPARE_EVERY {
-            compared_at = Instant::now();
-            eventual.compare_with_all();
-        }
-        for number in eventual.incomplete().into_iter().filter(|number| is_reached(&peers, *number)) {
-            repair(&peers, &eventual, number).await;
-        }
-        if forgot_at.elapsed() >= TELL_EVERY {
-            forgot_at = Instant::now();
-            let eventual = eventual.clone();
-            drop(spawn_blocking(move || eventual.forget()).await);
-        }
+/// Answers another node's message about the tables of all nodes.
+pub(super) async fn answer(peers: &Peers, from: NodeId, message: Vec<u8>) -> Reply {
+    let replicas = peers.eventual.get().filter(|replicas| replicas.is_started.load(Ordering::SeqCst));
+    match peers.members.number_of(from).zip(replicas) {
+        Some((number, replicas)) => answer_by(replicas.everywhere.clone(), number, message).await,
+        None => Reply::Later("it has just started".to_owned()),
     }
 }
 
-/// Gets from a member what it has and this node has not.
-async fn repair(peers: &Weak<Peers>, eventual: &Arc<EventualReplica>, number: u64) {
-    let mut repair = eventual.repair_from(number);
-    while let Some(request) = repair.request() {
-        let Some(answer) = ask(peers, number, request).await else { return };
-        let eventual = eventual.clone();
-        let taken = spawn_blocking(move || {
-            let is_fine = repair.take(&eventual, &answer);
-            (repair, is_fine)
-        });
-        match taken.await {
-            Ok((next, true)) => repair = next,
-            _ => return,
-        }
-    }
-}
-
-/// Waits until this node has the rows of all members that can be reached.
-pub(super) async fn caught_up(peers: &Arc<Peers>) {
-    let Some(eventual) = peers.eventual.get() else { return };
-    let until = Instant::now() + CATCH_UP_WITHIN;
-    let is_missing = |number: &u64| peers.is_connected(*number);
-    while eventual.is_used() && eventual.incomplete().iter().any(is_missing) {
-        if Instant::now() >= until {
-            tracing::warn!("this node serves its eventual tables before it has all rows of the others");
-            return;
-        }
-        sleep(PAUSE / 4).await;
-    }
-}
-
-/// Waits until the other nodes have what was written here last.
-pub(super) async fn tell_all(peers: &Arc<Peers>) {
-    if let Some(eventual) = peers.eventual.get().filter(|eventual| eventual.is_used()) {
-        eventual.copied(None, Some(TELL_ALL_WITHIN)).await;
+/// Reading all rows may take its time.
+async fn answer_by(replica: Arc<EventualReplica>, from: u64, message: Vec<u8>) -> Reply {
+    match spawn_blocking(move || replica.answer(from, &message)).await {
+        Ok(answer) => Reply::Ran(answer),
+        Err(stopped) => Reply::Refused(stopped.to_string()),
     }
 }

@@ -2,10 +2,8 @@
 //!
 //! What must stay true: a copy is given up when the others have it, and not before; a group is founded by its first node, once.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use mnemon_cluster::NodeId;
@@ -14,10 +12,10 @@ use mnemon_replica::{
 };
 use mnemon_store::{Group, Replica as _, Store};
 use mnemon_table::Catalog;
-use parking_lot::{Mutex, RwLock};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::copies::Copies;
 use super::group_links::{GroupCopy, GroupLinks, MAIN};
 use super::joining::{ANSWER_WITHIN, blocking};
 use super::membership::remove;
@@ -35,89 +33,6 @@ const SILENCE_MS: u64 = 3_000;
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(10);
 /// How long after its start a node waits for the other one that has a table, before it goes on alone.
 const START_TOGETHER: Duration = Duration::from_secs(5);
-/// Where the groups are, beneath the directory of the cluster.
-const DIRECTORY: &str = "groups";
-
-/// This node's copies of all groups, that of all nodes among them.
-pub(crate) struct Copies {
-    /// Where those of some nodes are.
-    place: PathBuf,
-    copies: RwLock<BTreeMap<u32, GroupCopy>>,
-    /// Members of groups in RAM that have ended, by their nodes' word.
-    ended: Mutex<BTreeMap<u32, BTreeSet<u64>>>,
-    is_closed: AtomicBool,
-}
-
-impl Copies {
-    /// Those in the directory of the cluster.
-    pub(super) fn new(cluster: &Path) -> Self {
-        let place = cluster.join(DIRECTORY);
-        Self { place, copies: RwLock::default(), ended: Mutex::default(), is_closed: AtomicBool::new(false) }
-    }
-
-    fn directory(&self, group: u32) -> PathBuf {
-        self.place.join(group.to_string())
-    }
-
-    /// Whether this node has rows of a group, also when its copy is not open.
-    pub(super) fn has_directory(&self, group: u32) -> bool {
-        self.directory(group).exists()
-    }
-
-    pub(super) fn get(&self, group: u32) -> Option<GroupCopy> {
-        self.copies.read().get(&group).cloned()
-    }
-
-    /// The members of the cluster; none while this node is joining.
-    pub(super) fn members(&self) -> Vec<Member> {
-        let main = self.get(MAIN);
-        main.map(|main| main.member.status().borrow().members.clone()).unwrap_or_default()
-    }
-
-    /// Those of the named nodes that are members.
-    pub(super) fn nodes_named(&self, names: &[impl AsRef<str>]) -> Vec<NodeId> {
-        let is_named = |member: &Member| names.iter().any(|name| name.as_ref() == member.name);
-        self.members().into_iter().filter(is_named).map(|member| NodeId(member.node)).collect()
-    }
-
-    pub(super) fn all(&self) -> Vec<GroupCopy> {
-        self.copies.read().values().cloned().collect()
-    }
-
-    /// Takes in a copy; `false`: the node stops.
-    pub(super) fn insert(&self, copy: GroupCopy) -> bool {
-        let mut copies = self.copies.write();
-        let is_open = !self.are_closed();
-        if is_open {
-            copies.insert(copy.links.group(), copy);
-        }
-        is_open
-    }
-
-    fn remove(&self, group: u32) {
-        self.copies.write().remove(&group);
-    }
-
-    /// Notes that a member of a group in RAM has ended, and will never vote again.
-    pub(super) fn note_ended(&self, group: u32, member: u64) {
-        self.ended.lock().entry(group).or_default().insert(member);
-    }
-
-    pub(super) fn ended(&self, group: u32) -> BTreeSet<u64> {
-        self.ended.lock().get(&group).cloned().unwrap_or_default()
-    }
-
-    pub(super) fn are_closed(&self) -> bool {
-        self.is_closed.load(Ordering::SeqCst)
-    }
-
-    /// Gives all copies to who closes them. There will be no others.
-    pub(super) fn close(&self) -> Vec<GroupCopy> {
-        let mut copies = self.copies.write();
-        self.is_closed.store(true, Ordering::SeqCst);
-        std::mem::take(&mut *copies).into_values().collect()
-    }
-}
 
 /// Who keeps this node's copies as all nodes have agreed on them.
 #[derive(Clone)]
@@ -126,11 +41,22 @@ pub(super) struct GroupController {
     pub(super) copies: Arc<Copies>,
     pub(super) catalog: Arc<Catalog>,
     pub(super) timing: Timing,
+    /// How long a node is waited for before others get its partitions.
+    pub(super) replace_after: Duration,
     /// When this node has started.
     pub(super) started: Instant,
 }
 
 impl GroupController {
+    /// The nodes that are to have a group, whether its copies agree or merge; `None`: there is no such group.
+    pub(super) fn nodes_of(&self, group: u32) -> Option<Vec<u128>> {
+        if let Some(nodes) = self.nodes_of_eventual(group) {
+            return Some(nodes.into_iter().map(|node| node.0).collect());
+        }
+        let groups = self.copies.get(MAIN)?.member.groups();
+        groups.borrow().get(&group).map(|placed| placed.nodes.clone())
+    }
+
     /// Goes on until it is dropped. Each group is seen to by itself, so that one that waits for its nodes holds up no other.
     pub(super) async fn keep(self, main: Arc<RaftReplica>) {
         let (mut groups, mut tasks, mut known) = (main.groups(), JoinSet::new(), BTreeSet::new());
@@ -475,11 +401,4 @@ impl GroupController {
         tracing::info!(group, "this node has given up its copy of a group of tables; other nodes have them");
         self.remove_directory(group).await
     }
-}
-
-/// Closes all copies, the others before that of all nodes. Blocks.
-pub(super) fn close_all(copies: &Copies) {
-    let mut copies = copies.close();
-    copies.sort_by_key(|copy| copy.links.group() == MAIN);
-    copies.iter().for_each(|copy| copy.member.close());
 }

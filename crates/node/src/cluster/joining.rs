@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mnemon_cluster::ClusterError;
-use mnemon_eventual::EventualReplica;
 use mnemon_replica::{
     GroupClock, GroupDirectory, GroupError, Member, Membership, RaftReplica, Setup, Timing,
 };
@@ -15,7 +14,7 @@ use mnemon_table::{Catalog, DATABASES};
 use tokio::sync::watch;
 
 use super::discovering::resolved;
-use super::eventual;
+use super::eventual::EventualReplicas;
 use super::founding::is_founder;
 use super::group_links::{GroupCopy, GroupLinks, MAIN};
 use super::groups::GroupController;
@@ -165,7 +164,7 @@ impl Entering {
             store,
             links: links.clone(),
             watcher: Some(catalog.follower()),
-            clock: Some(clock),
+            clock: Some(clock.clone()),
             timing: *timing,
             in_ram: false,
         };
@@ -175,7 +174,13 @@ impl Entering {
         links.set_own(member.membership().member);
         peers.links().join_cluster(member.membership().cluster);
         catalog.add_group(member.clone());
-        self.add_eventual(member.membership().member);
+        // A node enters once.
+        let _ = peers.eventual.set(EventualReplicas::new(
+            catalog,
+            member.membership().member,
+            self.name.clone(),
+            clock,
+        ));
         self.controller.copies.insert(GroupCopy { member: member.clone(), links });
         blocking(move || opening.start()).await?;
         self.give.send_replace(Some(member.clone()));
@@ -185,24 +190,11 @@ impl Entering {
             tracing::warn!(%cause, "global names of this node's last start are free later");
         }
         self.controller.caught_up(&member).await;
-        eventual::caught_up(peers).await;
+        self.controller.eventual_caught_up().await;
         self.catalog.groups_are_here();
         self.place_databases(&member).await?;
         peers.is_in.store(true, Ordering::SeqCst);
         Ok(())
-    }
-
-    /// Makes this node's copy of the tables that every node writes by itself. Their time is that of the cluster.
-    fn add_eventual(&self, number: u64) {
-        let catalog = Arc::downgrade(&self.catalog);
-        let started_ms = self.catalog.now_ms();
-        let clock = GroupClock::new(move || catalog.upgrade().map_or(started_ms, |catalog| catalog.now_ms()));
-        let store = Store::new(self.catalog.group_store(Box::new(clock)));
-        let start = random_uuid().first_chunk().copied().map_or(1, u64::from_be_bytes);
-        let eventual = Arc::new(EventualReplica::new(store, number, start));
-        self.catalog.add_eventual(eventual.clone());
-        // A node enters once.
-        let _ = self.peers.eventual.set(eventual);
     }
 
     /// Gives the databases to all nodes, as long as the founder is the only one: another one may have keys in its own.

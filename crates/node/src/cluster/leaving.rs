@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use mnemon_http::api::Failure;
 use mnemon_replica::{RaftReplica, Status};
+use mnemon_table::is_partition;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use super::eventual::EventualReplicas;
 use super::group_links::MAIN;
 use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
@@ -15,7 +17,7 @@ use super::{ClusterStatus, State, announce, hand_over, membership};
 
 /// How long an operator waits for it.
 const LEAVE_WITHIN: Duration = Duration::from_secs(8);
-/// How long he waits for the others to get this node's tables, before he is told to ask again.
+/// How long the others may take to get this node's tables before the operator is told to ask again.
 const GIVE_AWAY_WITHIN: Duration = Duration::from_secs(1);
 const ASK_EVERY: Duration = Duration::from_millis(200);
 /// How long nobody has led when a node asks whether it is still a member, and how often it does.
@@ -38,7 +40,9 @@ impl ClusterStatus {
     pub(crate) async fn leave(&self) -> Result<(), Failure> {
         let member = self.present()?;
         let own = member.membership().member;
-        self.give_away(&member).await?;
+        if self.members().len() > 1 {
+            self.give_away(&member).await?;
+        }
         let until = Instant::now() + LEAVE_WITHIN;
         let mut last = "no other node can be reached".to_owned();
         while Instant::now() < until {
@@ -66,17 +70,18 @@ impl ClusterStatus {
     /// Gives the tables that this node has with some others to nodes that stay.
     async fn give_away(&self, main: &RaftReplica) -> Result<(), Failure> {
         let own = self.peers.own().0;
-        self.give_partitions_away().await?;
         let placed = main.groups().borrow().clone();
         let alone = placed.iter().filter(|(_, placed)| placed.copies.is_none() && placed.nodes == [own]);
-        let last: Vec<String> = alone.flat_map(|(group, _)| self.catalog.tables_of_group(*group)).collect();
+        let last = alone.flat_map(|(group, _)| self.catalog.tables_of_group(*group));
+        let last: Vec<String> = last.filter(|table| !is_partition(table)).collect();
         if !last.is_empty() {
             let last = last.join(", ");
             let message =
                 format!("only this node has {last}; give them to others first, with T.COPY ADD or T.PLACE");
             return Err(refused("LASTCOPY", message));
         }
-        if placed.values().any(|placed| placed.nodes.contains(&own)) {
+        self.give_partitions_away().await?;
+        if main.groups().borrow().clone().values().any(|placed| placed.nodes.contains(&own)) {
             main.vacate_node(own).await.map_err(|cause| refused("NOQUORUM", cause.to_string()))?;
         }
         let until = Instant::now() + GIVE_AWAY_WITHIN;
@@ -98,7 +103,7 @@ impl ClusterStatus {
         }
     }
 
-    /// Has the others take this node's partitions of databases.
+    /// Tells the others that this node is leaving, and has them take its partitions.
     async fn give_partitions_away(&self) -> Result<(), Failure> {
         let left = || {
             let all = self.catalog.everything_partitioned();
@@ -106,10 +111,8 @@ impl ClusterStatus {
                 .flat_map(|(_, of)| of.names())
                 .filter(|name| self.catalog.placed_here(name).is_some())
                 .count()
+                + self.peers.eventual.get().map_or(0, EventualReplicas::handing_over)
         };
-        if left() == 0 {
-            return Ok(());
-        }
         self.peers.leaving.lock().insert(self.peers.own());
         for node in self.peers.members.all().into_values().filter(|node| self.peers.can_reach(*node)) {
             drop(self.peers.links().call(node, encode(&Request::Leaving), GIVE_AWAY_WITHIN).await);

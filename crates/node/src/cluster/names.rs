@@ -7,8 +7,8 @@ use mnemon_distribution::{BoxFuture, Error, GlobalNames, Holder};
 use mnemon_replica::{Claim, GIVEN_UP_AFTER, NAMES_MAX, RaftReplica};
 use mnemon_store::{Replica as _, StoreError};
 
+use super::copies::Copies;
 use super::group_links::MAIN;
-use super::groups::Copies;
 
 /// How often it is looked whether the node is in its cluster by now.
 const LOOK_EVERY: Duration = Duration::from_millis(200);

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use mnemon_cluster::{Class, Links, NodeId, Peer, Reachability};
 use mnemon_distribution::Cluster as Processes;
-use mnemon_eventual::EventualReplica;
 use mnemon_http::MonitoredNode;
 use mnemon_replica::Member;
 use mnemon_resp::Host;
@@ -17,11 +16,13 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::client_ports::ClientPorts;
+use super::copies::Copies;
 use super::discovering::Beacon;
+use super::eventual::EventualReplicas;
 use super::group_links::Numbers;
-use super::groups::Copies;
 use super::service::{decode, encode};
 use super::sightings::{SIGHTINGS, Seen, Sightings};
+use super::stopping::Stopping;
 
 /// The last byte of a message says what it is: one of a group, whose number stands before it, [`Published`], or one for processes.
 pub(super) const CONSENSUS: u8 = 1;
@@ -75,11 +76,12 @@ pub(crate) struct Peers {
     processes: OnceLock<Processes>,
     /// Nodes that are about to leave the cluster, by their own word.
     pub(super) leaving: Mutex<BTreeSet<NodeId>>,
+    pub(super) stopping: Stopping,
     pub(super) client_ports: ClientPorts,
     /// What others say of nodes with which this one has no connection.
     pub(super) sightings: Sightings,
-    /// This node's copy of the tables that every node writes by itself.
-    pub(super) eventual: OnceLock<Arc<EventualReplica>>,
+    /// Set when this node is a member.
+    pub(super) eventual: OnceLock<EventualReplicas>,
     /// This node, for others that ask for its metrics, and tell of alarms.
     pub(super) monitored: OnceLock<Weak<dyn MonitoredNode>>,
     /// The commands that start the other nodes, by their own word.
@@ -102,6 +104,7 @@ impl Peers {
             clients: OnceLock::new(),
             processes: OnceLock::new(),
             leaving: Mutex::default(),
+            stopping: Stopping::default(),
             client_ports: ClientPorts::default(),
             sightings: Sightings::default(),
             eventual: OnceLock::new(),

@@ -1,13 +1,11 @@
 //! Tables that some nodes have, from the side of those who make and use them: which nodes that are, and what is asked of them.
 
 use std::collections::BTreeMap;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_cluster::{LONGEST_BODY, NodeId};
+use mnemon_cluster::NodeId;
 use mnemon_replica::{Member, Placed};
-use mnemon_resp::{Answer, ClusterMap, Forwarded, Relay};
 use mnemon_store::{Replica as _, StoreError};
 use mnemon_table::schema::{Placement, Schema};
 use mnemon_table::{GroupPlace, Placer, Placing, Table, TableError};
@@ -22,8 +20,8 @@ const SETTLE_WITHIN: Duration = Duration::from_secs(10);
 /// How long a node may take to make a table.
 const CREATE_WITHIN: Duration = Duration::from_secs(30);
 /// How long a forwarded command may run. That its node is gone is noticed earlier.
-const RUN_WITHIN: Duration = Duration::from_secs(600);
-const ASK_EVERY: Duration = Duration::from_millis(100);
+pub(super) const RUN_WITHIN: Duration = Duration::from_secs(600);
+pub(super) const ASK_EVERY: Duration = Duration::from_millis(100);
 
 /// What this node knows of the groups that some nodes have.
 pub(super) struct ClusterTables {
@@ -35,19 +33,19 @@ impl ClusterTables {
         self.controller.copies.members()
     }
 
-    pub(super) fn placed(&self) -> BTreeMap<u32, Placed> {
+    fn placed(&self) -> BTreeMap<u32, Placed> {
         let main = self.controller.copies.get(MAIN);
         main.map(|main| main.member.groups().borrow().clone()).unwrap_or_default()
     }
 
     /// The nodes of a group that can be reached, this one left out.
-    fn reachable(&self, group: u32) -> Vec<NodeId> {
-        let nodes = self.placed().remove(&group).map(|placed| placed.nodes).unwrap_or_default();
+    pub(super) fn reachable(&self, group: u32) -> Vec<NodeId> {
+        let nodes = self.controller.nodes_of(group).unwrap_or_default();
         let others = nodes.into_iter().map(NodeId).filter(|node| *node != self.controller.peers.own());
         others.filter(|node| self.controller.peers.can_reach(*node)).collect()
     }
 
-    fn refusal(&self, group: u32) -> String {
+    pub(super) fn refusal(&self, group: u32) -> String {
         let nodes = self.nodes(group);
         if nodes.is_empty() {
             return "all nodes that had the table are gone for good, and its rows with them; drop it with T.DROP, or restore it from a backup".to_owned();
@@ -227,7 +225,7 @@ impl Placer for ClusterTables {
     }
 
     fn place(&self, to: u32, from: u32, table: &str, placement: &Placement) -> Placing<()> {
-        let has = |group| self.placed().remove(&group).map(|placed| placed.nodes);
+        let has = |group| self.controller.nodes_of(group);
         let both: Vec<NodeId> = self
             .reachable(to)
             .into_iter()
@@ -277,95 +275,14 @@ impl Placer for ClusterTables {
     }
 
     fn nodes(&self, group: u32) -> Vec<String> {
-        let placed = self.placed().remove(&group).map(|placed| placed.nodes).unwrap_or_default();
-        let members = self.members();
-        let name =
-            |node: u128| members.iter().find(|member| member.node == node).map(|member| member.name.clone());
-        placed.into_iter().filter_map(name).collect()
+        self.controller.copies.names_of(&self.controller.nodes_of(group).unwrap_or_default())
     }
 
     fn is_to_be_here(&self, group: u32) -> bool {
+        // While an eventual partition loads here, its other replicas are asked.
         let own = self.controller.peers.own().0;
-        self.placed().get(&group).is_some_and(|placed| placed.nodes.contains(&own))
-    }
-}
-
-impl Relay for ClusterTables {
-    fn map(&self, tables: &[String]) -> ClusterMap {
-        self.map_for_clients(tables)
-    }
-
-    fn publish(&self, is_shard: bool, channel: &[u8], text: &[u8]) {
-        self.controller.peers.publish(is_shard, channel, text);
-    }
-
-    fn forward(&self, command: Forwarded) -> Pin<Box<dyn Future<Output = Answer> + Send>> {
-        let ran = self.run_on(command.group, command.table.clone(), Request::Run(command.encode()));
-        Box::pin(async move {
-            match ran.await {
-                Ok(answer) => Answer::Encoded(answer),
-                Err(refused) => Answer::refused(&refused.into()),
-            }
-        })
-    }
-}
-
-impl ClusterTables {
-    /// Has a node that has the group do something, once. Gives its answer. `table`: what it is about; when another group gets that, nobody is
-    /// asked any more.
-    ///
-    /// # Errors
-    /// `NoQuorum`, `OutcomeUnknown`, `TooLarge`.
-    fn run_on(
-        &self,
-        group: u32,
-        table: Option<String>,
-        request: Request,
-    ) -> impl Future<Output = Result<Vec<u8>, StoreError>> + Send + use<> {
-        let (controller, refusal) = (self.controller.clone(), self.refusal(group));
-        let this = Self { controller: controller.clone() };
-        async move {
-            let request = encode(&request);
-            if request.len() > LONGEST_BODY {
-                return Err(StoreError::TooLarge { bytes: request.len(), limit: LONGEST_BODY });
-            }
-            // Nodes that have been away for so long are waited for by nobody.
-            let is_away = |node: &u128| {
-                let absence = controller.peers.absence(NodeId(*node));
-                absence.is_some_and(|absence| absence.since.elapsed() >= controller.timing.patience)
-            };
-            let nodes = this.placed().remove(&group).map(|placed| placed.nodes).unwrap_or_default();
-            let are_away = !nodes.is_empty() && nodes.iter().all(is_away);
-            let until = if are_away { Instant::now() } else { Instant::now() + controller.timing.patience };
-            let mut unable = None;
-            loop {
-                // While a table moves, those that have it may not be those that are to have it.
-                let members = this.members().into_iter().map(|member| NodeId(member.node));
-                let mut nodes = this.reachable(group);
-                let own = controller.peers.own();
-                let others = members.filter(|node| *node != own && !nodes.contains(node)).collect::<Vec<_>>();
-                nodes.extend(others.into_iter().filter(|node| controller.peers.can_reach(*node)));
-                for node in nodes {
-                    match controller.peers.links().call(node, request.clone(), RUN_WITHIN).await {
-                        Ok(reply) => match decode(&reply) {
-                            Some(Reply::Ran(answer)) => return Ok(answer),
-                            Some(Reply::Unable(answer)) => unable = Some(answer),
-                            _ => {}
-                        },
-                        Err(cause) if cause.is_outcome_unknown() => {
-                            return Err(StoreError::OutcomeUnknown(cause.to_string()));
-                        }
-                        Err(_) => {}
-                    }
-                }
-                let has_moved =
-                    table.as_ref().is_some_and(|table| controller.catalog.group_of(table) != Some(group));
-                if Instant::now() >= until || has_moved {
-                    return unable.ok_or(StoreError::NoQuorum(refusal));
-                }
-                sleep(ASK_EVERY).await;
-            }
-        }
+        self.controller.catalog.eventual_partition(group).is_none()
+            && self.controller.nodes_of(group).is_some_and(|nodes| nodes.contains(&own))
     }
 }
 

@@ -8,7 +8,7 @@ use mnemon_cluster::{Class, ClusterError, NodeId};
 use mnemon_distribution::{BoxFuture, DownReason, Error, Network, NodeEvent};
 use mnemon_replica::Member;
 
-use super::groups::Copies;
+use super::copies::Copies;
 use super::peers::{Absence, PROCESSES, Peers};
 use super::service::{Reply, Request, decode, encode};
 
@@ -99,15 +99,25 @@ impl Peers {
         };
         let others = members.iter().filter(|member| NodeId(member.node) != self.own());
         let nodes: BTreeMap<String, _> = others.map(|member| (member.name.clone(), down(member))).collect();
-        for event in processes.set_nodes(nodes) {
-            match &event {
-                NodeEvent::Up { node } => tracing::info!(node, "node up"),
-                NodeEvent::Down { node, reason } => tracing::warn!(node, %reason, "node down"),
-                _ => {}
-            }
-            if let Some((host, text)) = self.clients().zip(serde_json::to_vec(&event).ok()) {
-                host.take_published(false, NODE_EVENTS, &text);
-            }
+        processes.set_nodes(nodes).iter().for_each(|event| self.publish_event(event));
+    }
+
+    /// The same for a node that has begun to leave the cluster.
+    pub(super) fn tell_of_leaving(&self, name: &str) {
+        if let Some(event) = self.processes().and_then(|processes| processes.set_leaving(name)) {
+            self.publish_event(&event);
+        }
+    }
+
+    fn publish_event(&self, event: &NodeEvent) {
+        match event {
+            NodeEvent::Up { node } => tracing::info!(node, "node up"),
+            NodeEvent::Leaving { node } => tracing::info!(node, "node leaving"),
+            NodeEvent::Down { node, reason } => tracing::warn!(node, %reason, "node down"),
+            _ => {}
+        }
+        if let Some((host, text)) = self.clients().zip(serde_json::to_vec(event).ok()) {
+            host.take_published(false, NODE_EVENTS, &text);
         }
     }
 }

@@ -7,8 +7,9 @@
 use mnemon_cluster::NodeId;
 use mnemon_replica::{Placed, RaftReplica, Status};
 
+use super::copies::Copies;
 use super::group_links::GroupCopy;
-use super::groups::{Copies, GroupController};
+use super::groups::GroupController;
 use super::joining::ANSWER_WITHIN;
 use super::membership::remove;
 use super::service::{Reply, Request, decode, encode};

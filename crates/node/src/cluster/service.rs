@@ -12,8 +12,9 @@ use mnemon_table::{Catalog, TableError};
 use serde::{Deserialize, Serialize};
 
 use super::alarms::take_alarms;
+use super::copies::Copies;
+use super::eventual::{self, PartitionRequest};
 use super::group_links::{GroupCopy, MAIN};
-use super::groups::Copies;
 use super::membership::{admit, admit_to_group, remove};
 use super::peers::Peers;
 use super::questions::answer_question;
@@ -88,6 +89,10 @@ pub(super) enum Request {
     Question(String),
     /// Note these alarms.
     Alarms(String),
+    /// Something about an eventual partition.
+    Partition(PartitionRequest),
+    /// The asking node is about to stop: others are to have what would end with it.
+    Stopping,
 }
 
 impl Request {
@@ -210,10 +215,16 @@ impl Handler for Service {
                 }
                 Some(Request::Leaving) => {
                     peers.leaving.lock().insert(from.node);
+                    peers.tell_of_leaving(&from.name);
+                    Reply::Taken
+                }
+                Some(Request::Stopping) => {
+                    peers.stopping.add(from.node);
                     Reply::Taken
                 }
                 Some(Request::ClientPort) => Reply::ClientPort(peers.client_ports.own.get().copied()),
-                Some(Request::Eventual(message)) => answer_eventual(&peers, from.node, message).await,
+                Some(Request::Eventual(message)) => eventual::answer(&peers, from.node, message).await,
+                Some(Request::Partition(request)) => request.answer(&peers).await,
                 Some(Request::Question(question)) => answer_question(&peers, question).await,
                 Some(Request::Alarms(news)) => take_alarms(&peers, from.node, news).await,
                 Some(Request::LastEntry) => {
@@ -224,9 +235,8 @@ impl Handler for Service {
                 Some(Request::PlaceTable { table, placement }) => {
                     place_table(&catalog, &table, &placement).await
                 }
-                Some(Request::Run(command)) => run(&peers, &command).await,
-                Some(Request::AskTable(question)) => {
-                    ran(catalog.answer_program(&question).await, Catalog::refuse_program)
+                Some(request @ (Request::Run(_) | Request::AskTable(_))) => {
+                    run_forwarded(&peers, &catalog, &request).await
                 }
                 Some(request) => match request.group().map(|group| copies.get(group)) {
                     Some(Some(copy)) => answer_of_group(&copies, &catalog, copy, request, &from).await,
@@ -243,6 +253,9 @@ impl Handler for Service {
     }
 
     fn parted(&self, node: NodeId, silence: Duration) {
+        if let Some(peers) = self.peers.upgrade() {
+            peers.stopping.remove(node);
+        }
         self.tell_copies(node, |copy, number| copy.parted(number, silence));
     }
 }
@@ -255,16 +268,6 @@ impl Service {
             let numbers = copy.links.numbers().all().into_iter().filter(|(_, known)| *known == node);
             numbers.for_each(|(number, _)| what(&copy.member, number));
         }
-    }
-}
-
-/// Takes in what another node has written to the tables that each writes by itself. Reading all rows may take its time.
-async fn answer_eventual(peers: &Peers, from: NodeId, message: Vec<u8>) -> Reply {
-    let here = peers.members.number_of(from).zip(peers.eventual.get().cloned());
-    let Some((number, eventual)) = here else { return Reply::Later("it has just started".to_owned()) };
-    match tokio::task::spawn_blocking(move || eventual.answer(number, &message)).await {
-        Ok(answer) => Reply::Ran(answer),
-        Err(stopped) => Reply::Refused(stopped.to_string()),
     }
 }
 
@@ -303,6 +306,15 @@ async fn answer_of_group(
             let (term, number) = copy.member.last_entry();
             Reply::LastEntry { term, number }
         }
+        _ => unknown(),
+    }
+}
+
+/// Does what a client or a program asks of a table, if this node has a copy.
+pub(super) async fn run_forwarded(peers: &Peers, catalog: &Catalog, request: &Request) -> Reply {
+    match request {
+        Request::Run(command) => run(peers, command).await,
+        Request::AskTable(question) => ran(catalog.answer_program(question).await, Catalog::refuse_program),
         _ => unknown(),
     }
 }

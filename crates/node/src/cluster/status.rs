@@ -1,15 +1,17 @@
 //! What operators see of the cluster: its nodes, and where its tables are.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mnemon_cluster::NodeId;
 use mnemon_http::api;
-use mnemon_replica::{Member, Placed, RaftReplica};
+use mnemon_replica::{Member, RaftReplica};
 use mnemon_table::Catalog;
 use tokio::sync::watch;
 
 use super::State;
-use super::groups::Copies;
+use super::copies::Copies;
+use super::groups::GroupController;
 use super::peers::Peers;
 use super::splits::{Moment, Splits};
 
@@ -25,6 +27,7 @@ pub(crate) struct ClusterStatus {
     pub(super) copies: Arc<Copies>,
     pub(super) catalog: Arc<Catalog>,
     pub(super) peers: Arc<Peers>,
+    pub(super) controller: GroupController,
     pub(super) splits: Arc<Splits>,
     pub(super) lab: bool,
     /// The command that starts this node; empty where the program has not said.
@@ -87,20 +90,31 @@ impl ClusterStatus {
 
     /// Tables that some nodes have, by the nodes that have them.
     pub(crate) fn placement(&self) -> Vec<api::Group> {
-        let (member, members) = (self.member.borrow().clone(), self.members());
+        let member = self.member.borrow().clone();
+        let moves = member.as_ref().map(|main| self.controller.next_moves(main)).unwrap_or_default();
+        let moving = |table: &String| Some((table.clone(), moves.get(table)?.clone()));
         let placed = member.map(|member| member.groups().borrow().clone()).unwrap_or_default();
-        let name = |node: &u128| {
-            members.iter().find(|member| member.node == *node).map(|member| member.name.clone())
+        let strong = placed.into_iter().map(|(group, placed)| {
+            (self.copies.names_of(&placed.nodes), self.catalog.tables_of_group(group))
+        });
+        // Each eventual partition is a group; those on the same nodes are shown together.
+        let mut eventual = BTreeMap::<Vec<String>, Vec<String>>::new();
+        for group in self.catalog.eventual_partitions() {
+            let Some(partition) = self.catalog.eventual_partition(group) else { continue };
+            let mut nodes: Vec<String> =
+                partition.replicas.iter().map(|replica| replica.node.clone()).collect();
+            nodes.sort_unstable();
+            eventual.entry(nodes).or_default().push(partition.name().to_owned());
+        }
+        let is_up =
+            |name: &&String| self.copies.node_named(name).is_some_and(|node| self.peers.can_reach(node));
+        let show = |(nodes, tables): (Vec<String>, Vec<String>)| api::Group {
+            moving: tables.iter().filter_map(moving).collect(),
+            tables,
+            up: nodes.iter().filter(is_up).cloned().collect(),
+            nodes,
         };
-        let show = |(group, placed): (u32, Placed)| {
-            let up = placed.nodes.iter().filter(|node| self.peers.can_reach(NodeId(**node)));
-            api::Group {
-                tables: self.catalog.tables_of_group(group),
-                up: up.filter_map(name).collect(),
-                nodes: placed.nodes.iter().filter_map(name).collect(),
-            }
-        };
-        placed.into_iter().map(show).filter(|group| !group.tables.is_empty()).collect()
+        strong.chain(eventual).map(show).filter(|group| !group.tables.is_empty()).collect()
     }
 
     /// None while the node is joining.

@@ -15,6 +15,8 @@ use crate::host::{ClusterMap, ClusterNode};
 use crate::protocol::{Args, Reply};
 use crate::session::Session;
 
+const DISABLED: Answer = Answer::error("ERR This instance has cluster support disabled");
+
 /// `WAIT numreplicas timeout-ms`: how many other nodes have on disc what was written before; 0 outside of a cluster.
 pub(super) fn wait(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let wanted = integer(arg(args, 1)).ok_or(error_reply::NOT_AN_INTEGER)?;
@@ -35,6 +37,11 @@ pub(super) fn read_only(session: &mut Session, _: Args<'_>) -> Answer {
     Answer::OK
 }
 
+/// `ASKING`
+pub(super) fn asking(session: &mut Session, _: Args<'_>) -> Answer {
+    if session.speaks_cluster() { Answer::OK } else { DISABLED }
+}
+
 /// `READWRITE`
 pub(super) fn read_write(session: &mut Session, _: Args<'_>) -> Answer {
     session.read_here(false);
@@ -51,28 +58,28 @@ pub(super) const SUBCOMMANDS: &[Subcommand] = &[
     Subcommand { name: "slots", arity: 2 },
 ];
 
-/// Slots that follow one another, and the nodes that have them.
+/// Slots that follow one another, and the node that is asked for them. Other copies are not named: clients know a node as either a primary or a
+/// replica, and leave replicas out when they scan or flush.
 struct Range<'m> {
     first: usize,
     last: usize,
-    holders: Vec<&'m ClusterNode>,
+    node: &'m ClusterNode,
 }
 
-/// The slots in ranges, partitions with the same nodes together.
+/// The slots in ranges, partitions with the same node together.
 fn ranges<'m>(of: &Partitioned, map: &'m ClusterMap) -> Vec<Range<'m>> {
     let count = of.names().len();
     // The first slot that this partition has.
     let begin = |partition: usize| (partition * usize::from(SLOTS)).div_ceil(count);
     let mut ranges: Vec<Range<'m>> = Vec::new();
     for (partition, holders) in map.holders.iter().enumerate() {
-        let holders: Vec<&ClusterNode> = holders.iter().filter_map(|place| map.nodes.get(*place)).collect();
-        let last = begin(partition + 1) - 1;
+        let Some(node) = holders.first().and_then(|place| map.nodes.get(*place)) else { continue };
+        let (first, last) = (begin(partition), begin(partition + 1) - 1);
         match ranges.last_mut() {
-            Some(before) if before.holders == holders => before.last = last,
-            _ => ranges.push(Range { first: begin(partition), last, holders }),
+            Some(before) if before.node == node && before.last + 1 == first => before.last = last,
+            _ => ranges.push(Range { first, last, node }),
         }
     }
-    ranges.retain(|range| !range.holders.is_empty());
     ranges
 }
 
@@ -83,7 +90,7 @@ fn number(number: usize) -> Reply {
 /// `CLUSTER` and its subcommands.
 pub(super) fn cluster(session: &mut Session, args: Args<'_>) -> Answer {
     if !session.speaks_cluster() {
-        return Answer::error("ERR This instance has cluster support disabled");
+        return DISABLED;
     }
     if is("KEYSLOT", arg(args, 1)) {
         return Answer::Int(slot(arg(args, 2)).into());
@@ -112,36 +119,30 @@ pub(super) fn cluster(session: &mut Session, args: Args<'_>) -> Answer {
     Reply::Array(ranges.iter().map(shows).collect()).into()
 }
 
-fn slots(range: &Range<'_>) -> Reply {
-    let node = |node: &&ClusterNode| {
-        Reply::Array(vec![Reply::bulk(&node.host), Reply::Int(node.port.into()), Reply::bulk(&node.id)])
-    };
-    let ends = [number(range.first), number(range.last)];
-    Reply::Array(ends.into_iter().chain(range.holders.iter().map(node)).collect())
+fn slots(&Range { first, last, node }: &Range<'_>) -> Reply {
+    let node = vec![Reply::bulk(&node.host), Reply::Int(node.port.into()), Reply::bulk(&node.id)];
+    Reply::Array(vec![number(first), number(last), Reply::Array(node)])
 }
 
-fn shard(range: &Range<'_>) -> Reply {
-    let node = |(place, node): (usize, &&ClusterNode)| {
-        let facts = [
-            ("id", Reply::bulk(&node.id)),
-            ("port", Reply::Int(node.port.into())),
-            ("ip", Reply::bulk(&node.host)),
-            ("endpoint", Reply::bulk(&node.host)),
-            ("role", Reply::StaticBulk(if place == 0 { "master" } else { "replica" })),
-            ("replication-offset", Reply::Int(0)),
-            ("health", Reply::StaticBulk("online")),
-        ];
-        Reply::Map(facts.map(|(name, fact)| (Reply::StaticBulk(name), fact)).to_vec())
-    };
-    let nodes = range.holders.iter().enumerate().map(node).collect();
-    let slots = Reply::Array(vec![number(range.first), number(range.last)]);
+fn shard(&Range { first, last, node }: &Range<'_>) -> Reply {
+    let facts = [
+        ("id", Reply::bulk(&node.id)),
+        ("port", Reply::Int(node.port.into())),
+        ("ip", Reply::bulk(&node.host)),
+        ("endpoint", Reply::bulk(&node.host)),
+        ("role", Reply::StaticBulk("master")),
+        ("replication-offset", Reply::Int(0)),
+        ("health", Reply::StaticBulk("online")),
+    ];
+    let nodes = vec![Reply::Map(facts.map(|(name, fact)| (Reply::StaticBulk(name), fact)).to_vec())];
+    let slots = Reply::Array(vec![number(first), number(last)]);
     Reply::Map(vec![(Reply::StaticBulk("slots"), slots), (Reply::StaticBulk("nodes"), Reply::Array(nodes))])
 }
 
 /// A line a node. All are masters: each may have slots of which it is asked first.
 fn nodes(ranges: &[Range<'_>], map: &ClusterMap) -> String {
     let line = |node: &ClusterNode| {
-        let own = ranges.iter().filter(|range| range.holders.first() == Some(&node));
+        let own = ranges.iter().filter(|range| range.node == node);
         let own: String = own.map(|range| format!(" {}-{}", range.first, range.last)).collect();
         let flags = if node.is_this { "myself,master" } else { "master" };
         format!("{} {}:{}@0 {flags} - 0 0 1 connected{own}\n", node.id, node.host, node.port)

@@ -31,7 +31,6 @@ const ABSENT: &[(Family, &[&str])] = &[
             "sync",
         ],
     ),
-    (Family::Connection, &["asking"]),
 ];
 
 const INTRODUCTION: &str = "# Commands

@@ -1,6 +1,9 @@
 //! `T.CONFLICTS`: what was lost in a table that every node writes by itself.
 
-use mnemon_store::{Conflict, Row};
+use std::cmp::Reverse;
+
+use mnemon_store::{Conflict, Conflicts, Row};
+use mnemon_table::schema::Consistency;
 use mnemon_table::{Table, TableError};
 
 use crate::answer::Answer;
@@ -10,18 +13,39 @@ use crate::error_reply;
 use crate::protocol::{Args, Reply};
 use crate::session::Session;
 
-/// `T.CONFLICTS table`: how many writes of other nodes were lost to later ones of this node, and the last of them.
+/// How many of the last conflicts are listed.
+const LISTED: usize = 100;
+
+/// `T.CONFLICTS table`: how many writes this node has seen lose to later ones, and the last of them.
 pub(super) fn conflicts(session: &mut Session, args: Args<'_>) -> Answer {
-    let table = match session.table(arg(args, 1)) {
+    let catalog = &session.host().catalog;
+    let table = match catalog.table_as_whole(&String::from_utf8_lossy(arg(args, 1))) {
         Ok(table) => table,
-        Err(refusal) => return refusal,
+        Err(refused) => return error_reply::of_table(&refused),
     };
-    let Some(conflicts) = session.host().catalog.lost_writes(&table) else {
+    // Of a partitioned table this node knows the conflicts in the partitions that it has.
+    let copies = match table.partitions() {
+        Some(of) if of.partition_layout.consistency == Consistency::Eventual => {
+            of.names().iter().filter_map(|name| catalog.partition_here(name)).collect()
+        }
+        _ => vec![table.clone()],
+    };
+    let lost: Option<Vec<Conflicts>> = copies.iter().map(|copy| catalog.lost_writes(copy)).collect();
+    let Some(lost) = lost else {
         let cause = "there are no conflicts: it has no copies, or the nodes agree on each write";
         return error_reply::of_table(&TableError::Unsupported { table: table.name(), cause });
     };
-    let latest = conflicts.latest.iter().map(|conflict| Reply::Map(describe(&table, conflict))).collect();
-    let facts = [("count", number(conflicts.count)), ("latest", Reply::Array(latest))];
+    let each = copies.iter().zip(&lost);
+    let mut latest: Vec<_> =
+        each.flat_map(|(copy, lost)| lost.latest.iter().map(move |one| (copy, one))).collect();
+    latest.sort_by_key(|(_, conflict)| Reverse(conflict.time_ms));
+    let latest = latest
+        .into_iter()
+        .take(LISTED)
+        .map(|(copy, conflict)| Reply::Map(describe(copy, conflict)))
+        .collect();
+    let facts =
+        [("count", number(lost.iter().map(|lost| lost.count).sum())), ("latest", Reply::Array(latest))];
     Reply::Map(facts.map(|(name, fact)| (Reply::StaticBulk(name), fact)).to_vec()).into()
 }
 

@@ -230,12 +230,13 @@ pub(super) fn place(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutur
     Ok(change(context, |catalog| async move { catalog.place_table(&name, placement).await }))
 }
 
-/// `PARTITIONS n COPIES n [STORAGE ram|disc]`
+/// `PARTITIONS n COPIES n [STORAGE ram|disc] [CONSISTENCY strong|eventual]`
 fn divide(context: &Context<'_>, name: String, options: Args<'_>) -> Result<SchemaFuture, Answer> {
     const USAGE: Answer = Answer::error(
-        "ERR T.PLACE takes table or database PARTITIONS n COPIES n [STORAGE ram|disc], with at most 240 partitions in all databases",
+        "ERR T.PLACE takes table or database PARTITIONS n COPIES n [STORAGE ram|disc] [CONSISTENCY strong|eventual], with at most 240 partitions in all databases",
     );
     let (mut count, mut copies, mut storage) = (None, None, None);
+    let mut consistency = Consistency::Strong;
     if !options.len().is_multiple_of(2) {
         return Err(USAGE);
     }
@@ -247,16 +248,25 @@ fn divide(context: &Context<'_>, name: String, options: Args<'_>) -> Result<Sche
             copies = integer(value).and_then(|copies| u16::try_from(copies).ok());
         } else if is("STORAGE", option) && (is("RAM", value) || is("DISC", value)) {
             storage = Some(if is("RAM", value) { Storage::Ram } else { Storage::Disc });
+        } else if is("CONSISTENCY", option) {
+            consistency = text(options, place + 1).to_ascii_lowercase().parse().map_err(|_| USAGE)?;
         } else {
             return Err(USAGE);
         }
     }
     let (count, copies) = count.zip(copies).ok_or(USAGE)?;
     Ok(change(context, move |catalog| async move {
-        if database_number(&name).is_none() {
-            return catalog.partition_table(&name, count, copies, storage).await;
+        let is_eventual = consistency == Consistency::Eventual;
+        if database_number(&name).is_some() {
+            let in_ram = storage.map_or(is_eventual, |storage| storage == Storage::Ram);
+            return catalog.divide_database(&name, count, copies, in_ram, consistency).await;
         }
-        catalog.divide_database(&name, count, copies, storage == Some(Storage::Ram)).await
+        if is_eventual {
+            let cause =
+                "a table keeps its consistency; make another one with T.CREATE, and import the records";
+            return Err(TableError::Unsupported { table: name, cause });
+        }
+        catalog.partition_table(&name, count, copies, storage).await
     }))
 }
 
@@ -285,7 +295,11 @@ pub(super) fn info(session: &mut Session, args: Args<'_>) -> Answer {
 }
 
 /// What is told of a table that is divided: what its partitions have in common, and how many rows they have.
-pub(crate) fn describe_partitioned(table: &Table, count: u64) -> Vec<(Reply, Reply)> {
+pub(crate) fn describe_partitioned(
+    table: &Table,
+    count: u64,
+    risk: Option<&'static str>,
+) -> Vec<(Reply, Reply)> {
     let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
     let of_one_copy =
         ["loaded", "damage", "placement", "size", "memory_bytes", "disc_bytes", "expiring", "subscribers"];
@@ -304,6 +318,7 @@ pub(crate) fn describe_partitioned(table: &Table, count: u64) -> Vec<(Reply, Rep
                 .map_or(Reply::Null, |partition_layout| Reply::Int(partition_layout.copies.into())),
         ),
         ("size", number(count)),
+        ("risk", risk.map_or(Reply::Null, Reply::StaticBulk)),
     ];
     facts.extend(own.map(|(name, fact)| (Reply::StaticBulk(name), fact)));
     facts

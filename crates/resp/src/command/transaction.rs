@@ -1,6 +1,9 @@
 //! `MULTI`, `EXEC`, `DISCARD`, `WATCH`, `UNWATCH`. How a queue becomes one commit is told in `session/exec.rs`.
 
+use mnemon_table::TableError;
+
 use crate::answer::Answer;
+use crate::error_reply;
 use crate::protocol::Args;
 use crate::session::{Execution, Session};
 
@@ -36,11 +39,20 @@ pub(super) fn watch(session: &mut Session, args: Args<'_>) -> Execution {
     if session.queued().is_some() {
         return Execution::Done(Answer::error("ERR WATCH inside MULTI is not allowed"));
     }
-    if session.watched().saturating_add(args.len()) > MAX_WATCHED {
-        return Execution::Done(Answer::error("TOOLARGE too many keys are watched; split the transaction"));
+    if let Some(refusal) = refuse_watch(session, args) {
+        return Execution::Done(refusal);
     }
     args.skip(1).iter().for_each(|key| session.watch(key));
     Execution::Done(Answer::OK)
+}
+
+/// The refusal of a `WATCH` that goes past the limit, or is on an eventual database.
+pub(crate) fn refuse_watch(session: &Session, args: Args<'_>) -> Option<Answer> {
+    if session.database().schema().is_eventual() {
+        return Some(error_reply::of_table(&TableError::eventual(&session.database().name())));
+    }
+    let refusal = Answer::error("TOOLARGE too many keys are watched; split the transaction");
+    (session.watched().saturating_add(args.len()) > MAX_WATCHED).then_some(refusal)
 }
 
 /// `UNWATCH`

@@ -130,6 +130,8 @@ impl Session {
                 let other = place.and_then(|place| numbered(arg(args, place + 1)));
                 [Some(selected), other].into_iter().flatten().map(database).collect()
             }
+            // Scripts are kept by the node, not in a database.
+            "script" => Vec::new(),
             "dbsize" | "flushdb" | "watch" | "memory" => vec![database(selected)],
             _ if matches!(
                 command.family,

@@ -38,7 +38,7 @@ pub(super) struct Queue {
     bytes: usize,
     /// The database in which the next command will run, if the queue selects one.
     pub(super) database: Option<usize>,
-    /// The partition of a divided table that all commands are on, if they are.
+    /// The partition of a table or database that all commands are on, if they are.
     pub(super) partition: Option<String>,
     /// A command was refused: `EXEC` will be.
     spoiled: bool,
@@ -66,7 +66,8 @@ impl Session {
         if self.queue.is_some() {
             return false;
         }
-        self.queue = Some(Box::default());
+        let partition = self.watches.in_partition.as_ref().map(|watches| watches.partition.clone());
+        self.queue = Some(Box::new(Queue { partition, ..Queue::default() }));
         self.look_again();
         true
     }

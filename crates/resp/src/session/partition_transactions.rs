@@ -1,11 +1,11 @@
-//! `MULTI` on a table that is divided: all commands are on one partition, and a node that has it runs them as one transaction.
+//! `MULTI` on a partitioned table or database: all commands are on one partition, and a node that has it runs them as one transaction.
 //!
 //! What must stay true: a transaction is on one partition alone, also where several happen to be on the same node, so that what works today
 //! works after they have moved.
 
 use super::exec::Queue;
 use super::partitioned_tables::{request, targets};
-use super::partitions::ask_in_order;
+use super::partitions::{ask_in_order, only_partition};
 use super::watching::Watches;
 use super::{Execution, Session};
 use crate::answer::Answer;
@@ -14,11 +14,13 @@ use crate::command::{Command, Family, Run};
 use crate::error_reply;
 use crate::protocol::{Args, ArgsBuf};
 
-const CROSS_SLOT: Answer = Answer::error(
-    "CROSSSLOT a transaction on a partitioned table uses one partition of it and nothing else; keep text keys together with a {tag} in them",
+pub(super) const CROSS_SLOT: Answer = Answer::error(
+    "CROSSSLOT a transaction on a partitioned table or database uses one partition of it and nothing else; keep text keys together with a {tag} in them",
 );
 
-/// Commands that a transaction on a partition may hold.
+/// Commands without keys that any node can run for a client.
+const ANYWHERE: [&str; 5] = ["ping", "echo", "time", "publish", "spublish"];
+/// `T.` commands that a transaction on a partition may hold.
 const KEYED: [&str; 5] = ["t.read", "t.write", "t.delete", "t.deleteobject", "t.counter"];
 
 impl Session {
@@ -29,33 +31,62 @@ impl Session {
         command: &'static Command,
         args: Args<'_>,
     ) -> Option<Answer> {
-        if matches!(command.run, Run::Control(_)) {
+        if matches!(command.run, Run::Control(_)) || self.serves_node || ANYWHERE.contains(&command.name) {
             return None;
         }
-        let name = std::str::from_utf8(arg(args, 1)).ok().filter(|_| command.family == Family::Table);
-        let of = name.and_then(|name| Some((name, self.host.catalog.partitioned_table(name)?)));
-        let queue = self.queue.as_ref()?;
-        let Some((name, of)) = of.filter(|_| KEYED.contains(&command.name)) else {
-            return queue.partition.is_some().then_some(CROSS_SLOT);
+        let target = match command.family {
+            Family::Table => self.partition_of_table(command, args),
+            _ => self.partition_of_database(command, args),
         };
-        let table = match self.host.catalog.table_anywhere(name) {
-            Ok(table) => table,
-            Err(refused) => return Some(error_reply::of_table(&refused)),
+        let queue = self.queue.as_mut()?;
+        let (partition, request) = match target {
+            Some(Ok(target)) => target,
+            Some(Err(refused)) => return Some(refused),
+            None => return queue.partition.is_some().then_some(CROSS_SLOT),
         };
-        let wanted = match targets(&of, command, &table, args) {
-            Ok(places) if places.iter().all(|place| *place == places[0]) => &of.names()[places[0]],
-            Ok(_) => return Some(CROSS_SLOT),
-            Err(refused) => return Some(refused),
-        };
-        let is_other = queue.partition.as_ref().map_or(!queue.commands.is_empty(), |known| known != wanted);
-        if is_other {
+        let is_free = || queue.commands.iter().all(|(command, _)| ANYWHERE.contains(&command.name));
+        if !queue.partition.as_ref().map_or_else(is_free, |known| *known == partition) {
             return Some(CROSS_SLOT);
         }
-        let queued = self.enqueue(command, request(args, wanted, args.skip(2).iter()).as_args());
-        if let Some(queue) = &mut self.queue {
-            queue.partition = Some(wanted.clone());
+        queue.partition = Some(partition);
+        self.enqueue(command, request.as_args())
+    }
+
+    /// The partition of a `T.` command, and the command as its node gets it; `None`: it is on no records of a partitioned table.
+    fn partition_of_table(
+        &self,
+        command: &Command,
+        args: Args<'_>,
+    ) -> Option<Result<(String, ArgsBuf), Answer>> {
+        let name = std::str::from_utf8(arg(args, 1)).ok().filter(|_| KEYED.contains(&command.name))?;
+        let of = self.host.catalog.partitioned_table(name)?;
+        let table = self.host.catalog.table_anywhere(name).map_err(|refused| error_reply::of_table(&refused));
+        Some(table.and_then(|table| targets(&of, command, &table, args)).and_then(|places| {
+            let place = places.first().filter(|first| places.iter().all(|place| place == *first));
+            let partition = &of.names()[*place.ok_or(CROSS_SLOT)?];
+            Ok((partition.clone(), request(args, partition, args.skip(2).iter())))
+        }))
+    }
+
+    /// The same for a command on the selected database.
+    fn partition_of_database(
+        &self,
+        command: &Command,
+        args: Args<'_>,
+    ) -> Option<Result<(String, ArgsBuf), Answer>> {
+        let of = self.host.catalog.partitioned(self.planned_database())?;
+        let databases = self.touched(command, args).len();
+        if databases == 0 {
+            return None;
         }
-        queued
+        let Some(place) = only_partition(&of, command, args).filter(|_| databases == 1) else {
+            return Some(Err(CROSS_SLOT));
+        };
+        let request = match command.run {
+            Run::Script(_) => self.script_for_other_node(command, args),
+            _ => Ok(args.to_buf()),
+        };
+        Some(request.map(|request| (of.names()[place].clone(), request)))
     }
 
     /// `EXEC` of such a transaction.
@@ -64,7 +95,9 @@ impl Session {
             return Execution::Done(CROSS_SLOT);
         }
         let word = |word: &str| -> ArgsBuf { [word].iter().collect() };
-        let mut commands = vec![word("MULTI")];
+        let mut commands =
+            Vec::from_iter(watches.in_partition.as_ref().and_then(|watches| watches.request()));
+        commands.push(word("MULTI"));
         commands.extend(queue.commands.into_iter().map(|(_, args)| args));
         commands.push(word("EXEC"));
         let (host, version) = (self.host.clone(), self.version);

@@ -82,7 +82,7 @@ impl Session {
                 let clear = |name: &String| self.ask(name, request(args, name, std::iter::empty()).as_args());
                 Ok(Execution::Later(join(of.names().iter().map(clear).collect(), Joined::Sum)))
             }
-            "t.info" => Ok(describe(table)),
+            "t.info" => Ok(describe(table, self.host.catalog.risk_of(&of))),
             "t.create" | "t.drop" | "t.place" | "t.subscribe" => Ok(self.run_here(command, args)),
             other => search(&self.host, other, &table, args)?,
         };
@@ -175,10 +175,10 @@ fn search(
     }))
 }
 
-fn describe(table: Arc<Table>) -> Execution {
+fn describe(table: Arc<Table>, risk: Option<&'static str>) -> Execution {
     Execution::Later(Box::pin(async move {
         match table.count_rows().await {
-            Ok(count) => Reply::Map(describe_partitioned(&table, count)).into(),
+            Ok(count) => Reply::Map(describe_partitioned(&table, count, risk)).into(),
             Err(refused) => error_reply::of_table(&refused),
         }
     }))

@@ -86,7 +86,7 @@ pub(super) fn refusal_text(answer: &Answer) -> Option<&[u8]> {
 }
 
 /// The partition of all keys of a command; `None`: there are no keys, or they are in several.
-fn only_partition(of: &Partitioned, command: &Command, args: Args<'_>) -> Option<usize> {
+pub(super) fn only_partition(of: &Partitioned, command: &Command, args: Args<'_>) -> Option<usize> {
     let mut partitions = command.key_places(args).map(|place| of.of_key(arg(args, place)));
     let first = partitions.next()?;
     partitions.all(|other| other == first).then_some(first)
@@ -107,11 +107,15 @@ impl Session {
     /// Runs a command on the partitions of the selected database; `None`: it is no matter of theirs.
     #[cold]
     pub(super) fn run_divided(&mut self, command: &'static Command, args: Args<'_>) -> Option<Execution> {
-        if command.name == "t.info"
+        if matches!(command.name, "t.info" | "t.subscribe")
             && let Some(number) = std::str::from_utf8(arg(args, 1)).ok().and_then(database_number)
             && let Some(of) = self.host.catalog.partitioned(number)
         {
-            return Some(self.describe(number, &of));
+            let is_info = command.name == "t.info";
+            return Some(if is_info { self.describe(number, &of) } else { self.run_here(command, args) });
+        }
+        if command.name == "watch" && self.queue.is_none() {
+            return self.watch_in_partition(command, args);
         }
         let of = self.divided(command)?;
         // A script without keys may run anywhere.
@@ -169,6 +173,7 @@ impl Session {
         let count: ArgsBuf = ["DBSIZE"].iter().collect();
         let counted = of.names().iter().map(|name| self.ask(name, count.as_args())).collect();
         let (counted, partition_layout) = (join(counted, Joined::Sum), of.partition_layout);
+        let risk = self.host.catalog.risk_of(of).map_or(Reply::Null, Reply::StaticBulk);
         Execution::Later(Box::pin(async move {
             let Answer::Int(size) = counted.await else {
                 return Answer::error(
@@ -181,7 +186,9 @@ impl Session {
                 ("partitions", Reply::Int(partition_layout.count.into())),
                 ("copies", Reply::Int(partition_layout.copies.into())),
                 ("storage", Reply::StaticBulk(storage)),
+                ("consistency", Reply::bulk(partition_layout.consistency.to_string())),
                 ("size", Reply::Int(size)),
+                ("risk", risk),
             ];
             Reply::Map(facts.map(|(name, fact)| (Reply::StaticBulk(name), fact)).to_vec()).into()
         }))
@@ -388,14 +395,14 @@ pub(super) async fn ask_in_order(
         };
         // Others may have begun it anew while those were waited for that had it.
         let has_gone_on = host.catalog.group_of(name) != group;
-        let is_script = requests
-            .iter()
-            .filter_map(|request| find(request.as_args().name()))
-            .any(|command| matches!(command.run, Run::Script(_)));
+        // The error of a script may read like a refusal. That of an `EXEC` says that none of its scripts has done anything.
+        let last = requests.last().and_then(|request| find(request.as_args().name()));
+        let is_script = last.is_some_and(|command| matches!(command.run, Run::Script(_)));
         // The node has ended that was asked, and another one may have a copy.
         let may_read_again = |answer: &Answer| only_read && is_refusal(answer, &["OUTCOMEUNKNOWN"]);
+        let is_refused = |answer: &Answer| answer.is_error() && !is_refusal(answer, &["OUTCOMEUNKNOWN"]);
         let is_final = |answer: &Answer| {
-            is_script || !(is_passing(answer) || may_read_again(answer) || answer.is_error() && has_gone_on)
+            is_script || !(is_passing(answer) || may_read_again(answer) || is_refused(answer) && has_gone_on)
         };
         match answer {
             Some(answer) if is_final(&answer) || Instant::now() >= until => return answer,

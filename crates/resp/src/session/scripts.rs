@@ -76,22 +76,29 @@ impl Session {
         if !is_divided && catalog.remote_group(&self.database.name()).is_none() {
             return None;
         }
-        if !self.user.may_do_everything() {
-            let text =
-                "NOPERM scripts of users with limited rights run on nodes that have the whole database";
-            return Some(Execution::Done(Answer::error(text)));
-        }
-        // Another node may not know the script.
-        let known = self.host.scripts.find(arg(args, 1)).filter(|_| command.name.starts_with("evalsha"));
-        let whole: ArgsBuf = match &known {
-            Some(known) => {
-                let name = if command.name == "evalsha" { &b"EVAL"[..] } else { b"EVAL_RO" };
-                [name, known.script.source()].into_iter().chain(args.skip(2)).collect()
-            }
-            None => args.to_buf(),
+        let whole = match self.script_for_other_node(command, args) {
+            Ok(whole) => whole,
+            Err(refusal) => return Some(Execution::Done(refusal)),
         };
         let (args, command) = (whole.as_args(), command::find(whole.as_args().name())?);
         self.run_divided(command, args).or_else(|| self.forward(command, args))
+    }
+
+    /// The call of a script as another node can run it, which knows neither the script nor the user.
+    pub(super) fn script_for_other_node(
+        &self,
+        command: &command::Command,
+        args: Args<'_>,
+    ) -> Result<ArgsBuf, Answer> {
+        if !self.user.may_do_everything() {
+            let text =
+                "NOPERM scripts of users with limited rights run on nodes that have the whole database";
+            return Err(Answer::error(text));
+        }
+        let known = self.host.scripts.find(arg(args, 1)).filter(|_| command.name.starts_with("evalsha"));
+        let Some(known) = known else { return Ok(args.to_buf()) };
+        let name = if command.name == "evalsha" { &b"EVAL"[..] } else { b"EVAL_RO" };
+        Ok([name, known.script.source()].into_iter().chain(args.skip(2)).collect())
     }
 
     /// Runs a script.

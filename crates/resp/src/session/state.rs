@@ -9,7 +9,6 @@ use mnemon_table::{DATABASES, Table};
 use crate::answer::Answer;
 use crate::client_handle::ClientHandle;
 use crate::command;
-use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::Version;
 use crate::session::{ReplyMode, Session, context};
@@ -125,14 +124,9 @@ impl Session {
 
     /// The same for who follows it: a partitioned one is followed from every node.
     pub(crate) fn followable(&self, name: &[u8]) -> Result<Arc<Table>, Answer> {
-        let name_of = std::str::from_utf8(name).ok();
-        let partitioned = name_of.filter(|name| self.host.catalog.partitioned_table(name).is_some());
-        match partitioned {
-            Some(name) => {
-                self.host.catalog.table_anywhere(name).map_err(|refused| error_reply::of_table(&refused))
-            }
-            None => self.table(name),
-        }
+        let whole =
+            std::str::from_utf8(name).ok().and_then(|name| self.host.catalog.table_as_whole(name).ok());
+        whole.filter(|table| table.partitions().is_some()).map_or_else(|| self.table(name), Ok)
     }
 
     /// Whether the client may run commands.

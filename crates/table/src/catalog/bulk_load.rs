@@ -18,7 +18,7 @@ use super::placeholders::ReservedName;
 use super::{Catalog, database_number, definition};
 use crate::error::TableError;
 use crate::remote::Request;
-use crate::schema::{Placement, Schema, partition_of};
+use crate::schema::{Consistency, Placement, Schema, partition_of};
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
@@ -58,7 +58,7 @@ enum Way {
         /// The one whose rows it gets, and the version with which nobody writes to that; 0: not yet.
         old: Option<(Arc<Table>, u64)>,
     },
-    /// Its rows are on other nodes, or in partitions. Writers go on.
+    /// Its rows are on other nodes or in partitions, or other nodes write it by themselves. Writers go on.
     Elsewhere,
 }
 
@@ -74,13 +74,14 @@ impl Catalog {
             let cause = "it is a partition of a table that this node has no part of; make that table with its partitions first";
             return Err(TableError::Unsupported { table: schema.name().to_owned(), cause });
         }
-        if there.is_none() && schema.partitions().is_some() && self.has_groups() {
+        if there.is_none() && (schema.partitions().is_some() || schema.is_eventual()) && self.has_groups() {
             drop(changing);
             let name = schema.name().to_owned();
             self.create_anywhere(schema).await?;
             return self.bulk_load_in_place(&name).await;
         }
-        // A node in no cluster has no partitions.
+        // From here on the table is of one node, or takes the place of one that is whole and strong.
+        let schema = schema.alter().version(schema.version()).consistency(Consistency::Strong).build()?;
         let schema = if schema.partitions().is_some() { schema.unpartitioned()? } else { schema };
         // It stays where the one of its name is; a new one goes where it was, if this node is in a cluster.
         let is_shared =
@@ -173,6 +174,8 @@ impl Catalog {
         if table.is_remote() {
             // Other nodes may have given it another schema.
             table.ask(Request::Schema).await?;
+        }
+        if table.is_remote() || table.schema().is_eventual() {
             let way = Way::Elsewhere;
             return Ok(BulkLoad { catalog: self, _changing: changing, table, way, finished: true });
         }
@@ -270,7 +273,7 @@ impl BulkLoad<'_> {
     }
 
     async fn submit(&mut self, ops: Vec<TableOp<'_>>) -> Result<(), TableError> {
-        if self.is_elsewhere() {
+        if self.table.is_remote() {
             return self.table.commit_elsewhere(ops).await.map(drop);
         }
         let mut checks = Vec::new();

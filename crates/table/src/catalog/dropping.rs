@@ -38,6 +38,7 @@ impl Catalog {
             let placeholder = places.placeholders.iter().find(|(_, of)| of.id == id);
             let Some(name) = placeholder.map(|(name, _)| name.clone()) else { return };
             places.placeholders.remove(&name);
+            places.eventual.retain(|_, partition| partition.placeholder != id);
             if let Some(remote) = places.remote.remove(&name) {
                 remote.mark_dropped();
             }

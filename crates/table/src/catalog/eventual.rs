@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use mnemon_store::group::EVENTUAL_GROUP;
-use mnemon_store::{Group, StoreError, TableId};
+use mnemon_store::{Group, NewTable, StoreError, TableId};
 
 use super::placeholders::Located;
 use super::placing::new_table;
@@ -14,6 +14,13 @@ use super::{Catalog, database_number};
 use crate::error::TableError;
 use crate::schema::{Consistency, Placement, Schema, Storage};
 use crate::table::Table;
+
+/// The table of a placeholder, with a number that it has on all nodes.
+pub(super) fn numbered(placeholder: TableId, schema: &Schema) -> Result<NewTable, TableError> {
+    let mut new = new_table(schema.name(), schema)?;
+    new.number.get_or_insert(placeholder.number());
+    Ok(new)
+}
 
 impl Catalog {
     /// Takes in this node's copy of all such tables. To be called after the group of all nodes has been taken in, and before its engine begins.
@@ -52,12 +59,7 @@ impl Catalog {
     /// Makes this node's copy of a table whose placeholder has opened, unless it is there.
     pub(super) fn open_eventual(&self, placeholder: TableId, schema: &Schema) {
         let Some(group) = self.eventual.get() else { return };
-        let new = new_table(schema.name(), schema).map(|mut new| {
-            // All nodes number it alike.
-            new.number.get_or_insert(placeholder.number());
-            new
-        });
-        let made = match new {
+        let made = match numbered(placeholder, schema) {
             Ok(new) => group.reserve_table(new).ready(),
             Err(cause) => {
                 tracing::error!(table = schema.name(), %cause, "a table of the cluster cannot be made here");

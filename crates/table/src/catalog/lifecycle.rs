@@ -53,14 +53,15 @@ impl Catalog {
     /// # Errors
     /// As `create`, without `NoCopy`.
     pub async fn create_anywhere(&self, schema: Schema) -> Result<Option<Arc<Table>>, TableError> {
-        if partition_number(schema.name()).is_some() && *schema.placement() == Placement::Local {
+        let may_be_partition = *schema.placement() != Placement::Local && !schema.is_eventual();
+        if partition_number(schema.name()).is_some() && !may_be_partition {
             return Err(TableError::TableExists(schema.name().to_owned()));
-        }
-        if schema.is_eventual() {
-            return self.create_eventual(schema).await.map(Some);
         }
         if schema.partitions().is_some() {
             return self.create_partitioned(schema).await.map(|()| None);
+        }
+        if schema.is_eventual() {
+            return self.create_eventual(schema).await.map(Some);
         }
         if *schema.placement() == Placement::Local || schema.is_of_all() {
             self.create_here(schema).await.map(Some)

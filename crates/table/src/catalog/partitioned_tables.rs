@@ -14,7 +14,7 @@ use super::placeholders::{Located, PARTITIONS};
 use super::placing::aside;
 use super::{Catalog, Partitioned, partition_number};
 use crate::error::TableError;
-use crate::schema::{Placement, Schema, partition_of};
+use crate::schema::{Consistency, Placement, Schema, partition_of};
 
 /// Whether this is the name of a partition of a table or database.
 #[must_use]
@@ -62,6 +62,21 @@ impl Catalog {
         let databases = databases.iter().map(|(number, of)| (format!("db{number}"), of.clone()));
         let tables = self.partitioned_tables.load();
         databases.chain(tables.iter().map(|(name, of)| (name.clone(), of.clone()))).collect()
+    }
+
+    /// What the failure of one node does to a partitioned table or database; `None`: it goes on.
+    #[must_use]
+    pub fn risk_of(&self, of: &Partitioned) -> Option<&'static str> {
+        let layout = of.partition_layout;
+        let nodes = self.placer("").map_or(1, |placer| placer.all_nodes().len());
+        match layout.copies {
+            1 if layout.in_ram => Some("one copy: a node that fails loses its share of the keys"),
+            1 => Some("one copy: a node's share of the keys cannot be used while it is down"),
+            _ if nodes == 2 && layout.consistency == Consistency::Strong => {
+                Some("two nodes: losing one stops writes")
+            }
+            _ => None,
+        }
     }
 
     /// The same for partitions of databases as well, whose names tables of earlier versions may have.
@@ -136,7 +151,7 @@ impl Catalog {
         Ok(())
     }
 
-    async fn create_partition(&self, schema: Schema) -> Result<(), TableError> {
+    pub(super) async fn create_partition(&self, schema: Schema) -> Result<(), TableError> {
         match self.create_placed(schema.clone()).await {
             Err(TableError::TableExists(name)) => {
                 // A maker has ended before it was done, or who has dropped the table.

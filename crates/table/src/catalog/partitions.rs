@@ -19,7 +19,7 @@ use super::placeholders::{Located, PARTITIONS, ReservedName};
 use super::placing::aside;
 use super::{Catalog, DATABASES, database_number};
 use crate::error::TableError;
-use crate::schema::{AttributeType, PARTITION, Placement, Schema, Storage};
+use crate::schema::{AttributeType, Consistency, PARTITION, Placement, Schema, SchemaBuilder, Storage};
 use crate::table::Table;
 
 /// What a partitioned table answers to all that cannot be done with it.
@@ -50,12 +50,24 @@ pub struct PartitionLayout {
     pub copies: u16,
     /// Whether the rows are in RAM only.
     pub in_ram: bool,
+    /// Whether the copies of a partition agree on each write.
+    #[serde(default)]
+    pub consistency: Consistency,
 }
 
 impl PartitionLayout {
-    fn storage(self) -> Storage {
-        if self.in_ram { Storage::Ram } else { Storage::Disc }
+    /// The schema of a partition of a database.
+    fn schema(self, name: &str, placement: Placement) -> Result<Schema, TableError> {
+        let storage = if self.in_ram { Storage::Ram } else { Storage::Disc };
+        keys_and_values(name).placement(placement).storage(storage).consistency(self.consistency).build()
     }
+}
+
+fn keys_and_values(name: &str) -> SchemaBuilder {
+    Schema::builder(name)
+        .attribute("key", AttributeType::Any)
+        .attribute("value", AttributeType::Any)
+        .kind(Kind::Set)
 }
 
 /// A database or table that is divided.
@@ -74,8 +86,8 @@ impl Partitioned {
     pub(super) fn of_table(schema: &Schema) -> Option<Self> {
         let Placement::Count(copies) = schema.placement() else { return None };
         let count = schema.partitions()?;
-        let partition_layout =
-            PartitionLayout { first: 0, count, copies: *copies, in_ram: schema.storage() == Storage::Ram };
+        let (in_ram, consistency) = (schema.storage() == Storage::Ram, schema.consistency());
+        let partition_layout = PartitionLayout { first: 0, count, copies: *copies, in_ram, consistency };
         let name = |number| format!("{}{PARTITION}{number}", schema.name());
         Some(Self { partition_layout, names: (0..count).map(name).collect(), is_database: false })
     }
@@ -246,6 +258,7 @@ impl Catalog {
         count: u32,
         copies: u16,
         in_ram: bool,
+        consistency: Consistency,
     ) -> Result<(), TableError> {
         let bad = |cause: String| TableError::BadSchema(format!("{name}: {cause}"));
         let Some(database) = database_number(name) else {
@@ -274,23 +287,18 @@ impl Catalog {
             let (node, keys) = ("this one".to_owned(), Some(own.size() as u64));
             return Err(TableError::Occupied { table: name.to_owned(), node, keys });
         }
-        let partition_layout = PartitionLayout { first, count, copies, in_ram };
+        let partition_layout = PartitionLayout { first, count, copies, in_ram, consistency };
         let parts = Partitioned::new(database, partition_layout);
         for (part, placement) in parts.names().iter().zip(spread(count, copies, &nodes)) {
-            let schema = self.partition_schema(part, placement, partition_layout.storage())?;
-            match self.create_placed(schema).await {
-                Ok(_) => {}
-                // Left by who has begun this before, and ended.
-                Err(TableError::TableExists(_)) if self.group_of(part).is_some() => {}
-                Err(cause) => return Err(cause),
-            }
+            let schema = partition_layout.schema(part, placement)?;
+            self.create_partition(schema).await?;
         }
         self.open_database(database, PARTITIONS, Some(partition_layout)).await
     }
 
     /// Lets one node at a time give numbers to partitions: by a name that is reserved on all nodes, and never opened.
     async fn lock_numbers(&self, database: &str) -> Result<ReservedName, TableError> {
-        let schema = self.partition_schema(database, Placement::All, Storage::Disc)?;
+        let schema = keys_and_values(database).placement(Placement::All).build()?;
         let located = Located::new(&schema, PARTITIONS);
         let until = Instant::now() + TURN_WITHIN;
         loop {
@@ -312,7 +320,7 @@ impl Catalog {
     pub async fn renew_partition(&self, name: &str, placement: Placement) -> Result<(), TableError> {
         let of_database = partition_number(name).and_then(|(database, _)| self.partitioned(database));
         let schema = match of_database {
-            Some(of) => self.partition_schema(name, placement, of.partition_layout.storage())?,
+            Some(of) => of.partition_layout.schema(name, placement)?,
             None => self.schema_of_partition(name, placement)?,
         };
         match self.drop_name(name).await {
@@ -321,17 +329,6 @@ impl Catalog {
             Err(cause) => return Err(cause),
         }
         self.create_placed(schema).await.map(drop)
-    }
-
-    fn partition_schema(
-        &self,
-        name: &str,
-        placement: Placement,
-        storage: Storage,
-    ) -> Result<Schema, TableError> {
-        let schema = Schema::builder(name).attribute("key", AttributeType::Any);
-        let schema = schema.attribute("value", AttributeType::Any).kind(Kind::Set);
-        schema.placement(placement).storage(storage).build()
     }
 
     /// The first of so many free numbers that follow one another. Those of a division that was begun and not ended are free for
@@ -350,7 +347,9 @@ impl Catalog {
     /// Why a divided database cannot be used as a whole.
     pub(super) fn is_divided(&self, name: &str, group: u32) -> Option<TableError> {
         let cause = match database_number(name) {
-            Some(_) => "it is partitioned: MULTI, WATCH, EXEC and commands on other tables do not reach it",
+            Some(_) => {
+                "it is partitioned, and keeps its partitions and their number of copies; select it, and use commands on its keys"
+            }
             None => NOT_IN_PARTITIONS,
         };
         (group == PARTITIONS).then(|| TableError::Unsupported { table: name.to_owned(), cause })
@@ -374,7 +373,13 @@ mod tests {
 
     #[test]
     fn each_key_is_of_one_partition_and_partitions_are_alike() {
-        let partition_layout = PartitionLayout { first: 16, count: 64, copies: 2, in_ram: false };
+        let partition_layout = PartitionLayout {
+            first: 16,
+            count: 64,
+            copies: 2,
+            in_ram: false,
+            consistency: Consistency::Strong,
+        };
         let parts = Partitioned::new(1, partition_layout);
         let mut counts = [0_u32; 64];
         (0..64_000).for_each(|key| counts[parts.of_key(format!("key:{key}").as_bytes())] += 1);

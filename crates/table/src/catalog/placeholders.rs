@@ -7,17 +7,16 @@
 //! one, and never shows an empty table.
 
 use std::collections::{BTreeMap, HashMap};
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-use mnemon_store::group::EVENTUAL_GROUP;
+use mnemon_store::group::{EVENTUAL_GROUP, GROUPS_MAX};
 use mnemon_store::{Group, NewTable, SchemaChange, Store, StoreError, TableId};
 use serde::{Deserialize, Serialize};
 
+use super::eventual_partitions::{EventualPartition, PartitionReplica, group_of_placeholder};
 use super::placing::{aside, new_table, reservation_refused};
-use super::{Catalog, PartitionLayout, database_number};
+use super::{Catalog, PartitionLayout, Placer, database_number};
 use crate::error::TableError;
 use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
@@ -27,57 +26,6 @@ pub(super) const MAIN: u32 = 0;
 
 /// Stands in the place of a group for a database whose partitions have groups of their own.
 pub(super) const PARTITIONS: u32 = u32::MAX;
-
-/// An answer that comes later.
-pub type Placing<T> = Pin<Box<dyn Future<Output = Result<T, TableError>> + Send>>;
-
-/// Finds and makes the groups of some of a cluster's nodes.
-pub trait Placer: Send + Sync {
-    /// The group of the nodes that a table of this placement has, in RAM only or not, which is made if there is none. It serves when this
-    /// has come.
-    fn group(&self, table: &str, placement: &Placement, in_ram: bool) -> Placing<GroupPlace>;
-
-    /// Has a node of the group make the table.
-    fn create(&self, group: u32, schema: Schema) -> Placing<()>;
-
-    /// Gives a group, with the one table that it has, to the nodes of another placement. `false`: those have a group of their own.
-    fn move_group(&self, group: u32, table: &str, placement: &Placement) -> Placing<bool>;
-
-    /// Has a node that is in both groups give the table from the second to the first.
-    fn place(&self, to: u32, from: u32, table: &str, placement: &Placement) -> Placing<()>;
-
-    /// Has a node of the group answer a question of [`Catalog::answer_program`] about this table.
-    fn ask(&self, group: u32, table: &str, question: Vec<u8>) -> Placing<Vec<u8>>;
-
-    /// A table of this node's catalog, wherever its rows are.
-    ///
-    /// # Errors
-    /// As of [`Catalog::table_anywhere`].
-    fn table(&self, name: &str) -> Result<Arc<Table>, TableError>;
-
-    /// The names of all nodes of the cluster.
-    fn all_nodes(&self) -> Vec<String>;
-
-    /// The name of this node.
-    fn own_name(&self) -> String;
-
-    /// The names of those that can be reached, this one included.
-    fn nodes_up(&self) -> Vec<String>;
-
-    /// The names of the nodes that have the group.
-    fn nodes(&self, group: u32) -> Vec<String>;
-
-    /// Whether this node is to have a copy of the group.
-    fn is_to_be_here(&self, group: u32) -> bool;
-}
-
-/// Where a group is.
-pub struct GroupPlace {
-    /// Its number.
-    pub number: u32,
-    /// This node's copy, if it has one.
-    pub here: Option<Arc<dyn Group>>,
-}
 
 /// What this node knows of a table that a group of some nodes has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,11 +49,18 @@ pub(super) struct Located<S> {
     /// The node that brings the rows into partitions; another one may take over when it has gone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) by: Option<String>,
+    /// Of an eventual partition: who has it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) replicas: Vec<PartitionReplica>,
 }
 
-impl<S> Located<S> {
+impl<S: Serialize> Located<S> {
     pub(super) fn new(schema: S, group: u32) -> Self {
-        Self { schema, group, partition_layout: None, by: None }
+        Self { schema, group, partition_layout: None, by: None, replicas: Vec::new() }
+    }
+
+    pub(super) fn to_bytes(&self) -> Result<Vec<u8>, TableError> {
+        serde_json::to_vec(self).map_err(|cause| TableError::BadSchema(cause.to_string()))
     }
 }
 
@@ -209,7 +164,7 @@ impl Catalog {
         let groups = self.groups.load();
         let is_leaving = self.places.lock().leaving.contains_key(&group);
         table.filter(|_| !is_leaving).is_some_and(|table| {
-            table.id().group() == Some(group)
+            table.id().group() == Some(group % GROUPS_MAX)
                 && groups.iter().any(|group| std::ptr::eq(group.store(), table.store()))
         })
     }
@@ -229,6 +184,11 @@ impl Catalog {
 
     /// Makes a table that some nodes have, here or on one of them. `None`: this node has no copy of it.
     pub(super) async fn create_placed(&self, schema: Schema) -> Result<Option<Arc<Table>>, TableError> {
+        if schema.is_eventual()
+            && let Placement::Nodes(nodes) = schema.placement()
+        {
+            return self.create_eventual_partition(&schema, nodes).await.map(|()| None);
+        }
         let name = schema.name().to_owned();
         let placer = self.placer(&name)?;
         let place = placer.group(&name, schema.placement(), schema.storage() == Storage::Ram).await?;
@@ -291,14 +251,13 @@ impl Catalog {
         by_all: bool,
     ) -> Result<ReservedName, TableError> {
         let (main, schema) = (self.main_group(name)?, located.schema);
-        let definition = serde_json::to_vec(located);
         let new = NewTable {
             name: name.to_owned(),
             number: None,
             version: schema.version(),
             spec: schema.copy_spec(),
             indexes: Vec::new(),
-            definition: definition.map_err(|cause| TableError::BadSchema(cause.to_string()))?,
+            definition: located.to_bytes()?,
         };
         let replaces = replaces.map(|replaces| (replaces, new.definition.clone()));
         let version = new.version;
@@ -315,9 +274,7 @@ impl Catalog {
             return Ok(());
         }
         let group = table.id().group().unwrap_or(MAIN);
-        let located = Located::new(&*schema, group);
-        let definition = serde_json::to_vec(&located);
-        let definition = definition.map_err(|cause| TableError::BadSchema(cause.to_string()))?;
+        let definition = Located::new(&*schema, group).to_bytes()?;
         let main = self.main_group(schema.name())?;
         Ok(main.change_schema(&SchemaChange::Define { table: placeholder, definition }).await?)
     }
@@ -376,7 +333,7 @@ impl Catalog {
         new: TableId,
         definition: &[u8],
     ) -> Option<(Schema, Option<u32>)> {
-        let Located { schema, group, partition_layout, .. } =
+        let Located { schema, mut group, partition_layout, replicas, .. } =
             serde_json::from_slice::<Located<Schema>>(definition).ok()?;
         let was_partitioned = self.partitioned_table(schema.name()).is_some();
         if was_partitioned && group != PARTITIONS {
@@ -388,6 +345,11 @@ impl Catalog {
             let had_place = places.placeholders.get(schema.name()).is_some_and(|of| of.id == old);
             had_place.then(|| places.placeholders.remove(schema.name()))?;
             return Some((schema, None));
+        }
+        if !replicas.is_empty() {
+            group = group_of_placeholder(new);
+            let partition = EventualPartition { replicas, schema: schema.clone(), placeholder: new };
+            places.eventual.insert(group, Arc::new(partition));
         }
         places.placeholders.insert(schema.name().to_owned(), Placeholder { group, id: new });
         self.has_placeholders.store(true, Ordering::SeqCst);
@@ -461,6 +423,8 @@ impl Catalog {
 #[derive(Default)]
 pub(super) struct Places {
     pub(super) placeholders: HashMap<String, Placeholder>,
+    /// Eventual partitions, by their groups.
+    pub(super) eventual: BTreeMap<u32, Arc<EventualPartition>>,
     /// Tables on this node whose placeholder is not open.
     pub(super) unnamed: HashMap<(u32, String), TableId>,
     /// Groups of which this node's copy is about to go, with their tables.

@@ -9,7 +9,8 @@ use mnemon_store::{SchemaChange, Store, StoreError, TableId};
 
 use super::changes::Listed;
 use super::moving::copy_rows;
-use super::placeholders::{GroupPlace, MAIN};
+use super::placeholders::MAIN;
+use super::placer::GroupPlace;
 use super::{Catalog, check_whole, database_number};
 use crate::error::TableError;
 use crate::schema::{Placement, Schema, Storage};

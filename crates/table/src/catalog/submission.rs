@@ -29,6 +29,7 @@ impl Concerned {
         | StoreError::NoTable(id)
         | StoreError::CrossGroup(id)
         | StoreError::Eventual(id)
+        | StoreError::Unmergeable(id)
         | StoreError::Damaged { table: id, .. }) = &error
         else {
             return error.into();
@@ -141,6 +142,7 @@ impl Catalog {
         | StoreError::Sealed(id)
         | StoreError::CrossGroup(id)
         | StoreError::Eventual(id)
+        | StoreError::Unmergeable(id)
         | StoreError::Damaged { table: id, .. }) = &error
         else {
             return error.into();

@@ -6,7 +6,8 @@
 use std::sync::{Arc, Weak};
 
 use super::changes::Listed;
-use super::placeholders::{GroupPlace, MAIN};
+use super::placeholders::MAIN;
+use super::placer::GroupPlace;
 use super::{BulkLoad, Catalog, Partitioned, Placer};
 use crate::error::TableError;
 use crate::partitioned::asking;
@@ -27,6 +28,10 @@ impl Catalog {
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let table = self.table_anywhere(name)?;
+        if table.schema().is_eventual() {
+            let cause = "an eventual table keeps its partitions; export it, and import it into a new table";
+            return Err(TableError::Unsupported { table: name.to_owned(), cause });
+        }
         let schema = table.schema().unpartitioned()?.alter().storage(table.schema().storage());
         let schema = schema.placement(placement.clone()).version(table.next_schema_version()).build()?;
         let placer = self.placer(name)?;

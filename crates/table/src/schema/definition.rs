@@ -4,9 +4,9 @@ use mnemon_store::{Durability, Kind};
 use mnemon_term::MAX_ARITY;
 use serde::{Deserialize, Serialize};
 
-use crate::TableError;
 use crate::schema::record_type::RecordTypeCell;
 use crate::schema::{AccessMode, Attribute, Consistency, Placement, Schema, Storage};
+use crate::{TableError, is_partition};
 
 /// Longest name of a table or attribute, in bytes.
 const MAX_NAME: usize = 255;
@@ -163,10 +163,20 @@ fn check_bounds(definition: &Definition) -> Result<(), TableError> {
 
 /// A commit on a table of several nodes is answered when most of them have it: in RAM, and on disc too if the table is kept there.
 fn check_placement(definition: &Definition) -> Result<(), TableError> {
-    let is_everywhere = definition.placement == Placement::All && definition.storage == Storage::Ram;
-    if definition.consistency == Consistency::Eventual && !is_everywhere {
-        let cause = "tables with consistency eventual are on all nodes, in ram; leave out copies and storage";
-        return Err(bad(definition, cause));
+    if definition.consistency == Consistency::Eventual {
+        if definition.storage != Storage::Ram {
+            return Err(bad(
+                definition,
+                "tables with consistency eventual are kept in ram; leave out storage",
+            ));
+        }
+        if definition.placement != Placement::All
+            && definition.partitions == 0
+            && !is_partition(&definition.name)
+        {
+            let cause = "a table with consistency eventual is on all nodes, or partitioned; leave out copies, or add partitions";
+            return Err(bad(definition, cause));
+        }
     }
     if definition.placement == Placement::Local || definition.storage != Storage::DiscOnly {
         return Ok(());
@@ -175,14 +185,11 @@ fn check_placement(definition: &Definition) -> Result<(), TableError> {
     Err(bad(definition, cause.to_owned()))
 }
 
-/// Each partition is on so many nodes, which agree on its writes.
+/// Each partition is on so many nodes.
 fn check_partitions(definition: &Definition) -> Result<(), TableError> {
     let refused = match (definition.partitions, &definition.placement) {
         (0, _) => return Ok(()),
         (count, _) if count > MAX_PARTITIONS => format!("a table can have 1 to {MAX_PARTITIONS} partitions"),
-        _ if !definition.consistency.is_strong() => {
-            "partitions with consistency eventual; all nodes have all rows of such a table".to_owned()
-        }
         (_, Placement::Count(_)) => return Ok(()),
         (_, other) => {
             format!(
@@ -268,7 +275,9 @@ mod tests {
         assert!(refusal(divided(64)).contains("number of copies"));
         assert!(refusal(divided(64).placement(Placement::All)).contains("copies all"));
         assert!(refusal(divided(1_025).placement(Placement::Count(1))).contains("1 to 1024"));
-        assert!(refusal(divided(2).consistency(Consistency::Eventual)).contains("eventual"));
+        let eventual = || divided(2).placement(Placement::Count(2)).consistency(Consistency::Eventual);
+        assert_eq!(eventual().build().unwrap().storage(), Storage::Ram);
+        assert!(refusal(eventual().storage(Storage::Disc)).contains("ram"));
         assert!(refusal(divided(0)).contains("1 to 1024"));
     }
 

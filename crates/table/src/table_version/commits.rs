@@ -175,6 +175,11 @@ impl TableVersion {
             StoreError::Loading(_) | StoreError::Damaged { .. } => self.closed_error(),
             StoreError::CrossGroup(_) => TableError::CrossGroup(self.name()),
             StoreError::Eventual(_) => TableError::eventual(&self.name()),
+            StoreError::Unmergeable(_) => {
+                let cause = "each node writes it at any time, and lists, sorted sets and streams do not merge; keep them in a database \
+                             with consistency strong";
+                TableError::Unsupported { table: self.name(), cause }
+            }
             StoreError::KeyTooLong { bytes, limit, .. } => {
                 TableError::key_too_long(&self.name(), bytes, limit)
             }

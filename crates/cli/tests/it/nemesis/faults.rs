@@ -9,10 +9,10 @@ use std::process::Command;
 const LIBRARY: &str = "faults.so";
 
 /// What is wrong with the machine of one node. The node reads it from memory that it shares with the test.
-pub(super) struct Machine(File);
+pub(crate) struct Machine(File);
 
 /// Builds in `place` what the nodes there are to preload, with the compiler that links Rust programs as well.
-pub(super) fn build(place: &Path) {
+pub(crate) fn build(place: &Path) {
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/nemesis/faults.c");
     let mut compiler = Command::new("cc");
     compiler.args(["-shared", "-fPIC", "-O2", "-o"]).arg(place.join(LIBRARY)).arg(source);
@@ -20,7 +20,7 @@ pub(super) fn build(place: &Path) {
 }
 
 /// Tells the node with this data directory of its machine.
-pub(super) fn environment(data: &Path) -> Vec<(&'static str, PathBuf)> {
+pub(crate) fn environment(data: &Path) -> Vec<(&'static str, PathBuf)> {
     vec![("LD_PRELOAD", data.with_file_name(LIBRARY)), ("NEMESIS_FAULTS", numbers(data))]
 }
 
@@ -30,24 +30,24 @@ fn numbers(data: &Path) -> PathBuf {
 
 impl Machine {
     /// That of the node with this data directory, which has not started yet.
-    pub(super) fn new(data: &Path) -> Self {
+    pub(crate) fn new(data: &Path) -> Self {
         let numbers = File::create(numbers(data)).expect("the tests' directory can be written");
         numbers.set_len(16).expect("the tests' directory can be written");
         Self(numbers)
     }
 
-    pub(super) fn set_clock_ahead(&self, seconds: i64) {
+    pub(crate) fn set_clock_ahead(&self, seconds: i64) {
         self.0.write_all_at(&seconds.to_ne_bytes(), 0).expect("the tests' directory can be written");
     }
 
     /// Lets each sync of a file last so much longer.
-    pub(super) fn set_slow_disc(&self, sync_lasts_ms: i64) {
+    pub(crate) fn set_slow_disc(&self, sync_lasts_ms: i64) {
         self.0.write_all_at(&sync_lasts_ms.to_ne_bytes(), 8).expect("the tests' directory can be written");
     }
 }
 
 /// Takes all room that is left on the file system of `ballast`.
-pub(super) fn fill_disc(ballast: &Path) {
+pub(crate) fn fill_disc(ballast: &Path) {
     let mut file = File::create(ballast).expect("a full disc takes an empty file");
     let refused = (0..10_000).find_map(|_| file.write_all(&[1; 64 << 10]).err());
     assert_eq!(refused.map(|cause| cause.kind()), Some(ErrorKind::StorageFull));

@@ -9,8 +9,8 @@ use mnemon_replica::{Links as _, Member};
 use tokio::time::{Instant, interval};
 
 use super::*;
+use crate::cluster::copies::Copies;
 use crate::cluster::group_links::GroupLinks;
-use crate::cluster::groups::Copies;
 
 /// How long it may take on a busy machine until all are connected, or know of each other.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -104,7 +104,7 @@ async fn a_node_says_as_much_among_a_hundred_as_among_ten_and_all_hear_of_one_th
 
 #[test]
 fn every_node_has_six_neighbours_that_have_it_and_reaches_all_in_a_few_steps() {
-    for (count, steps) in [(10, 2), (30, 4), (100, 8), (300, 10)] {
+    for (count, steps) in [(10, 2), (30, 4), (100, 8), (300, 10), (1_000, 15)] {
         let nodes = || (0..count).map(|number| NodeId(number * 7_919 % 1_000_003));
         let all: Vec<(NodeId, BTreeSet<NodeId>)> =
             nodes().map(|node| (node, neighbours(node, nodes()))).collect();

@@ -1,0 +1,69 @@
+//! The end of a copy that was removed from its partition: it gives the remaining copies the writes that only it has.
+//!
+//! What must stay true: it sends its own unconfirmed writes and nothing else. The others no longer keep tombstones for it, so an older row
+//! could bring back a key that they have deleted.
+
+use crate::change::Told;
+use crate::eventual_replica::EventualReplica;
+use crate::hybrid_clock::HybridTimestamp;
+use crate::messages::{Answer, Message, append};
+use crate::repair::Asked;
+
+/// The last writes of a copy on their way to one other copy, a message at a time. A clone begins at the same place.
+#[derive(Clone)]
+pub struct HandOver {
+    confirmed: HybridTimestamp,
+    /// The keys that are left.
+    next: Option<Asked>,
+}
+
+impl HandOver {
+    /// The next message; `None`: there are no more. Blocks while it reads rows.
+    pub fn next_message(&mut self, own: &EventualReplica) -> Option<Vec<u8>> {
+        let mut asked = self.next.take()?;
+        let items;
+        (items, asked.from) = own.items(&asked, Told::WrittenBy(own.node, self.confirmed));
+        self.next = asked.from.is_some().then_some(asked);
+        let header = append(&Message::HandOver(own.clock.limit(own.store.now_ms())), Vec::new());
+        (!items.is_empty()).then(|| [header, items].concat())
+    }
+
+    /// Whether this answer says that the other copy has the message.
+    #[must_use]
+    pub fn is_taken(answer: &[u8]) -> bool {
+        matches!(postcard::from_bytes(answer), Ok(Answer::Taken))
+    }
+
+    /// Whether a message is one of a hand-over: the only kind that a removed copy may send.
+    #[must_use]
+    pub fn is_message(message: &[u8]) -> bool {
+        matches!(postcard::take_from_bytes(message), Ok((Message::HandOver(_), _)))
+    }
+}
+
+impl EventualReplica {
+    /// Refuses all writes from now on, those of other copies included.
+    pub fn refuse_writes(&self) {
+        for table in self.tables.load().values() {
+            self.store.set_schema_version(&table.copy, table.copy.schema_version() + 1, true);
+        }
+    }
+
+    /// The same for a copy that was removed. Gives what each of the `remaining` ones has to be sent.
+    #[must_use]
+    pub fn retire(&self, remaining: &[u64]) -> HandOver {
+        self.refuse_writes();
+        HandOver { confirmed: self.peers.confirmed_by_any(remaining), next: Some(Asked::all()) }
+    }
+
+    pub(crate) fn take_over(&self, now: HybridTimestamp, items: &[u8]) -> Answer {
+        if let Some(by_ms) = self.ahead_by(now) {
+            return Answer::Ahead { by_ms };
+        }
+        self.clock.see(now);
+        self.take_in(items, None);
+        // Another copy may have a tombstone for one of these rows that this one has forgotten.
+        self.peers.suspect_all();
+        Answer::Taken
+    }
+}

@@ -1,0 +1,204 @@
+//! Copies end with the last write of each key, also when they are replaced: no deleted key comes back and no live one vanishes.
+//! Bugs are planted to show that the simulation would notice.
+
+use super::*;
+use crate::HandOver;
+use crate::messages::Message;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Bug {
+    /// A batch says that it covers writes which it does not have.
+    CutBatch,
+    /// Tombstones go before all copies have them.
+    EarlyForgetting,
+    /// A removed copy keeps its last writes to itself.
+    NoHandOver,
+}
+
+struct History {
+    cluster: Cluster,
+    bug: Option<Bug>,
+    /// What the last write of each key has left.
+    model: BTreeMap<(u32, Vec<u8>), String>,
+    /// Batches that were sent, from where and to where: the network may bring them again.
+    sent: Vec<(usize, usize, Vec<u8>)>,
+}
+
+impl Cluster {
+    /// The other copies go on without this one.
+    fn remove(&self, place: usize) -> [usize; 2] {
+        let [one, other] = [(place + 1) % 3, (place + 2) % 3];
+        self.nodes[one].engine.set_peers(vec![(number(other), String::new())]);
+        self.nodes[other].engine.set_peers(vec![(number(one), String::new())]);
+        [one, other]
+    }
+
+    fn hand_over(&self, place: usize, others: [usize; 2]) {
+        let own = &self.nodes[place].engine;
+        let hand_over = own.retire(&others.map(number));
+        for other in others {
+            let mut hand_over = hand_over.clone();
+            while let Some(message) = hand_over.next_message(own) {
+                assert!(HandOver::is_taken(&self.nodes[other].engine.answer(number(place), &message)));
+            }
+        }
+    }
+}
+
+impl History {
+    fn write(&mut self, place: usize) {
+        let Cluster { nodes, random, .. } = &mut self.cluster;
+        nodes.iter().for_each(|node| node.clock.advance(1));
+        let (key, value) = (format!("k{}", random.below(4)), random.below(1_000).to_string());
+        if random.chance(60) {
+            nodes[place].run(STRINGS, &put_until(&key, &value, Expiry::Never)).unwrap();
+            self.model.insert((STRINGS, key.into_bytes()), format!("{value} until None"));
+        } else if let Outcome::Removed(Some(_)) = nodes[place].run(STRINGS, &delete(&key)).unwrap() {
+            self.model.remove(&(STRINGS, key.into_bytes()));
+        }
+    }
+
+    fn send(&mut self, from: usize, to: usize) {
+        let (one, other) = (&self.cluster.nodes[from].engine, &self.cluster.nodes[to].engine);
+        let Some(mut message) = one.news_for(number(to), true) else { return };
+        if self.bug == Some(Bug::CutBatch) {
+            let items = postcard::take_from_bytes::<Message>(&message).unwrap().1.len();
+            message.truncate(message.len() - items);
+        }
+        if self.cluster.random.chance(70) {
+            one.told(number(to), &other.answer(number(from), &message));
+        } else {
+            one.not_told(number(to));
+        }
+        self.sent.push((from, to, message));
+    }
+
+    /// An earlier batch arrives, late or for the second time.
+    fn repeat(&mut self) {
+        let place = self.cluster.random.below(self.sent.len() as u64 + 1) as usize;
+        if let Some((from, to, message)) = self.sent.get(place) {
+            drop(self.cluster.nodes[*to].engine.answer(number(*from), message));
+        }
+    }
+
+    /// A new copy takes the place of this one, which is written to until the last moment.
+    fn replace(&mut self, place: usize) {
+        (1..3).for_each(|step| self.cluster.repair((place + step) % 3, place));
+        self.write(place);
+        let cluster = &mut self.cluster;
+        let others = cluster.remove(place);
+        if self.bug != Some(Bug::NoHandOver) {
+            cluster.hand_over(place, others);
+        }
+        // Messages name the copies that they are between.
+        self.sent.retain(|(from, to, _)| *from != place && *to != place);
+        cluster.starts += 1;
+        cluster.nodes.iter().for_each(|node| node.clock.advance(1));
+        cluster.nodes[place] = Node::start(place, cluster.starts, cluster.nodes[place].clock.now_ms());
+        (0..3).for_each(|place| cluster.introduce(place));
+        others.into_iter().for_each(|other| cluster.repair(place, other));
+    }
+
+    fn step(&mut self) {
+        let place = self.cluster.random.below(3) as usize;
+        let other = (place + 1 + self.cluster.random.below(2) as usize) % 3;
+        let engine = self.cluster.nodes[place].engine.clone();
+        match self.cluster.random.below(60) {
+            0..14 => self.write(place),
+            14..42 => self.send(place, other),
+            42..49 => self.repeat(),
+            49..52 => self.cluster.repair(place, other),
+            52 => self.replace(place),
+            _ if self.bug == Some(Bug::EarlyForgetting) => {
+                engine.table_numbered(STRINGS).unwrap().forget_gone(HybridTimestamp::LAST);
+            }
+            _ => engine.forget(),
+        }
+    }
+}
+
+/// The first of some random histories after which a copy differs from the model.
+fn first_failure(seed: &Seed, bug: Option<Bug>) -> Option<String> {
+    let rounds = std::env::var("MNEMON_ROUNDS").ok().and_then(|text| text.parse().ok()).unwrap_or(300);
+    (0..rounds).find_map(|round| {
+        let cluster = Cluster::new(3, seed.random(round));
+        cluster.settle();
+        let mut history = History { cluster, bug, model: BTreeMap::new(), sent: Vec::new() };
+        (0..10 + round % 120).for_each(|_| history.step());
+        history.cluster.settle();
+        let wrong = history.cluster.nodes.iter().map(Node::rows).find(|rows| *rows != history.model)?;
+        Some(format!("round {round}: {wrong:?} instead of {:?}", history.model))
+    })
+}
+
+#[test]
+fn the_last_write_stays_though_batches_are_lost_or_repeated_and_copies_are_replaced() {
+    assert_eq!(first_failure(&Seed::of("the_last_write_stays"), None), None);
+}
+
+#[test]
+fn planted_bugs_are_found() {
+    let seed = Seed::of("planted_bugs_are_found");
+    for bug in [Bug::CutBatch, Bug::EarlyForgetting, Bug::NoHandOver] {
+        assert!(first_failure(&seed, Some(bug)).is_some(), "{bug:?}");
+    }
+}
+
+#[test]
+fn a_copy_that_was_replaced_while_cut_off_brings_its_writes_and_no_deleted_row() {
+    let seed = Seed::of("a_copy_that_was_replaced_while_cut_off");
+    let cluster = Cluster::new(3, seed.random(0));
+    let put = |key| cluster.nodes[0].run(STRINGS, &put_until(key, "1", Expiry::Never));
+    put("old").unwrap();
+    cluster.settle();
+    put("new").unwrap();
+    let others = cluster.remove(0);
+    cluster.nodes[1].run(STRINGS, &delete("old")).unwrap();
+    for (one, other) in [(1, 2), (2, 1)].repeat(4) {
+        cluster.tell(one, other, true);
+        cluster.repair(one, other);
+        cluster.nodes[one].engine.forget();
+    }
+    assert_eq!(others.map(|other| cluster.nodes[other].engine.remembered()), [0, 0], "no tombstone is left");
+    cluster.hand_over(0, others);
+    for other in others {
+        assert_eq!(Vec::from_iter(cluster.nodes[other].rows().into_keys()), [(STRINGS, b"new".to_vec())]);
+    }
+    assert!(put("later").is_err(), "nobody would hear of it");
+}
+
+#[test]
+fn a_batch_that_arrives_again_after_its_key_was_deleted_and_forgotten_changes_nothing() {
+    let seed = Seed::of("a_batch_that_arrives_again");
+    let cluster = Cluster::new(2, seed.random(0));
+    let [one, other] = &cluster.nodes[..] else { unreachable!("there are two") };
+    one.run(STRINGS, &put_until("k", "1", Expiry::Never)).unwrap();
+    let batch = one.engine.news_for(2, true).unwrap();
+    one.engine.not_told(2);
+    one.run(STRINGS, &delete("k")).unwrap();
+    cluster.settle();
+    drop(other.engine.answer(1, &batch));
+    assert_eq!(other.rows(), BTreeMap::new());
+}
+
+#[test]
+fn the_loser_of_a_conflict_is_listed_once_whichever_node_sends_first() {
+    let seed = Seed::of("the_loser_of_a_conflict_is_listed_once");
+    for first in 0..2 {
+        let cluster = Cluster::new(2, seed.random(0));
+        cluster.settle();
+        for (node, value) in cluster.nodes.iter().zip(["earlier", "later"]) {
+            cluster.nodes.iter().for_each(|node| node.clock.advance(1));
+            node.run(STRINGS, &put_until("k", value, Expiry::Never)).unwrap();
+        }
+        cluster.tell(first, 1 - first, true);
+        cluster.settle();
+        cluster.nodes[0].run(STRINGS, &put_until("k", "no conflict", Expiry::Never)).unwrap();
+        cluster.settle();
+        let listed =
+            |node: &Node| node.engine.conflicts(TableId::of_group(EVENTUAL_GROUP, STRINGS)).unwrap().latest;
+        let lost: Vec<_> =
+            cluster.nodes.iter().flat_map(listed).map(|lost| (lost.node, lost.value)).collect();
+        assert_eq!(lost, [("n0".to_owned(), Some(b"earlier"[..].into()))]);
+    }
+}

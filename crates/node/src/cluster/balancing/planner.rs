@@ -1,0 +1,212 @@
+//! Where partitions go next: a pure function of where they are and how the nodes stand.
+//!
+//! In this order: each partition gets its copies; these go to different zones; each table is spread evenly; so are all tables together.
+//! No step gives up anything that comes earlier in that order, so the steps end, and a node that joins gets its share of each table and no more.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// A partitioned table or database.
+#[derive(Clone, Debug)]
+pub(super) struct Assignment {
+    /// The nodes of each partition.
+    pub(super) partitions: Vec<Vec<u128>>,
+    pub(super) copies: usize,
+    pub(super) in_ram: bool,
+}
+
+/// A partition is to be on other nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Step {
+    pub(super) table: usize,
+    pub(super) partition: usize,
+    pub(super) nodes: Vec<u128>,
+    /// Its rows are gone, and it begins anew.
+    pub(super) is_empty: bool,
+}
+
+/// How a node stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NodeState {
+    /// It can get partitions.
+    Up,
+    /// It keeps what it has.
+    Away,
+    /// The same, but what it had in RAM is gone.
+    Ended,
+    /// It gives away what would end with it.
+    Stopping,
+    /// It gives away all that it has.
+    Leaving,
+}
+
+/// All that is planned by.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Plan {
+    pub(super) tables: Vec<Assignment>,
+    /// A node that is missing here is lost: others are to have what it had.
+    pub(super) nodes: BTreeMap<u128, NodeState>,
+    pub(super) zones: BTreeMap<u128, String>,
+}
+
+/// Copies by node.
+type Counts = BTreeMap<u128, usize>;
+
+fn count<'a>(tables: impl IntoIterator<Item = &'a Assignment>) -> Counts {
+    let mut counts = Counts::new();
+    for node in tables.into_iter().flat_map(|table| &table.partitions).flatten() {
+        *counts.entry(*node).or_default() += 1;
+    }
+    counts
+}
+
+/// Each step, as if those before it were done.
+impl Iterator for Plan {
+    type Item = Step;
+
+    fn next(&mut self) -> Option<Step> {
+        let total = count(&self.tables);
+        let tables: Vec<_> =
+            (0..self.tables.len()).map(|table| TablePlan::new(self, table, &total)).collect();
+        let repair = tables.iter().find_map(TablePlan::repair);
+        let best_move = || tables.iter().filter_map(TablePlan::best_move).min_by_key(|(reason, _)| *reason);
+        let step = repair.or_else(|| Some(best_move()?.1))?;
+        self.tables[step.table].partitions[step.partition].clone_from(&step.nodes);
+        Some(step)
+    }
+}
+
+/// What a move improves, the most important first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Reason {
+    Zones,
+    Table,
+    AllTables,
+}
+
+/// The plan as one table sees it.
+struct TablePlan<'p> {
+    plan: &'p Plan,
+    table: usize,
+    own: Counts,
+    total: &'p Counts,
+    /// The nodes that can get partitions, the least loaded first.
+    up: Vec<u128>,
+}
+
+impl<'p> TablePlan<'p> {
+    fn new(plan: &'p Plan, table: usize, total: &'p Counts) -> Self {
+        let this = Self { plan, table, own: count([&plan.tables[table]]), total, up: Vec::new() };
+        let mut up: Vec<u128> =
+            plan.nodes.keys().copied().filter(|node| this.is(*node, NodeState::Up)).collect();
+        up.sort_by_cached_key(|node| this.load(*node));
+        Self { up, ..this }
+    }
+
+    fn is(&self, node: u128, state: NodeState) -> bool {
+        self.plan.nodes.get(&node) == Some(&state)
+    }
+
+    /// A node's copies of this table, and of all.
+    fn load(&self, node: u128) -> (usize, usize) {
+        let of = |counts: &Counts| counts.get(&node).copied().unwrap_or(0);
+        (of(&self.own), of(self.total))
+    }
+
+    /// How many others of these nodes are in a node's zone.
+    fn in_zone_of(&self, node: u128, nodes: &[u128]) -> usize {
+        let Some(zone) = self.plan.zones.get(&node) else { return 0 };
+        nodes.iter().filter(|other| **other != node && self.plan.zones.get(other) == Some(zone)).count()
+    }
+
+    /// The best node for a copy beside those that stay. `holders`: all that have the partition.
+    fn best_node(&self, holders: &[u128], staying: &[u128]) -> Option<u128> {
+        let free = || self.up.iter().copied().filter(|node| !holders.contains(node));
+        let alone = free().find(|node| self.in_zone_of(*node, staying) == 0);
+        alone.or_else(|| free().min_by_key(|node| self.in_zone_of(*node, staying)))
+    }
+
+    /// A step for the first partition that has too few copies, or too many.
+    fn repair(&self) -> Option<Step> {
+        let Assignment { partitions, copies, in_ram } = &self.plan.tables[self.table];
+        let goes = |node| {
+            self.is(node, NodeState::Leaving) || self.is(node, NodeState::Stopping) && *in_ram && *copies == 1
+        };
+        partitions.iter().enumerate().find_map(|(partition, holders)| {
+            let mut nodes: Vec<u128> =
+                holders.iter().copied().filter(|node| self.plan.nodes.contains_key(node)).collect();
+            let is_empty = *in_ram && nodes.iter().all(|node| self.is(*node, NodeState::Ended));
+            let staying: Vec<u128> = nodes.iter().copied().filter(|node| !goes(*node)).collect();
+            if is_empty {
+                nodes = vec![self.best_node(&[], &[])?];
+                (1..*copies).for_each(|_| nodes.extend(self.best_node(&nodes, &nodes)));
+            } else if nodes.is_empty() {
+                // No node could give the rows to another.
+                return None;
+            } else if staying.len() < *copies
+                && let Some(node) = self.best_node(&nodes, &staying)
+            {
+                nodes.push(node);
+            } else {
+                // A cluster may shrink below the number of copies.
+                let have_all = || self.plan.nodes.keys().all(|node| goes(*node) || staying.contains(node));
+                let is_shrinking = (1..nodes.len()).contains(&staying.len()) && have_all();
+                if nodes.len() <= *copies && !is_shrinking {
+                    return None;
+                }
+                let rank = |node| {
+                    (
+                        goes(node),
+                        !self.is(node, NodeState::Up),
+                        self.in_zone_of(node, &nodes),
+                        self.load(node),
+                    )
+                };
+                let surplus = nodes.iter().copied().max_by_key(|node| rank(*node))?;
+                nodes.retain(|node| *node != surplus);
+            }
+            Some(Step { table: self.table, partition, nodes, is_empty })
+        })
+    }
+
+    /// Why one copy of a partition should move, and to which node.
+    fn better_node(&self, holders: &[u128], from: u128) -> Option<(Reason, u128)> {
+        let staying: Vec<u128> = holders.iter().copied().filter(|node| *node != from).collect();
+        let to = self.best_node(holders, &staying)?;
+        let (shared_now, shared_then) = (self.in_zone_of(from, &staying), self.in_zone_of(to, &staying));
+        let (high, low) = (self.load(from), self.load(to));
+        if shared_then != shared_now {
+            (shared_then < shared_now).then_some((Reason::Zones, to))
+        } else if high.0 > low.0 + 1 {
+            Some((Reason::Table, to))
+        } else {
+            (high.0 > low.0 && high.1 > low.1 + 1).then_some((Reason::AllTables, to))
+        }
+    }
+
+    /// The move that improves most, of partitions whose nodes are all up.
+    fn best_move(&self) -> Option<(Reason, Step)> {
+        let partitions = &self.plan.tables[self.table].partitions;
+        let movable = partitions
+            .iter()
+            .enumerate()
+            .filter(|(_, holders)| holders.iter().all(|node| self.is(*node, NodeState::Up)));
+        let copies =
+            movable.flat_map(|(partition, holders)| holders.iter().map(move |from| (partition, *from)));
+        let moves = copies.filter_map(|(partition, from)| {
+            Some((partition, from, self.better_node(&partitions[partition], from)?))
+        });
+        let (partition, from, (reason, to)) = moves
+            .min_by_key(|(_, from, (reason, to))| (*reason, Reverse(self.load(*from)), self.load(*to)))?;
+        let mut nodes = partitions[partition].clone();
+        // An only copy goes by the next step, when the new one has the rows.
+        if nodes.len() > 1 {
+            nodes.retain(|node| *node != from);
+        }
+        nodes.push(to);
+        Some((reason, Step { table: self.table, partition, nodes, is_empty: false }))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,113 @@
+//! This node's copies of the Raft groups, by group number.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use mnemon_cluster::NodeId;
+use mnemon_replica::Member;
+use parking_lot::{Mutex, RwLock};
+
+use super::group_links::{GroupCopy, MAIN};
+
+/// Where the groups are, below the directory of the cluster.
+const DIRECTORY: &str = "groups";
+
+/// This node's copies of all groups, that of all nodes among them.
+pub(crate) struct Copies {
+    /// Where those of some nodes are.
+    place: PathBuf,
+    copies: RwLock<BTreeMap<u32, GroupCopy>>,
+    /// Members of groups in RAM that have ended, by their nodes' word.
+    ended: Mutex<BTreeMap<u32, BTreeSet<u64>>>,
+    is_closed: AtomicBool,
+}
+
+impl Copies {
+    /// Those in the directory of the cluster.
+    pub(super) fn new(cluster: &Path) -> Self {
+        let place = cluster.join(DIRECTORY);
+        Self { place, copies: RwLock::default(), ended: Mutex::default(), is_closed: AtomicBool::new(false) }
+    }
+
+    pub(super) fn directory(&self, group: u32) -> PathBuf {
+        self.place.join(group.to_string())
+    }
+
+    /// Whether this node has rows of a group, also when its copy is not open.
+    pub(super) fn has_directory(&self, group: u32) -> bool {
+        self.directory(group).exists()
+    }
+
+    pub(super) fn get(&self, group: u32) -> Option<GroupCopy> {
+        self.copies.read().get(&group).cloned()
+    }
+
+    /// The members of the cluster; none while this node is joining.
+    pub(super) fn members(&self) -> Vec<Member> {
+        let main = self.get(MAIN);
+        main.map(|main| main.member.status().borrow().members.clone()).unwrap_or_default()
+    }
+
+    /// Those of the named nodes that are members.
+    pub(super) fn nodes_named(&self, names: &[impl AsRef<str>]) -> Vec<NodeId> {
+        names.iter().filter_map(|name| self.node_named(name.as_ref())).collect()
+    }
+
+    pub(super) fn node_named(&self, name: &str) -> Option<NodeId> {
+        let status = self.get(MAIN)?.member.status();
+        status.borrow().members.iter().find(|member| member.name == name).map(|member| NodeId(member.node))
+    }
+
+    /// The names of those of these nodes that are members.
+    pub(super) fn names_of(&self, nodes: &[u128]) -> Vec<String> {
+        let members = self.members();
+        let name = |node: &u128| members.iter().find(|member| member.node == *node).map(|of| of.name.clone());
+        nodes.iter().filter_map(name).collect()
+    }
+
+    pub(super) fn all(&self) -> Vec<GroupCopy> {
+        self.copies.read().values().cloned().collect()
+    }
+
+    /// Takes in a copy; `false`: the node stops.
+    pub(super) fn insert(&self, copy: GroupCopy) -> bool {
+        let mut copies = self.copies.write();
+        let is_open = !self.are_closed();
+        if is_open {
+            copies.insert(copy.links.group(), copy);
+        }
+        is_open
+    }
+
+    pub(super) fn remove(&self, group: u32) {
+        self.copies.write().remove(&group);
+    }
+
+    /// Notes that a member of a group in RAM has ended, and will never vote again.
+    pub(super) fn note_ended(&self, group: u32, member: u64) {
+        self.ended.lock().entry(group).or_default().insert(member);
+    }
+
+    pub(super) fn ended(&self, group: u32) -> BTreeSet<u64> {
+        self.ended.lock().get(&group).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn are_closed(&self) -> bool {
+        self.is_closed.load(Ordering::SeqCst)
+    }
+
+    /// Gives all copies to who closes them. There will be no others.
+    pub(super) fn close(&self) -> Vec<GroupCopy> {
+        let mut copies = self.copies.write();
+        self.is_closed.store(true, Ordering::SeqCst);
+        std::mem::take(&mut *copies).into_values().collect()
+    }
+}
+
+/// Closes all copies, the others before that of all nodes. Blocks.
+pub(super) fn close_all(copies: &Copies) {
+    let mut copies = copies.close();
+    copies.sort_by_key(|copy| copy.links.group() == MAIN);
+    copies.iter().for_each(|copy| copy.member.close());
+}

@@ -1,0 +1,70 @@
+//! Moving an eventual partition to other nodes, for the node that leads the cluster.
+//!
+//! What must stay true: a replica is removed when those that stay have its rows, or when its node is lost.
+
+use std::time::Duration;
+
+use mnemon_cluster::NodeId;
+use mnemon_table::EventualPartition;
+use tokio::time::{Instant, sleep};
+
+use super::replication::Remote;
+use super::{PAUSE, PartitionRequest};
+use crate::cluster::groups::GroupController;
+use crate::cluster::service::{Reply, Request, decode, encode};
+
+/// How long new replicas are waited for at a time. They go on loading after that.
+const LOAD_WITHIN: Duration = Duration::from_secs(60);
+
+impl GroupController {
+    /// Lets these nodes have a partition, and no others. `is_lost`: a node that is not waited for.
+    pub(in crate::cluster) async fn move_eventual(
+        &self,
+        group: u32,
+        nodes: &[String],
+        is_lost: impl Fn(NodeId) -> bool,
+    ) -> Result<(), String> {
+        let current = || self.catalog.eventual_partition(group).ok_or("it was dropped");
+        let before = current()?;
+        let present = self.replicas_of(&before).into_iter().filter(|replica| !is_lost(replica.node));
+        let present: Vec<String> = present.map(|replica| replica.name).collect();
+        let new = nodes.iter().filter(|node| !present.contains(node));
+        self.place_on(&before, &present.iter().chain(new).cloned().collect::<Vec<_>>()).await?;
+        let between = current()?;
+        let (mut staying, going): (Vec<Remote>, Vec<Remote>) =
+            self.replicas_of(&between).into_iter().partition(|replica| nodes.contains(&replica.name));
+        staying.retain(|replica| self.peers.can_reach(replica.node));
+        if staying.is_empty() {
+            return Err("no node can be reached that is to have it".to_owned());
+        }
+        let until = Instant::now() + LOAD_WITHIN;
+        for replica in &staying {
+            while !self.has_rows(group, replica, &going).await {
+                let is_any_away = going.iter().chain([replica]).any(|of| !self.peers.can_reach(of.node));
+                if is_any_away || Instant::now() >= until || current()?.replicas != between.replicas {
+                    return Err(format!("node {} has not got its rows yet", replica.name));
+                }
+                sleep(PAUSE / 4).await;
+            }
+        }
+        self.place_on(&between, nodes).await
+    }
+
+    async fn place_on(&self, partition: &EventualPartition, nodes: &[String]) -> Result<(), String> {
+        if partition.replicas.iter().map(|replica| &replica.node).eq(nodes) {
+            return Ok(());
+        }
+        self.catalog.place_eventual_partition(partition, nodes).await.map_err(|cause| cause.to_string())
+    }
+
+    async fn has_rows(&self, group: u32, replica: &Remote, of: &[Remote]) -> bool {
+        let of = of.iter().map(|other| other.id).collect();
+        let request = PartitionRequest::HasRows { group, id: replica.id, of };
+        if replica.node == self.peers.own() {
+            return matches!(request.answer(&self.peers).await, Reply::Taken);
+        }
+        let reply =
+            self.peers.links().call(replica.node, encode(&Request::Partition(request)), LOAD_WITHIN).await;
+        matches!(reply.ok().as_deref().and_then(decode), Some(Reply::Taken))
+    }
+}

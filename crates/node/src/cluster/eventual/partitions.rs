@@ -1,0 +1,229 @@
+//! The life of this node's replica of an eventual partition: it loads the rows, serves them, and hands its last writes over.
+//!
+//! What must stay true:
+//! - A replica serves once it has loaded from all others that can be reached. Until then this node forwards requests to them.
+//! - Replicas exchange rows only when each knows the other by its id. So none reads from a replica that keeps no tombstones for it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use mnemon_cluster::NodeId;
+use mnemon_eventual::{EventualReplica, HandOver};
+use mnemon_replica::RaftReplica;
+use mnemon_store::Group;
+use mnemon_table::{EventualPartition, PartitionReplica, TableError};
+use serde::{Deserialize, Serialize};
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, sleep};
+
+use super::replication::{Remote, Replication, Route};
+use super::{EventualReplicas, PAUSE, answer_by, new_replica};
+use crate::cluster::groups::GroupController;
+use crate::cluster::peers::Peers;
+use crate::cluster::service::Reply;
+
+/// How long a new replica waits for others that cannot be reached: its node may not have connected to them yet.
+const CONNECT_WITHIN: Duration = Duration::from_secs(2);
+
+/// This node's replica of a partition.
+#[derive(Clone)]
+pub(super) struct LocalPartition {
+    pub(super) replica: Arc<EventualReplica>,
+    id: u64,
+    /// The ids of the other replicas.
+    others: Vec<u64>,
+    phase: Phase,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Loading,
+    Serving,
+    HandingOver,
+}
+
+/// What a node is asked about an eventual partition.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::cluster) enum PartitionRequest {
+    /// A message from one replica to another.
+    Message {
+        group: u32,
+        from: u64,
+        to: u64,
+        #[serde(with = "serde_bytes")]
+        message: Vec<u8>,
+    },
+    /// Does this replica serve, with all rows of those?
+    HasRows { group: u32, id: u64, of: Vec<u64> },
+}
+
+impl PartitionRequest {
+    pub(in crate::cluster) async fn answer(self, peers: &Peers) -> Reply {
+        let (Self::Message { group, to: id, .. } | Self::HasRows { group, id, .. }) = self;
+        let replicas = peers.eventual.get().filter(|replicas| replicas.is_started.load(Ordering::SeqCst));
+        let found = replicas.and_then(|replicas| replicas.partitions.lock().get(&group).cloned());
+        let Some(own) = found.filter(|own| own.id == id && own.phase != Phase::HandingOver) else {
+            return Reply::NoCopy;
+        };
+        let has_all = |id: &u64| own.others.contains(id) && !own.replica.incomplete().contains(id);
+        match self {
+            Self::Message { from, message, .. }
+                if own.others.contains(&from) || HandOver::is_message(&message) =>
+            {
+                answer_by(own.replica, from, message).await
+            }
+            Self::HasRows { of, .. } if own.phase == Phase::Serving && of.iter().all(has_all) => Reply::Taken,
+            _ => Reply::NoCopy,
+        }
+    }
+}
+
+impl EventualReplicas {
+    /// Of how many partitions this node has writes that no other may have yet.
+    pub(in crate::cluster) fn handing_over(&self) -> usize {
+        self.partitions.lock().values().filter(|own| own.phase == Phase::HandingOver).count()
+    }
+}
+
+impl GroupController {
+    /// The replicas of a partition that are on members of the cluster, this node's included.
+    pub(super) fn replicas_of(&self, partition: &EventualPartition) -> Vec<Remote> {
+        let remote = |replica: &PartitionReplica| {
+            let node = self.copies.node_named(&replica.node)?;
+            Some(Remote { id: replica.id, node, name: replica.node.clone() })
+        };
+        partition.replicas.iter().filter_map(remote).collect()
+    }
+
+    /// The nodes of a group that is an eventual partition.
+    pub(in crate::cluster) fn nodes_of_eventual(&self, group: u32) -> Option<Vec<NodeId>> {
+        let partition = self.catalog.eventual_partition(group)?;
+        Some(self.replicas_of(&partition).into_iter().map(|replica| replica.node).collect())
+    }
+
+    /// The id of the replica that this node is to have of a partition, and the other replicas. Neither when it was dropped.
+    fn own_and_others(&self, group: u32) -> (Option<u64>, Vec<Remote>) {
+        let mut all =
+            self.catalog.eventual_partition(group).map(|of| self.replicas_of(&of)).unwrap_or_default();
+        let own = all.iter().position(|replica| replica.node == self.peers.own());
+        (own.map(|place| all.remove(place).id), all)
+    }
+
+    pub(super) fn is_loading_partitions(&self, replicas: &EventualReplicas) -> bool {
+        let serves =
+            |group| replicas.partitions.lock().get(&group).is_some_and(|own| own.phase == Phase::Serving);
+        let mut groups = self.catalog.eventual_partitions().into_iter();
+        groups.any(|group| !serves(group) && self.own_and_others(group).0.is_some())
+    }
+
+    /// Runs a replica of each partition that this node is to have. Ends with the node.
+    pub(super) async fn keep_eventual_partitions(&self, main: &Arc<RaftReplica>) {
+        let (mut tables, mut members) = (self.catalog.watch_tables(), main.status());
+        let (mut tasks, mut running) = (JoinSet::new(), BTreeSet::new());
+        loop {
+            for group in self.catalog.eventual_partitions() {
+                if !running.contains(&group)
+                    && let Some(id) = self.own_and_others(group).0
+                {
+                    running.insert(group);
+                    let (this, main) = (self.clone(), main.clone());
+                    tasks.spawn(async move { this.run_replica(&main, group, id).await.map(|()| group) });
+                }
+            }
+            tokio::select! {
+                _ = tables.changed() => {}
+                _ = members.changed() => {}
+                Some(ended) = tasks.join_next() => match ended {
+                    Ok(Ok(group)) => drop(running.remove(&group)),
+                    failed => tracing::error!(?failed, "a partition cannot be kept on this node; start it again"),
+                },
+            }
+        }
+    }
+
+    /// Runs one replica until it is removed from its partition, or that is dropped.
+    async fn run_replica(&self, main: &RaftReplica, group: u32, id: u64) -> Result<(), TableError> {
+        let (mut tables, mut members) = (self.catalog.watch_tables(), main.status());
+        let Some((replicas, partition)) =
+            self.peers.eventual.get().zip(self.catalog.eventual_partition(group))
+        else {
+            return Ok(());
+        };
+        let replica = new_replica(&self.catalog, (replicas.member, &replicas.name), &replicas.clock);
+        let served: Arc<dyn Group> = replica.clone();
+        partition.create_in(&*served).await?;
+        let route = Route { peers: self.peers.clone(), partition: Some((group, id)) };
+        let mut replication = Replication::new(route.clone(), replica.clone());
+        let publish = |others: &[Remote], phase| {
+            let others = others.iter().map(|other| other.id).collect();
+            let own = LocalPartition { replica: replica.clone(), id, others, phase };
+            replicas.partitions.lock().insert(group, own);
+        };
+        let (began, mut phase) = (Instant::now(), Phase::Loading);
+        while let (Some(wanted), others) = self.own_and_others(group)
+            && wanted == id
+        {
+            replication.set_remotes(others.clone());
+            let is_away =
+                |other: &Remote| !self.peers.can_reach(other.node) && began.elapsed() >= CONNECT_WITHIN;
+            if phase == Phase::Loading
+                && others.iter().all(|other| replica.has_loaded_from(other.id) || is_away(other))
+            {
+                self.catalog.serve_eventual_partition(&partition, &served);
+                phase = Phase::Serving;
+            }
+            publish(&others, phase);
+            tokio::select! {
+                _ = tables.changed() => {}
+                _ = members.changed() => {}
+                () = sleep(PAUSE / 4), if phase == Phase::Loading => {}
+            }
+        }
+        publish(&[], Phase::HandingOver);
+        self.catalog.remove_group(&served);
+        drop(replication);
+        self.hand_writes_over(&route, group, &replica).await;
+        replicas.partitions.lock().remove(&group);
+        // Freeing the rows may take its time.
+        drop(spawn_blocking(move || drop((served, replica))).await);
+        Ok(())
+    }
+
+    /// Gives the last writes of a removed replica to all remaining ones that can be reached, and to one at least.
+    async fn hand_writes_over(&self, route: &Route, group: u32, replica: &Arc<EventualReplica>) {
+        let remaining: Vec<u64> = self.own_and_others(group).1.iter().map(|other| other.id).collect();
+        let (writes, mut done) = (replica.retire(&remaining), BTreeSet::new());
+        loop {
+            let (others, mut is_missing) = (self.own_and_others(group).1, false);
+            for other in others.iter().filter(|other| self.peers.can_reach(other.node)) {
+                if done.contains(&other.id) || send_all(route, replica, writes.clone(), other).await {
+                    done.insert(other.id);
+                } else {
+                    is_missing = true;
+                }
+            }
+            if others.is_empty() || !is_missing && !done.is_empty() {
+                return;
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+/// Whether the other replica has taken all of a hand-over.
+async fn send_all(route: &Route, replica: &Arc<EventualReplica>, mut writes: HandOver, to: &Remote) -> bool {
+    loop {
+        let replica = replica.clone();
+        let Ok((message, rest)) = spawn_blocking(move || (writes.next_message(&replica), writes)).await
+        else {
+            return false;
+        };
+        let Some(message) = message else { return true };
+        if !route.ask(to, message).await.is_some_and(|answer| HandOver::is_taken(&answer)) {
+            return false;
+        }
+        writes = rest;
+    }
+}

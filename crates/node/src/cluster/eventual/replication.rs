@@ -1,0 +1,174 @@
+//! Carries the writes of one eventual replica to the other replicas of its tables, and fetches what it lacks.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mnemon_cluster::NodeId;
+use mnemon_eventual::{EventualReplica, Told};
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet, spawn_blocking};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{PAUSE, PartitionRequest};
+use crate::cluster::peers::Peers;
+use crate::cluster::service::{Reply, Request, decode, encode};
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+/// How often nodes tell each other how much they know while one of them waits for that.
+const TELL_EVERY: Duration = Duration::from_secs(1);
+/// How often all rows are compared, though nothing is known to be missing.
+const COMPARE_EVERY: Duration = Duration::from_secs(600);
+/// Between two messages of a partition. A node has many, and each gets few of its writes: without a pause most would travel alone.
+const BATCH_FOR: Duration = Duration::from_millis(10);
+
+/// A replica on another node.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Remote {
+    pub(super) id: u64,
+    pub(super) node: NodeId,
+    pub(super) name: String,
+}
+
+/// The way from one replica to the others.
+#[derive(Clone)]
+pub(super) struct Route {
+    pub(super) peers: Arc<Peers>,
+    /// The partition's group and this replica's id; `None` for the tables of all nodes.
+    pub(super) partition: Option<(u32, u64)>,
+}
+
+impl Route {
+    /// Sends a message. `None`: there was no answer.
+    pub(super) async fn ask(&self, to: &Remote, message: Vec<u8>) -> Option<Vec<u8>> {
+        let request = match self.partition {
+            Some((group, from)) => {
+                Request::Partition(PartitionRequest::Message { group, from, to: to.id, message })
+            }
+            None => Request::Eventual(message),
+        };
+        match decode(&self.peers.links().call(to.node, encode(&request), ANSWER_WITHIN).await.ok()?) {
+            Some(Reply::Ran(answer)) => Some(answer),
+            _ => None,
+        }
+    }
+}
+
+/// The tasks of one replica. They end when this is dropped.
+pub(super) struct Replication {
+    route: Route,
+    replica: Arc<EventualReplica>,
+    remotes: watch::Sender<Vec<Remote>>,
+    tasks: JoinSet<()>,
+    senders: HashMap<Remote, AbortHandle>,
+}
+
+impl Replication {
+    pub(super) fn new(route: Route, replica: Arc<EventualReplica>) -> Self {
+        let (remotes, mut tasks) = (watch::Sender::default(), JoinSet::new());
+        tasks.spawn(maintain(route.clone(), replica.clone(), remotes.subscribe()));
+        Self { route, replica, remotes, tasks, senders: HashMap::new() }
+    }
+
+    /// These are the other replicas from now on.
+    pub(super) fn set_remotes(&mut self, remotes: Vec<Remote>) {
+        if *self.remotes.borrow() == remotes {
+            return;
+        }
+        while self.tasks.try_join_next().is_some() {}
+        for (gone, task) in self.senders.extract_if(|remote, _| !remotes.contains(remote)) {
+            task.abort();
+            // A new node of its name takes its id over, and must not wait for the answer of the old one.
+            self.replica.not_told(gone.id);
+        }
+        self.replica.set_peers(remotes.iter().map(|remote| (remote.id, remote.name.clone())).collect());
+        for remote in &remotes {
+            let start =
+                || self.tasks.spawn(send_writes(self.route.clone(), self.replica.clone(), remote.clone()));
+            self.senders.entry(remote.clone()).or_insert_with(start);
+        }
+        self.remotes.send_replace(remotes);
+    }
+}
+
+/// Sends one other replica what is written here. Goes on until it is aborted.
+async fn send_writes(route: Route, replica: Arc<EventualReplica>, to: Remote) {
+    let mut told_at = Instant::now();
+    loop {
+        let news = replica.has_news();
+        tokio::pin!(news);
+        news.as_mut().enable();
+        if !replica.is_used() {
+            news.await;
+            continue;
+        }
+        if !route.peers.can_reach(to.node) {
+            sleep(PAUSE).await;
+            continue;
+        }
+        let (own, is_due) = (replica.clone(), told_at.elapsed() >= TELL_EVERY);
+        let Ok(Some(message)) = spawn_blocking(move || own.news_for(to.id, is_due)).await else {
+            drop(timeout(TELL_EVERY, news).await);
+            continue;
+        };
+        told_at = Instant::now();
+        match route.ask(&to, message).await.map(|answer| replica.told(to.id, &answer)) {
+            Some(Told::Taken) if route.partition.is_some() => sleep(BATCH_FOR).await,
+            Some(Told::Taken) => {}
+            Some(Told::Ahead(by_ms)) => {
+                if let Some(replicas) = route.peers.eventual.get() {
+                    *replicas.refused.lock() = Some((Instant::now(), by_ms));
+                }
+                sleep(TELL_EVERY).await;
+            }
+            _ => {
+                replica.not_told(to.id);
+                sleep(PAUSE).await;
+            }
+        }
+    }
+}
+
+/// Asks for what is missing here, and forgets what all know to be gone.
+async fn maintain(route: Route, replica: Arc<EventualReplica>, mut remotes: watch::Receiver<Vec<Remote>>) {
+    let (mut forgot_at, mut compared_at) = (Instant::now(), Instant::now());
+    loop {
+        let is_complete = route.partition.is_some() && replica.incomplete().is_empty();
+        if let Ok(Err(_)) = timeout(if is_complete { TELL_EVERY } else { PAUSE }, remotes.changed()).await {
+            return;
+        }
+        if !replica.is_used() {
+            continue;
+        }
+        if compared_at.elapsed() >= COMPARE_EVERY {
+            compared_at = Instant::now();
+            replica.compare_with_all();
+        }
+        let (incomplete, all) = (replica.incomplete(), remotes.borrow().clone());
+        for from in all.iter().filter(|of| incomplete.contains(&of.id) && route.peers.can_reach(of.node)) {
+            repair(&route, &replica, from).await;
+        }
+        if forgot_at.elapsed() >= TELL_EVERY {
+            forgot_at = Instant::now();
+            let replica = replica.clone();
+            drop(spawn_blocking(move || replica.forget()).await);
+        }
+    }
+}
+
+/// Gets from another replica what it has and this one has not.
+async fn repair(route: &Route, replica: &Arc<EventualReplica>, from: &Remote) {
+    let mut repair = replica.repair_from(from.id);
+    while let Some(request) = repair.request() {
+        let Some(answer) = route.ask(from, request).await else { return };
+        let replica = replica.clone();
+        let taken = spawn_blocking(move || {
+            let is_fine = repair.take(&replica, &answer);
+            (repair, is_fine)
+        });
+        match taken.await {
+            Ok((next, true)) => repair = next,
+            _ => return,
+        }
+    }
+}

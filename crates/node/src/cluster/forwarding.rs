@@ -1,0 +1,111 @@
+//! Requests of clients and programs on their way to a node that has the table.
+
+use std::pin::Pin;
+
+use mnemon_cluster::{LONGEST_BODY, NodeId};
+use mnemon_resp::{Answer, ClusterMap, Forwarded, Relay};
+use mnemon_store::StoreError;
+use tokio::time::{Instant, sleep};
+
+use super::groups::GroupController;
+use super::placer::{ASK_EVERY, ClusterTables, RUN_WITHIN};
+use super::service::{Reply, Request, decode, encode, run_forwarded};
+
+impl Relay for ClusterTables {
+    fn map(&self, tables: &[String]) -> ClusterMap {
+        self.map_for_clients(tables)
+    }
+
+    fn publish(&self, is_shard: bool, channel: &[u8], text: &[u8]) {
+        self.controller.peers.publish(is_shard, channel, text);
+    }
+
+    fn forward(&self, command: Forwarded) -> Pin<Box<dyn Future<Output = Answer> + Send>> {
+        let ran = self.run_on(command.group, command.table.clone(), Request::Run(command.encode()));
+        Box::pin(async move {
+            match ran.await {
+                Ok(answer) => Answer::Encoded(answer),
+                Err(refused) => Answer::refused(&refused.into()),
+            }
+        })
+    }
+}
+
+impl ClusterTables {
+    /// Has a node that has the group do something, once. Gives its answer. `table`: what it is about; when another group gets that, nobody is
+    /// asked any more.
+    ///
+    /// # Errors
+    /// `NoQuorum`, `OutcomeUnknown`, `TooLarge`.
+    pub(super) fn run_on(
+        &self,
+        group: u32,
+        table: Option<String>,
+        request: Request,
+    ) -> impl Future<Output = Result<Vec<u8>, StoreError>> + Send + use<> {
+        let this = Self { controller: self.controller.clone() };
+        async move {
+            let GroupController { peers, catalog, timing, .. } = &this.controller;
+            let (bytes, began) = (encode(&request), Instant::now());
+            if bytes.len() > LONGEST_BODY {
+                return Err(StoreError::TooLarge { bytes: bytes.len(), limit: LONGEST_BODY });
+            }
+            let mut unable = None;
+            loop {
+                let holders = this.reachable(group);
+                if let Some(answer) = this.ask_in_turn(&holders, &bytes, &mut unable).await? {
+                    return Ok(answer);
+                }
+                // This node may have got a copy meanwhile.
+                if table.as_ref().is_some_and(|table| catalog.placed_here(table) == Some(group))
+                    && let Reply::Ran(answer) = Box::pin(run_forwarded(peers, catalog, &request)).await
+                {
+                    return Ok(answer);
+                }
+                // While a table moves, those that have it may not be those that are to have it.
+                let mut others: Vec<NodeId> = peers.members.all().into_values().collect();
+                others.retain(|node| !holders.contains(node) && peers.can_reach(*node));
+                if let Some(answer) = this.ask_in_turn(&others, &bytes, &mut unable).await? {
+                    return Ok(answer);
+                }
+                let has_moved = table.as_ref().is_some_and(|table| catalog.group_of(table) != Some(group));
+                if began.elapsed() >= timing.patience || has_moved || this.are_all_away(group) {
+                    return unable.ok_or_else(|| StoreError::NoQuorum(this.refusal(group)));
+                }
+                sleep(ASK_EVERY).await;
+            }
+        }
+    }
+
+    /// The answer of the first of these nodes that does what is asked. `unable`: what the last one said that has a copy and could not.
+    async fn ask_in_turn(
+        &self,
+        nodes: &[NodeId],
+        request: &[u8],
+        unable: &mut Option<Vec<u8>>,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        for node in nodes {
+            match self.controller.peers.links().call(*node, request.to_vec(), RUN_WITHIN).await {
+                Ok(reply) => match decode(&reply) {
+                    Some(Reply::Ran(answer)) => return Ok(Some(answer)),
+                    Some(Reply::Unable(answer)) => *unable = Some(answer),
+                    _ => {}
+                },
+                Err(cause) if cause.is_outcome_unknown() => {
+                    return Err(StoreError::OutcomeUnknown(cause.to_string()));
+                }
+                Err(_) => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether the nodes of a group have been away for longer than a request waits.
+    fn are_all_away(&self, group: u32) -> bool {
+        let is_away = |node: &u128| {
+            let absence = self.controller.peers.absence(NodeId(*node));
+            absence.is_some_and(|absence| absence.since.elapsed() >= self.controller.timing.patience)
+        };
+        self.controller.nodes_of(group).is_some_and(|nodes| !nodes.is_empty() && nodes.iter().all(is_away))
+    }
+}

@@ -1,0 +1,95 @@
+//! A node that stops in good order first hands on the partitions that would end with it: those in RAM that have one copy.
+//!
+//! So a rolling restart empties no cache. The node gets a share again when it is back.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use mnemon_cluster::NodeId;
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::eventual::EventualReplicas;
+use super::group_links::MAIN;
+use super::groups::GroupController;
+use super::service::{Request, encode};
+
+/// Between two announcements, and how long the answers are waited for.
+const ANNOUNCE_EVERY: Duration = Duration::from_millis(300);
+/// How long an announcement counts.
+const ANNOUNCEMENT_COUNTS: Duration = Duration::from_secs(30);
+/// The node stops all the same when no partition has gone for so long, or no node has led the cluster.
+const PROGRESS_WITHIN: Duration = Duration::from_secs(60);
+const LEADER_WITHIN_MS: u64 = 3_000;
+
+/// The nodes that have announced that they stop, and when they did last.
+#[derive(Default)]
+pub(super) struct Stopping(Mutex<BTreeMap<NodeId, Instant>>);
+
+impl Stopping {
+    pub(super) fn add(&self, node: NodeId) {
+        self.0.lock().insert(node, Instant::now());
+    }
+
+    /// The connection to a node has ended: when there is one again, it is to its next start.
+    pub(super) fn remove(&self, node: NodeId) {
+        self.0.lock().remove(&node);
+    }
+
+    pub(super) fn has(&self, node: NodeId) -> bool {
+        self.0.lock().get(&node).is_some_and(|at| at.elapsed() < ANNOUNCEMENT_COUNTS)
+    }
+
+    pub(super) fn is_any(&self) -> bool {
+        self.0.lock().values().any(|at| at.elapsed() < ANNOUNCEMENT_COUNTS)
+    }
+}
+
+impl GroupController {
+    /// How many such partitions this node has or is getting; `None`: the cluster has none.
+    fn only_copies(&self) -> Option<usize> {
+        let mut all = self.catalog.everything_partitioned();
+        all.retain(|(_, of)| of.partition_layout.in_ram && of.partition_layout.copies == 1);
+        let is_here = |name: &&String| {
+            let nodes = self.catalog.group_of(name).and_then(|group| self.nodes_of(group));
+            self.catalog.placed_here(name).is_some()
+                || nodes.is_some_and(|nodes| nodes.contains(&self.peers.own().0))
+        };
+        let here = all.iter().flat_map(|(_, of)| of.names()).filter(is_here).count();
+        (!all.is_empty()).then(|| here + self.peers.eventual.get().map_or(0, EventualReplicas::handing_over))
+    }
+
+    /// Waits until other nodes have these partitions, or cannot take them.
+    pub(super) async fn hand_on_only_copies(&self) {
+        let Some((main, mut least)) = self.copies.get(MAIN).zip(self.only_copies()) else { return };
+        tracing::info!(partitions = least, "other nodes get the partitions that only this one has in RAM");
+        let (peers, mut moved_at) = (&self.peers, Instant::now());
+        loop {
+            let others: Vec<NodeId> =
+                peers.members.all().into_values().filter(|node| peers.can_reach(*node)).collect();
+            peers.stopping.add(peers.own());
+            let announce = |node: NodeId| {
+                let links = peers.links().clone();
+                async move { drop(links.call(node, encode(&Request::Stopping), ANNOUNCE_EVERY).await) }
+            };
+            others.iter().copied().map(announce).collect::<JoinSet<()>>().join_all().await;
+            // A step towards this node may have been under way.
+            sleep(ANNOUNCE_EVERY).await;
+            let Some(left @ 1..) = self.only_copies() else { return };
+            if left < least {
+                (least, moved_at) = (left, Instant::now());
+            }
+            if others.iter().all(|node| peers.stopping.has(*node))
+                || main.member.without_leader_ms().is_some_and(|for_ms| for_ms >= LEADER_WITHIN_MS)
+                || moved_at.elapsed() >= PROGRESS_WITHIN
+            {
+                tracing::warn!(
+                    partitions = left,
+                    "no other node takes these partitions; their rows end with this one"
+                );
+                return;
+            }
+        }
+    }
+}
