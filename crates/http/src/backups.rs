@@ -170,6 +170,12 @@ pub(crate) async fn import_table(
         Ok(table) => table,
         Err(cause) => return refusal(&cause.into()),
     };
+    if !shared.node.admits_import(body.len()) {
+        let message = format!(
+            "no memory for more records of {name}: the node has reached --max-memory or its --memory-reserve; delete something, or give it more"
+        );
+        return fail(StatusCode::INSUFFICIENT_STORAGE, "OOM", message);
+    }
     match import_reporting(&table, TextFormat::Jsonl, &body[..]).await {
         Ok(report) => {
             json(StatusCode::OK, &api::Imported { records: report.records, replaced: report.replaced })

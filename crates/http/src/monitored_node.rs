@@ -263,6 +263,11 @@ pub trait MonitoredNode: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Whether its limits of memory allow an import of so many bytes now.
+    fn admits_import(&self, _bytes: usize) -> bool {
+        true
+    }
+
     /// Whether a password must be given.
     fn is_protected(&self) -> bool;
 

@@ -235,6 +235,17 @@ impl Host {
         self.memory.refusal(bytes)
     }
 
+    /// Whether an import may write so many bytes now, by the limits that hold for commands. A refusal is counted. O(tables).
+    #[must_use]
+    pub fn admits_import(&self, bytes: usize) -> bool {
+        self.note_arrival();
+        let is_refused = self.lacks_memory(bytes).is_some();
+        if is_refused {
+            self.stats.limits.hit(crate::limit::Limit::Memory, &"an import", self.heartbeat_ms());
+        }
+        !is_refused
+    }
+
     /// Looks whether rows take more than they may. O(tables) when there is a bound.
     pub fn weigh(&self) {
         let max = self.bounds().max_memory;
