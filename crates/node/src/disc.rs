@@ -103,6 +103,8 @@ impl Disc {
         bytes: DiscBytes,
     ) -> Result<Self, NodeError> {
         let mut directory = DataDirectory::open(path, random_uuid).map_err(data)?;
+        let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        tracing::info!(directory = %absolute.display(), "data directory opened");
         for cause in directory.damaged() {
             tracing::error!(%cause, "a damaged file in the data directory; an older one was used instead");
         }
