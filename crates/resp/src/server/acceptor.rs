@@ -21,6 +21,8 @@ use crate::limit::Limit;
 use crate::server::connection_slot::ConnectionSlot;
 use crate::server::tree::{CLIENTS, Plan};
 
+/// Unanswered probes after which a peer counts as gone.
+const KEEPALIVE_PROBES: u32 = 3;
 /// How long a stopping server gives its clients to read the answers to what has arrived.
 pub(super) const GOODBYE_WITHIN: Duration = Duration::from_secs(2);
 /// How long to wait when the process has no more file descriptors.
@@ -207,8 +209,10 @@ fn prepare(stream: &TcpStream, bounds: &Bounds) {
     let _ = stream.set_nodelay(true);
     if bounds.tcp_keepalive_s > 0 {
         let after = Duration::from_secs(bounds.tcp_keepalive_s);
-        // Asked again after each third of it, as Redis does.
-        let keepalive = TcpKeepalive::new().with_time(after).with_interval(after.div_f32(3.0));
+        // As in Redis, the probes take as long again. The system counts in whole seconds, and refuses an interval of none.
+        let interval = (after / KEEPALIVE_PROBES).max(Duration::from_secs(1));
+        let keepalive =
+            TcpKeepalive::new().with_time(after).with_interval(interval).with_retries(KEEPALIVE_PROBES);
         let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
     }
 }
@@ -222,5 +226,23 @@ impl std::fmt::Display for Peer<'_> {
             Ok(peer) => write!(f, "{peer}"),
             Err(_) => f.write_str("?"),
         }
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_dead_peer_is_given_up_after_twice_the_keepalive_time() -> std::io::Result<()> {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        for (tcp_keepalive_s, given_up_s) in [(300, 600), (1, 4)] {
+            let stream = TcpStream::connect(listener.local_addr()?).await?;
+            prepare(&stream, &Bounds { tcp_keepalive_s, ..Bounds::default() });
+            let socket = SockRef::from(&stream);
+            let probing = socket.tcp_keepalive_interval()? * socket.tcp_keepalive_retries()?;
+            assert_eq!((socket.tcp_keepalive_time()? + probing).as_secs(), given_up_s);
+        }
+        Ok(())
     }
 }
