@@ -112,8 +112,8 @@ impl ClientSettings {
         Some(TlsSettings { certificate: self.tls_cert.clone()?, key: self.tls_key.clone()?, addr })
     }
 
-    /// The node with these settings.
-    pub(crate) fn apply(&self, mut node: NodeBuilder) -> NodeBuilder {
+    /// What clients may use.
+    pub(crate) fn bounds(&self) -> Bounds {
         let mut bounds = Bounds::default();
         for (name, text) in [
             ("timeout", &self.client_timeout),
@@ -133,10 +133,13 @@ impl ClientSettings {
                 bounds.set(name, text).expect("it was checked when it was read");
             }
         }
-        node = node.bounds(bounds);
-        if let Some(clients) = self.max_clients {
-            node = node.max_clients(clients);
-        }
+        bounds.max_clients = self.max_clients.unwrap_or(bounds.max_clients);
+        bounds
+    }
+
+    /// The node with these settings.
+    pub(crate) fn apply(&self, mut node: NodeBuilder) -> NodeBuilder {
+        node = node.bounds(self.bounds());
         if let Some(events) = self.notify_keyspace_events {
             node = node.keyspace_events(events);
         }

@@ -1,18 +1,53 @@
-//! The files that this process may open: each client takes one, and the usual limit is below the clients that are allowed.
+//! The files that this process may open. Each client takes one, and clients must leave enough for the data directory, HTTP and
+//! other nodes.
 
-/// Files beside those of clients.
-const RESERVE: u64 = 512;
+use mnemon_node::NodeBuilder;
 
-/// Raises the limit as far as it may be raised, and says so when that is not enough.
-pub(crate) fn provide_for(clients: usize) {
-    let wanted = (clients as u64).saturating_add(RESERVE);
-    match rlimit::increase_nofile_limit(wanted) {
-        Ok(limit) if limit >= wanted => {}
-        Ok(limit) => tracing::warn!(
+use crate::arguments::{ListenAddress, Settings};
+
+/// Descriptors that the node keeps for itself; half of them where there are fewer than twice as many.
+const RESERVE: usize = 512;
+/// Clients of the line protocol, where descriptors suffice.
+const LINE_CLIENTS: usize = 1_024;
+
+/// Raises the limit as far as it may be raised, and allows no more clients than it has room for.
+pub(crate) fn provide_for(node: NodeBuilder, settings: &Settings) -> NodeBuilder {
+    let limit = match rlimit::increase_nofile_limit(u64::MAX) {
+        Ok(limit) => usize::try_from(limit).unwrap_or(usize::MAX),
+        Err(cause) => {
+            tracing::warn!(%cause, "the limit of open files cannot be read or raised");
+            return node;
+        }
+    };
+    let (for_resp, for_line) = shares(limit, matches!(settings.line, ListenAddress::At(_)));
+    let mut bounds = settings.clients.bounds();
+    bounds.client_descriptors = for_resp;
+    if bounds.max_clients > for_resp {
+        tracing::warn!(
             limit,
-            wanted,
-            "this process may open fewer files than it needs for all clients; raise `ulimit -n` or lower --max-clients"
-        ),
-        Err(cause) => tracing::warn!(%cause, wanted, "the limit of open files cannot be read or raised"),
+            wanted = bounds.max_clients,
+            max_clients = for_resp,
+            "max_clients was lowered to fit the limit of open files; raise `ulimit -n` to allow more"
+        );
+        bounds.max_clients = for_resp;
+    }
+    node.bounds(bounds).line_max_clients(for_line)
+}
+
+/// How many descriptors Redis clients may take, and how many the clients of the line protocol.
+fn shares(limit: usize, serves_lines: bool) -> (usize, usize) {
+    let spare = limit - RESERVE.min(limit / 2);
+    let for_line = if serves_lines { LINE_CLIENTS.min(spare / 2) } else { 0 };
+    (spare - for_line, for_line)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_of_both_protocols_leave_the_reserve() {
+        assert_eq!([shares(1_024, false), shares(1_024, true)], [(512, 0), (256, 256)]);
+        assert_eq!([shares(256, false), shares(11_536, true)], [(128, 0), (10_000, 1_024)]);
     }
 }

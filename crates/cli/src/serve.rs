@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use mnemon_node::{Bounds, LogBuffer, Node, NodeBuilder, Storage};
+use mnemon_node::{LogBuffer, Node, NodeBuilder, Storage};
 
 use crate::arguments::{self, Buckets, ListenAddress, Parsed, Settings};
 use crate::error::CliError;
@@ -35,10 +35,8 @@ async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(),
             reload(&relog);
         }
     });
-    let clients = settings.clients.max_clients.unwrap_or(Bounds::default().max_clients);
-    descriptors::provide_for(clients);
     let endpoint = settings.fetch.endpoint()?;
-    let node = builder(&settings)?.load_in_background(true).logs(logs);
+    let node = descriptors::provide_for(builder(&settings)?, &settings).load_in_background(true).logs(logs);
     let node =
         endpoint.iter().fold(node, |node, endpoint| node.http_fetcher(endpoint.clone())).start().await?;
     endpoint.iter().for_each(|endpoint| endpoint.keep_on(&node));

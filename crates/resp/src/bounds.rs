@@ -24,17 +24,20 @@ pub enum ClientMemoryLimit {
     PercentOfMaxMemory(u8),
 }
 
-/// What clients may use. All of it can be changed while the server runs, by `CONFIG SET`.
+/// What clients may use. Bounds with a name of Redis's can be changed while the server runs, by `CONFIG SET`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bounds {
     /// Connections that may be open at once; others are told so and closed (`maxclients`). Default 10,000, as in Redis.
     pub max_clients: usize,
+    /// The most that `CONFIG SET maxclients` accepts: the file descriptors that the process can spare for clients. It is fixed at the
+    /// start. Default: no limit.
+    pub client_descriptors: usize,
     /// Seconds after which a client that says nothing is closed; 0: never (`timeout`). Subscribers are exempt, and clients that have not
     /// taken all of an answer, for which `write_timeout_s` holds. Default 0, as in Redis. Short times free the places of
     /// forgotten connections, and cost idle pools a reconnect.
     pub idle_timeout_s: u64,
     /// Seconds of silence after which the operating system asks whether the peer is still there; 0: it never does
-    /// (`tcp-keepalive`). Default 300, as in Redis.
+    /// (`tcp-keepalive`). A peer that does not answer is closed after twice this time. Default 300, as in Redis.
     pub tcp_keepalive_s: u64,
     /// Seconds after which a client is cut off that takes nothing of the answers that wait for it; 0: never
     /// (`client-write-timeout`). Default 60.
@@ -103,6 +106,7 @@ impl Default for Bounds {
         let limit = memory::limit().unwrap_or(0);
         Self {
             max_clients: 10_000,
+            client_descriptors: usize::MAX,
             idle_timeout_s: 0,
             tcp_keepalive_s: 300,
             write_timeout_s: 60,

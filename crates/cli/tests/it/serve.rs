@@ -292,3 +292,51 @@ fn a_command_takes_more_than_a_million_keys() {
     client.send(&command);
     client.expect(":1\r\n");
 }
+
+#[test]
+fn the_log_names_the_absolute_data_directory() {
+    let here = crate::data::place("relative-data");
+    std::fs::create_dir_all(&here).expect("the tests' directory can be written");
+    let log = Running::start(crate::process::binary_on("below".as_ref()).current_dir(&here)).stop();
+    let data = here.join("below").canonicalize().expect("it was made");
+    assert!(log.contains(data.to_str().expect("UTF-8")), "{log}");
+}
+
+#[test]
+fn the_version_names_the_commit_of_a_checkout() {
+    let root = crate::tidy::workspace();
+    if !root.join(".git").exists() {
+        println!("skipped: the sources are no checkout");
+        return;
+    }
+    let version = String::from_utf8(finished(binary().arg("--version")).stdout).expect("UTF-8");
+    let commit = version.split(['(', ')']).nth(1).expect("a commit in brackets");
+    let kind = finished(Command::new("git").current_dir(root).args(["cat-file", "-t", commit]));
+    assert_eq!(kind.stdout, b"commit\n", "{version}");
+}
+
+#[cfg(unix)]
+#[test]
+fn clients_leave_the_node_descriptors_for_its_own_work() {
+    let serve = crate::process::binary_on(&crate::data::place("few-descriptors"));
+    let mut limited = Command::new("/bin/sh");
+    limited.env_clear().args(["-c", "ulimit -n 200 && exec \"$0\" \"$@\""]);
+    limited.arg(serve.get_program()).args(serve.get_args());
+    let node = Running::start(limited.args([
+        "--resp",
+        "127.0.0.1:0",
+        "--http",
+        "127.0.0.1:0",
+        "--resp-threads",
+        "1",
+    ]));
+    let mut first = node.connect();
+    first.ask("T.WAIT 30000 db0", "+OK\r\n");
+    first.ask("CONFIG GET maxclients", "*2\r\n$10\r\nmaxclients\r\n$3\r\n100\r\n");
+    let _idle: Vec<_> = (0..210).map(|_| node.connect()).collect();
+    node.connect().expect("-ERR max number of clients reached");
+    crate::backup::done(&node, &["ctl", "backup", "create"]);
+    first.ask("CONFIG SET maxclients 100", "+OK\r\n");
+    first.ask("CONFIG SET maxclients 101", "-ERR CONFIG SET failed");
+    assert!(node.stop().contains("max_clients was lowered"));
+}

@@ -10,6 +10,7 @@ use super::checking::Checked;
 #[derive(Default)]
 pub(crate) struct LineSettings {
     pub(crate) address: Option<SocketAddr>,
+    pub(crate) max_clients: Option<usize>,
     /// Whether buckets are tables.
     pub(crate) tables: bool,
     pub(crate) copies: Option<Placement>,
@@ -57,6 +58,13 @@ impl NodeBuilder {
     #[must_use]
     pub fn line_partitions(mut self, partitions: u32) -> Self {
         self.servers.lines.partitions = Some(partitions);
+        self
+    }
+
+    /// Clients of the line protocol at the same time. Default: 1,024.
+    #[must_use]
+    pub fn line_max_clients(mut self, clients: usize) -> Self {
+        self.servers.lines.max_clients = Some(clients);
         self
     }
 }

@@ -85,7 +85,14 @@ pub(super) const PARAMETERS: &[Parameter] = &[
         "maxclients",
         |_, bounds| bounds.max_clients.to_string(),
         |bounds, text| {
-            natural(text, 1..=i64::from(u32::MAX)).map(|clients| bounds.max_clients = size(clients))
+            let (clients, most) = (size(natural(text, 1..=i64::from(u32::MAX))?), bounds.client_descriptors);
+            if clients > most {
+                return Err(format!(
+                    "The operating system is not able to handle the specified number of clients, try with {most}"
+                ));
+            }
+            bounds.max_clients = clients;
+            Ok(())
         },
     ),
     bound(
