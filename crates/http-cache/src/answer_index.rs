@@ -10,6 +10,7 @@ use reqwest::header::HeaderMap;
 use crate::drops::Drops;
 use crate::error::FetchError;
 use crate::freshness::{Head, Request, to_ms};
+use crate::marks::{Marks, mark_keys};
 use crate::policies::{Policies, lines};
 use crate::store::{AnswerStore, Kept, failed};
 use crate::terms::{Terms, tags, unique, varies};
@@ -18,6 +19,7 @@ use crate::terms::{Terms, tags, unique, varies};
 pub(crate) struct AnswerIndex {
     pub(crate) store: Arc<dyn AnswerStore>,
     pub(crate) drops: Drops,
+    pub(crate) marks: Marks,
     pub(crate) policies: Arc<Policies>,
     /// How long what is no longer fresh is kept, to be asked for anew by its `ETag` or date.
     pub(crate) kept_stale: Duration,
@@ -72,15 +74,6 @@ pub(crate) fn tag_key(tag: &str) -> String {
     format!("tag:{tag}")
 }
 
-/// For how long new answers get the same mark of a tag. It lives as long again, so that each answer has it for that time at least.
-const MARK_PERIOD_MS: u64 = 4 * 24 * 3_600 * 1_000;
-
-/// Where the marks of a tag are. New answers get that of one period, while those of the period before have the other. A mark is never written
-/// a second time, to live longer: that could bring one back that was dropped meanwhile, with all its answers.
-fn mark_keys(tag: &str) -> [String; 2] {
-    [format!("tag:0:{tag}"), format!("tag:1:{tag}")]
-}
-
 impl AnswerIndex {
     /// What is kept for a request with these headers.
     pub(crate) async fn find(&self, url: &str, headers: &HeaderMap) -> Result<Option<Found>, FetchError> {
@@ -121,7 +114,7 @@ impl AnswerIndex {
         let names = tags(&head.headers);
         let mut marked = Vec::with_capacity(names.len());
         for tag in &names {
-            marked.push(self.mark(tag, now_ms).await?);
+            marked.push(self.marks.of(&*self.store, tag, now_ms).await?);
         }
         let is_dropped = || {
             let keys: Vec<String> = names.iter().map(|tag| tag_key(tag)).collect();
@@ -147,23 +140,6 @@ impl AnswerIndex {
             return Ok(false);
         }
         Ok(true)
-    }
-
-    /// The mark of a tag that new answers get, behind its key. The first of them in a period makes it.
-    async fn mark(&self, tag: &str, now_ms: u64) -> Result<(String, String), FetchError> {
-        let [even, odd] = mark_keys(tag);
-        let period = now_ms / MARK_PERIOD_MS;
-        let key = if period.is_multiple_of(2) { even } else { odd };
-        if let Some(kept) = self.store.read(&key).await?.filter(|kept| kept.fresh_until_ms > now_ms) {
-            return Ok((key, String::from_utf8_lossy(&kept.body).into_owned()));
-        }
-        let mark = unique();
-        let fresh_until_ms = (period + 1).saturating_mul(MARK_PERIOD_MS);
-        let lives_for = Duration::from_millis(fresh_until_ms - now_ms + MARK_PERIOD_MS);
-        let body = Bytes::from(mark.clone());
-        let kept = Kept { url: key.clone(), policy: Bytes::new(), status: 0, fresh_until_ms, body };
-        self.store.write(&kept, lives_for).await?;
-        Ok((key, mark))
     }
 
     /// Drops all variants of an address.

@@ -13,6 +13,7 @@ use crate::error::FetchError;
 use crate::flights::Flights;
 use crate::freshness::{Grace, Time};
 use crate::hosts::Hosts;
+use crate::marks::Marks;
 use crate::origin::{Limits, Origins};
 use crate::request::check;
 use crate::store::{AnswerStore, ProcessStore, SharedStore, StoreKind, open_table};
@@ -178,8 +179,13 @@ impl Builder {
         check(&headers)?;
         let hosts = hosts.map(|[public, private]| Hosts::new(&public, &private)).transpose()?;
         let (origins, flights) = (Origins::new(limits, hosts)?, Flights::default());
-        let answer_index =
-            AnswerIndex { store, drops: Drops::default(), policies: Arc::default(), kept_stale };
+        let answer_index = AnswerIndex {
+            store,
+            drops: Drops::default(),
+            marks: Marks::default(),
+            policies: Arc::default(),
+            kept_stale,
+        };
         let name = unique();
         Ok(HttpCache(Arc::new(Inner {
             answer_index,

@@ -33,6 +33,7 @@ mod freshness;
 mod hosts;
 mod list;
 mod loading;
+mod marks;
 mod message;
 mod origin;
 mod policies;

@@ -121,6 +121,9 @@ fn answer(path: &str, request: &str, hit: usize, shared: &Shared) -> Vec<u8> {
     }
     match path {
         _ if path.starts_with("/fresh?") => ok("cache-control: max-age=60\r\n", b"{}"),
+        _ if path.starts_with("/product/") => {
+            ok("cache-control: max-age=600\r\ncache-tag: products\r\n", b"{}")
+        }
         "/fresh" => ok("cache-control: max-age=60\r\ncontent-type: application/json\r\n", b"{}"),
         "/packed" => ok("cache-control: max-age=60\r\nvary: Accept-Encoding\r\n", b"{}"),
         "/never" => ok("cache-control: no-store\r\n", b"{}"),

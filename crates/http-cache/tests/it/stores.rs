@@ -107,3 +107,30 @@ async fn answers_outlive_a_restart_on_disc() {
         node.shutdown().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn answers_that_come_together_with_a_new_tag_are_all_kept() {
+    forget_place("new-tag");
+    let node = node("new-tag").await;
+    let origin = Origin::start().await;
+    let urls = |from: usize| {
+        (from..from + 50).map(|number| origin.url(&format!("/product/{number}"))).collect::<Vec<_>>()
+    };
+    for kind in StoreKind::ALL {
+        let open = async || HttpCache::builder().store(kind).open(&node).await.unwrap();
+        let one = open().await;
+        let other = if kind.is_shared() { open().await } else { one.clone() };
+        for source in [Source::Origin, Source::Cache, Source::Origin, Source::Cache] {
+            let (first, second) = tokio::join!(
+                one.get_all(urls(0), Strategy::Together).all(),
+                other.get_all(urls(50), Strategy::Together).all()
+            );
+            let sources = first.into_iter().chain(second).map(|fetched| fetched.answer.unwrap().source());
+            assert_eq!(sources.filter(|found| *found == source).count(), 100, "{kind}: {source:?}");
+            if source == Source::Cache {
+                one.forget_tag("products").await.unwrap();
+            }
+        }
+    }
+    node.shutdown().await;
+}
