@@ -113,6 +113,8 @@ pub struct ImportOptions {
     pub encoding: Option<TextEncoding>,
     /// Columns of CSV that are left out, by their names.
     pub ignored_columns: Vec<String>,
+    /// Whether the values `""` and `"7"` of CSV keep their quotes. Otherwise they are the empty text and the text 7, as in exports.
+    pub keeps_quotes: bool,
 }
 
 impl From<TextFormat> for ImportOptions {

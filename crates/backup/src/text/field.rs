@@ -140,6 +140,12 @@ pub(super) fn take(field: &[u8], takes: AttributeType, numbers: NumberFormat) ->
     }
 }
 
+/// Whether a field is a text that begins with a quote, which [`take`] may read as a JSON string.
+pub(super) fn is_quoted_text(field: &[u8], takes: AttributeType) -> bool {
+    field.first() == Some(&b'"')
+        && matches!(takes, AttributeType::String | AttributeType::Binary | AttributeType::Any)
+}
+
 /// The text of a JSON string, if an export writes it as one.
 fn quoted(field: &str, takes: AttributeType) -> Option<Term> {
     if !field.starts_with('"') {
@@ -175,7 +181,7 @@ mod tests {
     use super::*;
     use crate::text::DecimalMark;
 
-    const NUMBERS: NumberFormat = NumberFormat { mark: None, usual: DecimalMark::Point };
+    const NUMBERS: NumberFormat = NumberFormat { mark: None, usual: Some(DecimalMark::Point) };
 
     #[track_caller]
     fn check(term: Term, takes: AttributeType, field: &str) {

@@ -89,6 +89,12 @@ fn named_delimiter(row: &Row) -> Option<u8> {
     }
 }
 
+/// A character that splits a name into several, of which one is the key's.
+fn delimiter_in(name: &str, schema: &Schema) -> Option<char> {
+    let is_key = |part: &str| column(part.trim_matches('"').as_bytes(), schema) == Some(Column::Attribute(0));
+    "|,;\t:^~#!/ ".chars().find(|sign| name.contains(*sign) && name.split(*sign).any(is_key))
+}
+
 /// What a name stands for. Case and spaces around it count only where two attributes differ by nothing else.
 fn column(name: &[u8], schema: &Schema) -> Option<Column> {
     let name = std::str::from_utf8(name).ok()?;
@@ -130,6 +136,13 @@ fn columns(row: &Row, schema: &Schema, ignored: &[String]) -> Result<Vec<Column>
         columns.push(column);
     }
     let known = schema.attribute_names().join(", ");
+    if let ([], [name]) = (&columns[..], &unknown[..])
+        && let Some(delimiter) = delimiter_in(name, schema)
+    {
+        return Err(format!(
+            "the heading {name:?} is read as one column; say what separates fields: --delimiter {delimiter:?}"
+        ));
+    }
     if !unknown.is_empty() {
         let (names, option) = (format!("{unknown:?}"), unknown.join(","));
         return Err(format!(

@@ -51,8 +51,8 @@ impl FromStr for DecimalMark {
 pub(super) struct NumberFormat {
     /// The mark that was asked for.
     pub(super) mark: Option<DecimalMark>,
-    /// The one that the file's delimiter suggests.
-    pub(super) usual: DecimalMark,
+    /// The one that the file's delimiter suggests; a tab suggests none.
+    pub(super) usual: Option<DecimalMark>,
 }
 
 /// A number in parts, each of digits.
@@ -137,7 +137,11 @@ fn decimal_mark(digits: &str, format: NumberFormat) -> Option<Option<char>> {
         (None, None) => return Some(None),
     };
     match count {
-        1 if mark == format.usual.character() || without_groups(digits, None).is_none() => Some(Some(mark)),
+        1 if Some(mark) == format.usual.map(DecimalMark::character)
+            || without_groups(digits, None).is_none() =>
+        {
+            Some(Some(mark))
+        }
         1 => None,
         _ => Some(None),
     }
@@ -163,8 +167,8 @@ fn without_groups(whole: &str, decimal: Option<char>) -> Option<String> {
 mod tests {
     use super::*;
 
-    const COMMAS: NumberFormat = NumberFormat { mark: None, usual: DecimalMark::Point };
-    const SEMICOLONS: NumberFormat = NumberFormat { mark: None, usual: DecimalMark::Comma };
+    const COMMAS: NumberFormat = NumberFormat { mark: None, usual: Some(DecimalMark::Point) };
+    const SEMICOLONS: NumberFormat = NumberFormat { mark: None, usual: Some(DecimalMark::Comma) };
 
     #[track_caller]
     fn check(text: &str, format: NumberFormat, expected: Option<&str>) {
@@ -203,7 +207,7 @@ mod tests {
         check("1,250", COMMAS, None);
         check("1,250", SEMICOLONS, Some("1.250"));
         check("1.250", SEMICOLONS, None);
-        let told = |mark| NumberFormat { mark: Some(mark), usual: DecimalMark::Point };
+        let told = |mark| NumberFormat { mark: Some(mark), usual: Some(DecimalMark::Point) };
         check("1,250", told(DecimalMark::Point), Some("1250"));
         check("1,250", told(DecimalMark::Comma), Some("1.250"));
         check("1.250", told(DecimalMark::Comma), Some("1250"));

@@ -43,6 +43,7 @@ struct Table<R> {
     rows: Rows<Decoded<R>>,
     columns: Vec<Column>,
     numbers: NumberFormat,
+    keeps_quotes: bool,
 }
 
 /// The records of a text, each checked against the schema and with the number of its line, from 1. `is_database`: the text is of a
@@ -64,11 +65,16 @@ pub fn records<R: BufRead>(
             let mut rows = Rows::new(input);
             let columns = heading::read(&mut rows, schema, &options)?;
             // Where a comma parts the fraction of numbers, spreadsheets take the semicolon to part fields.
-            let usual = if rows.delimiter() == b';' { DecimalMark::Comma } else { DecimalMark::Point };
+            let usual = match rows.delimiter() {
+                b';' => Some(DecimalMark::Comma),
+                b',' => Some(DecimalMark::Point),
+                _ => None,
+            };
             Form::Csv(Box::new(Table {
                 rows,
                 columns,
                 numbers: NumberFormat { mark: options.decimal, usual },
+                keeps_quotes: options.keeps_quotes,
             }))
         }
     };
@@ -125,6 +131,14 @@ impl<R: BufRead> Table<R> {
     /// # Errors
     /// What is wrong with it, in words.
     fn record(&self, schema: &Schema, is_database: bool) -> Result<(Record, Option<Expiry>), String> {
+        if let Some(number) = self.rows.row.ambiguous_field {
+            let text = self.rows.row.fields().nth(number - 1).unwrap_or_default();
+            let shown = String::from_utf8_lossy(text.get(..40).unwrap_or(text));
+            return Err(format!(
+                "the quote that opens field {number} ({shown:?}) is not closed at the end of a field; put the whole value in quotes, and \
+                 double those within it"
+            ));
+        }
         let mut terms = vec![Term::nil(); schema.arity()];
         let mut expiry = None;
         let mut count = 0;
@@ -134,7 +148,11 @@ impl<R: BufRead> Table<R> {
                 Some(Column::Attribute(place)) => {
                     let Some(attribute) = schema.attributes().get(*place) else { continue };
                     let takes = if is_database { database::FIELD } else { attribute.attribute_type() };
-                    let term = field::take(text, takes, self.numbers);
+                    let term = if self.keeps_quotes && field::is_quoted_text(text, takes) {
+                        utf8(text).map(Term::from)
+                    } else {
+                        field::take(text, takes, self.numbers)
+                    };
                     let term = term.map_err(|cause| format!("{}: {cause}", attribute.name()))?;
                     if let Some(slot) = terms.get_mut(*place) {
                         *slot = term;
@@ -143,10 +161,15 @@ impl<R: BufRead> Table<R> {
                 Some(Column::ExpiresAt) => expiry = lifetime::take_field(text)?,
                 Some(Column::Ignored) => {}
                 Some(Column::Unnamed) | None if text.is_empty() => {}
-                Some(Column::Unnamed) | None => {
+                column @ (Some(Column::Unnamed) | None) => {
+                    let hint = if column.is_some() {
+                        "; leave such columns out with --ignore-columns ''"
+                    } else {
+                        ""
+                    };
                     let text = String::from_utf8_lossy(text);
                     return Err(format!(
-                        "field {} is {text:?}, and the heading has no name for it",
+                        "field {} is {text:?}, and the heading has no name for it{hint}",
                         number + 1
                     ));
                 }

@@ -20,6 +20,8 @@ pub(super) struct Row {
     /// Where each of them ends.
     ends: Vec<usize>,
     at: Position,
+    /// The first field, from 1, whose quotes enclose a delimiter or a line end and are followed by text. They may be quotes of two values.
+    pub(super) ambiguous_field: Option<usize>,
 }
 
 /// What stands between fields.
@@ -66,14 +68,20 @@ impl Row {
         self.text.clear();
         self.ends.clear();
         self.at = Position::FieldStart;
+        self.ambiguous_field = None;
     }
 
     /// Takes a line and its end in; whether the row ends with it.
     fn take(&mut self, line: &[u8], style: Style) -> bool {
         let body = without_end(line);
-        for byte in body {
+        // Where the quotes of this field were opened, if it was in this line.
+        let mut opened_at = None;
+        for (place, byte) in body.iter().enumerate() {
             self.at = match (self.at, *byte) {
-                (Position::FieldStart, b'"') => Position::Quoted,
+                (Position::FieldStart, b'"') => {
+                    opened_at = Some(place);
+                    Position::Quoted
+                }
                 (Position::FieldStart, b' ') if style.has_spaces => Position::FieldStart,
                 (Position::Quoted, b'"') => Position::BehindQuote,
                 (Position::BehindQuote, b'"') | (Position::Quoted, _) => {
@@ -83,6 +91,10 @@ impl Row {
                 (_, byte) if byte == style.delimiter => {
                     self.ends.push(self.text.len());
                     Position::FieldStart
+                }
+                (Position::BehindQuote, _) if has_text(&body[place..], style.delimiter) => {
+                    self.keep_quotes(opened_at.map(|from| &body[from..=place]), style.delimiter);
+                    Position::Plain
                 }
                 (_, byte) => {
                     self.text.push(byte);
@@ -97,6 +109,23 @@ impl Row {
         self.ends.push(self.text.len());
         true
     }
+
+    /// Text follows the closing quote, so the quotes are a part of the value: `"Big Al" Smith`. `written` is the field so far, if it
+    /// is in one line.
+    fn keep_quotes(&mut self, written: Option<&[u8]>, delimiter: u8) {
+        match written.filter(|written| !written.contains(&delimiter)) {
+            Some(written) => {
+                self.text.truncate(self.ends.last().copied().unwrap_or(0));
+                self.text.extend_from_slice(written);
+            }
+            None => self.ambiguous_field = self.ambiguous_field.or(Some(self.ends.len() + 1)),
+        }
+    }
+}
+
+/// Whether more than white space stands before the next delimiter.
+fn has_text(rest: &[u8], delimiter: u8) -> bool {
+    rest.iter().take_while(|byte| **byte != delimiter).any(|byte| !byte.is_ascii_whitespace())
 }
 
 /// A line without its end.
@@ -226,7 +255,7 @@ mod tests {
     #[test]
     fn quotes_are_quotes_only_where_a_field_begins() {
         check("5\" pipe,6\"\n", &[(1, &["5\" pipe", "6\""])]);
-        check("\"\"\"Big Al\"\"\",\"\",\"a\"b\n", &[(1, &["\"Big Al\"", "", "ab"])]);
+        check("\"\"\"Big Al\"\"\",\"\",\"a\"b\n", &[(1, &["\"Big Al\"", "", "\"a\"b"])]);
     }
 
     #[test]

@@ -17,7 +17,7 @@ use mnemon_table::schema::{Schema, parse_attributes};
 use super::escaped;
 use super::mnesia::MnesiaImport;
 use super::redis::{self, Present};
-use super::transfer::{format, format_of, of_file};
+use super::transfer::{format, format_by_name, of_file};
 use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::{human_bytes, print};
@@ -26,6 +26,8 @@ use crate::output::{human_bytes, print};
 const BATCH_RECORDS: usize = 2_000;
 /// Bytes that are sent at once, one record at least.
 const BATCH_BYTES: usize = 1 << 20;
+/// Bytes that are looked at to tell the format of a file.
+const BEGINNING_BYTES: u64 = 1_024;
 
 /// A file, and how it is read where it does not show that itself.
 #[derive(Debug, Args)]
@@ -48,7 +50,7 @@ pub(super) struct Import {
     /// From Redis and Mnesia: replaces keys or tables that are there already, instead of refusing them.
     #[arg(long)]
     replace: bool,
-    /// jsonl or csv [default: what the file's name ends with, else jsonl].
+    /// jsonl or csv [default: what the file's name ends with, else what its text begins with].
     #[arg(long, value_name = "FORMAT", value_parser = format)]
     format: Option<TextFormat>,
     /// Taken for the sake of symmetry with export: `$expires_at` is honoured wherever it stands.
@@ -66,18 +68,32 @@ pub(super) struct Import {
     /// CSV: columns to leave out, by their names in the heading, with commas between them.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     ignore_columns: Vec<String>,
+    /// CSV of other programs: the values "" and "7" keep their quotes [default: they are the empty text and the text 7, as in exports].
+    #[arg(long)]
+    keep_quotes: bool,
     #[command(flatten)]
     target: Target,
 }
 
 impl Import {
-    fn options(&self, file: &Path) -> ImportOptions {
-        let mut options = ImportOptions::from(format_of(self.format, file));
+    fn options(&self, file: &Path, beginning: &[u8]) -> ImportOptions {
+        let format =
+            self.format.or_else(|| format_by_name(file)).unwrap_or_else(|| format_by_text(beginning));
+        let mut options = ImportOptions::from(format);
+        options.keeps_quotes = self.keep_quotes;
         options.delimiter = self.delimiter;
         options.decimal = self.decimal;
         options.encoding = self.encoding;
         options.ignored_columns.clone_from(&self.ignore_columns);
         options
+    }
+}
+
+/// Records of JSON begin with a bracket, in UTF-8 or UTF-16 and with or without a byte order mark. A heading of CSV does not.
+fn format_by_text(beginning: &[u8]) -> TextFormat {
+    match beginning.iter().find(|byte| byte.is_ascii_graphic()) {
+        Some(b'{' | b'[') | None => TextFormat::Jsonl,
+        Some(_) => TextFormat::Csv,
     }
 }
 
@@ -115,20 +131,18 @@ fn import_text(wanted: &Import, table: &str, file: &Path) -> Result<(), CliError
     let refused = |cause: BackupError| CliError::Refused(cause.to_string());
     let target = &wanted.target;
     let is_database = database_number(table).is_some();
-    let schema = if is_database {
-        database_schema(table)
-    } else {
-        let found: Table = target.read(&format!("/api/v1/tables/{}", escaped(table)))?;
-        schema_of(&found).map_err(|cause| refused(cause.into()))?
-    };
+    let schema = text_schema(target, table)?;
     let names = schema.attribute_names();
-    let input: Box<dyn Read> = if file.as_os_str() == "-" {
+    let mut input: Box<dyn Read> = if file.as_os_str() == "-" {
         Box::new(io::stdin().lock())
     } else {
         Box::new(File::open(file).map_err(of_file(file))?)
     };
-    let input = BufReader::with_capacity(256 << 10, input);
-    let mut lines = records(wanted.options(file), &schema, is_database, input).map_err(refused)?;
+    let mut beginning = Vec::new();
+    input.by_ref().take(BEGINNING_BYTES).read_to_end(&mut beginning).map_err(of_file(file))?;
+    let input = BufReader::with_capacity(256 << 10, beginning.as_slice().chain(input));
+    let mut lines =
+        records(wanted.options(file, &beginning), &schema, is_database, input).map_err(refused)?;
     let path = format!("/api/v1/tables/{}/import", escaped(table));
     let (mut batch, mut count, mut done) = (Vec::new(), 0, Imported::default());
     let mut record = Vec::new();
@@ -180,6 +194,18 @@ fn check_length(line: u64, bytes: usize) -> Result<(), BackupError> {
         "the record has {has} of text, and a node takes {takes} at most; write it by the library or over RESP"
     );
     Err(BackupError::Line { line, cause })
+}
+
+/// The schema that the text of a table is read by.
+///
+/// # Errors
+/// `Unreachable`, `Refused`.
+pub(super) fn text_schema(target: &Target, table: &str) -> Result<Schema, CliError> {
+    if database_number(table).is_some() {
+        return Ok(database_schema(table));
+    }
+    let found: Table = target.read(&format!("/api/v1/tables/{}", escaped(table)))?;
+    schema_of(&found).map_err(|cause| CliError::Refused(cause.to_string()))
 }
 
 /// As much of a table's schema as its records have to fit.

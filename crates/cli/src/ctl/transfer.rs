@@ -1,5 +1,7 @@
 //! `mnemon ctl export`: a table as a file of text.
 
+mod size_check;
+
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -12,6 +14,7 @@ use super::escaped;
 use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::{human_bytes, print};
+use size_check::SizeCheck;
 
 /// A table and a file.
 #[derive(Debug, Args)]
@@ -38,15 +41,21 @@ impl Transfer {
     }
 
     fn format(&self) -> TextFormat {
-        format_of(self.format, &self.file)
+        self.format.or_else(|| format_by_name(&self.file)).unwrap_or_default()
+    }
+
+    /// Writes the export, and names the records in it that an import would refuse; how many bytes it has.
+    fn download(&self, out: impl Write) -> Result<u64, CliError> {
+        self.target.download(&self.path(), &mut SizeCheck::new(out, self))
     }
 }
 
-/// The form of the text in a file: the given one, or what the file's name says.
-pub(super) fn format_of(given: Option<TextFormat>, file: &Path) -> TextFormat {
-    let ending = file.extension().and_then(|ending| ending.to_str());
-    let by_name = || ending.and_then(|ending| ending.to_ascii_lowercase().parse().ok());
-    given.or_else(by_name).unwrap_or_default()
+/// The format that a file's name says.
+pub(super) fn format_by_name(file: &Path) -> Option<TextFormat> {
+    match file.extension()?.to_str()?.to_ascii_lowercase().as_str() {
+        "json" => Some(TextFormat::Jsonl),
+        ending => ending.parse().ok(),
+    }
 }
 
 pub(super) fn format(text: &str) -> Result<TextFormat, String> {
@@ -59,7 +68,7 @@ pub(super) fn format(text: &str) -> Result<TextFormat, String> {
 /// `Unreachable`, `Refused`, `System`.
 pub(super) fn export(wanted: &Transfer) -> Result<(), CliError> {
     if wanted.file.as_os_str() == "-" {
-        return wanted.target.download(&wanted.path(), &mut io::stdout().lock()).map(drop);
+        return wanted.download(io::stdout().lock()).map(drop);
     }
     let draft = draft_of(&wanted.file);
     let written = write(wanted, &draft).and_then(|bytes| {
@@ -82,7 +91,7 @@ pub(super) fn export(wanted: &Transfer) -> Result<(), CliError> {
 
 fn write(wanted: &Transfer, draft: &Path) -> Result<u64, CliError> {
     let mut out = BufWriter::new(File::create(draft).map_err(of_file(&wanted.file))?);
-    let bytes = wanted.target.download(&wanted.path(), &mut out)?;
+    let bytes = wanted.download(&mut out)?;
     out.flush()?;
     out.get_ref().sync_all()?;
     Ok(bytes)

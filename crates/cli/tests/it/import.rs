@@ -178,3 +178,112 @@ fn an_import_says_what_it_replaced_and_reads_standard_input() {
     assert_eq!(piped("db7", "key,value\na,1\nb,2\n"), "db7: 2 records read, 0 replaced\n");
     assert_eq!(records(&node, "db7"), [r#"{"key":"a","value":"1"}"#, r#"{"key":"b","value":"2"}"#]);
 }
+
+/// Imports a text from standard input into a new table of `id` and `name`; gives the records, or the error.
+fn imported(name_type: &str, text: &str, flags: &[&str]) -> Result<Vec<String>, String> {
+    let node = Running::start(binary().args(["--resp", "127.0.0.1:0", "--http", "127.0.0.1:0"]));
+    node.connect().ask(&format!("T.CREATE t ATTRS id:int,name:{name_type}"), "+OK\r\n");
+    let mut import = binary();
+    import.args(["ctl", "import", "t", "-", "--connect", &node.http()]).args(flags);
+    let output = fed(import, text);
+    if output.status.success() {
+        Ok(records(&node, "t"))
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into_owned())
+    }
+}
+
+/// The one record with this name, which is JSON.
+fn named(name: &str) -> Vec<String> {
+    vec![format!(r#"{{"id":1,"name":{name}}}"#)]
+}
+
+#[test]
+fn quotes_around_a_part_of_a_value_are_kept() {
+    for text in ["id,name\n1,\"Big Al\" Smith\n", "\"name\";\"id\"\r\n\"Big Al\" Smith;\"1\" \r\n"] {
+        assert_eq!(imported("string", text, &["--format", "csv"]), Ok(named(r#""\"Big Al\" Smith""#)));
+    }
+}
+
+#[test]
+fn a_stray_quote_swallows_neither_rows_nor_fields() {
+    for text in ["id,name\n1,\"Big Al\n2,Bob\n3,5\" pipe\n", "id,name\n1,\"Big Al,5\" pipe\n"] {
+        let said = imported("string", text, &["--format", "csv"]).expect_err(text);
+        assert!(said.contains("line 2") && said.contains("field 2 (\"Big Al"), "{said}");
+    }
+}
+
+#[test]
+fn values_that_look_like_those_of_an_export_keep_their_quotes_on_request() {
+    for (field, of_export, kept) in
+        [(r#""""""""#, r#""""#, r#""\"\"""#), (r#""""7""""#, r#""7""#, r#""\"7\"""#)]
+    {
+        let text = format!("id,name\n1,{field}\n");
+        assert_eq!(imported("any", &text, &["--format", "csv"]), Ok(named(of_export)));
+        assert_eq!(imported("any", &text, &["--keep-quotes"]), Ok(named(kept)));
+    }
+}
+
+#[test]
+fn the_option_that_an_error_names_makes_the_file_readable() {
+    for (text, hint, flags) in [
+        ("id\tname\n1\t1.250\n", "--decimal .", ["--decimal", "."]),
+        ("id\tname\n1\t1,250\n", "--decimal ,", ["--decimal", ","]),
+        (",id,name\n0,1,1.25\n", "--ignore-columns ''", ["--ignore-columns", ""]),
+        ("id|name\n1|1.25\n", "--delimiter '|'", ["--delimiter", "|"]),
+    ] {
+        let said = imported("float", text, &["--format", "csv"]).expect_err(text);
+        assert!(said.contains(hint), "{said}");
+        assert_eq!(imported("float", text, &flags), Ok(named("1.25")));
+    }
+}
+
+#[test]
+fn the_text_shows_the_format_where_the_name_does_not() {
+    for text in ["id,name\n1,a\n", "\u{feff}\n {\"id\":1,\"name\":\"a\"}", "[1,\"a\"]\n"] {
+        assert_eq!(imported("string", text, &[]), Ok(named("\"a\"")));
+    }
+    let data = place("ctl-import-endings");
+    let node = start(&data);
+    for (file, bytes) in [("a.txt", utf16("key\tvalue\r\na\tb\r\n")), ("a.tsv", "key\tvalue\na\tb\n".into())]
+    {
+        let path = data.join(file);
+        std::fs::write(&path, bytes).expect("the directory is writable");
+        assert!(
+            done(&node, &["ctl", "import", "db0", path.to_str().expect("UTF-8")]).contains("1 record read")
+        );
+    }
+}
+
+#[test]
+fn an_import_stops_at_max_memory() {
+    let data = place("ctl-import-memory");
+    let node = start(&data);
+    node.connect().ask("CONFIG SET maxmemory 1mb", "+OK\r\n");
+    let rows: String = (0..20_000).map(|number| format!("{number},{number:0200}\n")).collect();
+    let path = data.join("rows.csv");
+    std::fs::write(&path, format!("key,value\n{rows}")).expect("the directory is writable");
+    refused(&node, &["ctl", "import", "db0", path.to_str().expect("UTF-8")], "--max-memory");
+    assert!((1..=6_000).contains(&records(&node, "db0").len()));
+}
+
+#[test]
+fn an_export_names_the_records_that_an_import_would_refuse() {
+    let data = place("ctl-export-long");
+    let node = start(&data);
+    let mut client = node.connect();
+    // Zero bytes are six times as long in JSON.
+    client.ask("SETRANGE fitting 599999 x", ":600000\r\n");
+    client.ask("SETRANGE oversized 999999 \"\\n\"", ":1000000\r\n");
+    for file in ["out.jsonl", "out.csv"] {
+        let path = data.join(file);
+        let path = path.to_str().expect("UTF-8");
+        let said = done(&node, &["ctl", "export", "db0", path]);
+        assert!(
+            said.contains("oversized") && said.contains("4.0 MiB") && !said.contains("fitting"),
+            "{said}"
+        );
+        let line = said.split(": ").find(|part| part.starts_with("line ")).expect("it names the line");
+        refused(&node, &["ctl", "import", "db1", path], line);
+    }
+}

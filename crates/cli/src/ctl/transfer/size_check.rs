@@ -1,0 +1,108 @@
+//! Names the records of an export that are too long for an import, while the text passes through unchanged.
+
+use std::io::{self, Read as _, Write};
+
+use mnemon_backup::text::{TextFormat, put_json, records};
+use mnemon_http::api::BODY_BYTES_MAX;
+use mnemon_table::database_number;
+use mnemon_table::schema::Schema;
+
+use super::Transfer;
+use crate::ctl::import::text_schema;
+use crate::output::{human_bytes, note, printable};
+
+/// An import sends JSON, where a byte of CSV becomes six at most. A shorter row always fits.
+const FITTING_BYTES: usize = BODY_BYTES_MAX / 8;
+/// CSV doubles quotes. A longer row never fits, and no more of it is kept.
+const KEPT_BYTES: usize = 2 * BODY_BYTES_MAX;
+/// How much of a record is shown. It begins with its key.
+const SHOWN_BYTES: usize = 60;
+
+/// A writer that measures each record.
+pub(super) struct SizeCheck<'t, W> {
+    out: W,
+    export: &'t Transfer,
+    is_csv: bool,
+    heading: Vec<u8>,
+    /// Asked for at the first long row of CSV.
+    schema: Option<Schema>,
+    /// The current record, and the line where it begins.
+    record: Vec<u8>,
+    line: u64,
+    lines_ended: u64,
+    is_in_quotes: bool,
+}
+
+impl<'t, W> SizeCheck<'t, W> {
+    pub(super) fn new(out: W, export: &'t Transfer) -> Self {
+        let is_csv = export.format() == TextFormat::Csv;
+        Self {
+            out,
+            export,
+            is_csv,
+            heading: Vec::new(),
+            schema: None,
+            record: Vec::new(),
+            line: 1,
+            lines_ended: 0,
+            is_in_quotes: false,
+        }
+    }
+
+    fn end_record(&mut self) {
+        if self.is_csv && self.line == 1 {
+            self.heading.clone_from(&self.record);
+        } else if self.converted_bytes().unwrap_or(self.record.len()) > BODY_BYTES_MAX {
+            let shown =
+                printable(&String::from_utf8_lossy(self.record.get(..SHOWN_BYTES).unwrap_or_default()));
+            let (line, limit) = (self.line, human_bytes(BODY_BYTES_MAX as u64));
+            note(&format!(
+                "line {line}: the record {shown}… is exported, but `ctl import` takes {limit} of text at most; move it by a backup, \
+                 the library or RESP"
+            ));
+        }
+        self.record.clear();
+        self.line = self.lines_ended + 1;
+    }
+
+    /// The length of a row of CSV as JSON, where its own length does not decide.
+    fn converted_bytes(&mut self) -> Option<usize> {
+        if !self.is_csv || !(FITTING_BYTES..KEPT_BYTES).contains(&self.record.len()) {
+            return None;
+        }
+        let Transfer { target, table, .. } = self.export;
+        if self.schema.is_none() {
+            self.schema = text_schema(target, table).ok();
+        }
+        let schema = self.schema.as_ref()?;
+        let text = self.heading.as_slice().chain(self.record.as_slice());
+        let found =
+            records(TextFormat::Csv, schema, database_number(table).is_some(), text).ok()?.next()?.ok()?;
+        let mut json = Vec::new();
+        put_json(found.record.as_ref(), &schema.attribute_names(), found.expiry, &mut json).ok()?;
+        Some(json.len())
+    }
+}
+
+impl<W: Write> Write for SizeCheck<'_, W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.out.write_all(bytes)?;
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+            if self.record.len() < KEPT_BYTES {
+                self.record.extend_from_slice(piece);
+            }
+            self.is_in_quotes ^= self.is_csv && piece.iter().filter(|byte| **byte == b'"').count() % 2 == 1;
+            if piece.ends_with(b"\n") {
+                self.lines_ended += 1;
+                if !self.is_in_quotes {
+                    self.end_record();
+                }
+            }
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}
