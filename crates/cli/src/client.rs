@@ -130,9 +130,9 @@ impl Link {
     /// Connects, and says nothing yet.
     ///
     /// # Errors
-    /// `Unreachable`; `Trust`.
+    /// `UnreachableResp`; `Trust`.
     pub(crate) fn open(server: &Server) -> Result<Self, CliError> {
-        let failed = |cause: io::Error| CliError::Unreachable {
+        let failed = |cause: io::Error| CliError::UnreachableResp {
             url: server.connect.clone(),
             cause: cause.to_string(),
         };
@@ -216,9 +216,9 @@ impl Client {
     /// Connects, greets in RESP3 (or RESP2, where the server knows no other) and authenticates.
     ///
     /// # Errors
-    /// `Unreachable`; `Refused` for a wrong password.
+    /// `UnreachableResp`; `Refused` for a wrong password.
     pub(crate) fn connect(server: &Server) -> Result<Self, CliError> {
-        let failed = |cause: io::Error| CliError::Unreachable {
+        let failed = |cause: io::Error| CliError::UnreachableResp {
             url: server.connect.clone(),
             cause: cause.to_string(),
         };

@@ -49,6 +49,19 @@ pub(crate) enum CliError {
         /// What happened.
         cause: String,
     },
+    /// A node that cannot be asked at its address for Redis clients.
+    #[error(
+        "cannot ask {url}: {cause}; is the node running, and is this its address for Redis clients? Say it with --connect or MNEMON_CONNECT"
+    )]
+    UnreachableResp {
+        /// Where it should be.
+        url: String,
+        /// What happened.
+        cause: String,
+    },
+    /// A store for HTTP answers that cannot be opened.
+    #[error("nothing was fetched: {0}")]
+    NoStore(String),
     /// A Redis server that cannot be copied.
     #[error(
         "cannot read from {url}: {cause}; does a Redis server run there, and may others be its replicas?"

@@ -4,6 +4,7 @@ mod endpoint;
 mod late_store;
 mod node_store;
 mod node_table;
+mod watched_store;
 
 use std::io::BufRead as _;
 use std::path::{Path, PathBuf};
@@ -26,6 +27,7 @@ use crate::progress::bar;
 pub(crate) use endpoint::FetchHosts;
 use node_store::{Connection, NodeStore};
 use node_table::NodeTable;
+use watched_store::{Failure, WatchedStore};
 
 /// What to fetch, how, and where answers are kept.
 #[derive(Debug, Clone, Args)]
@@ -95,7 +97,7 @@ pub(crate) fn store_kind() -> impl TypedValueParser<Value = StoreKind> {
 /// Fetches the list. The status says whether all succeeded.
 ///
 /// # Errors
-/// `Usage` for a list that cannot be read; `Unreachable` for the node that is to keep the answers.
+/// `Usage` for a list that cannot be read; `UnreachableResp` and `NoStore` for the node that is to keep the answers.
 pub(crate) fn run(fetch: Fetch) -> Result<ExitCode, CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(fetch_all(fetch))
@@ -103,7 +105,8 @@ pub(crate) fn run(fetch: Fetch) -> Result<ExitCode, CliError> {
 
 async fn fetch_all(fetch: Fetch) -> Result<ExitCode, CliError> {
     let urls = fetch.addresses()?;
-    let (cache, node) = fetch.open().await?;
+    let failure = Failure::default();
+    let (cache, node) = fetch.open(&failure).await?;
     let strategy = match fetch.strategy {
         How::OneByOne => Strategy::OneByOne,
         How::Together => Strategy::Together,
@@ -128,6 +131,9 @@ async fn fetch_all(fetch: Fetch) -> Result<ExitCode, CliError> {
     output::print(&shown(&fetched, fetch.output));
     if let Some(node) = node {
         node.shutdown().await;
+    }
+    if let Some(cause) = failure.get() {
+        return Err(CliError::Refused(format!("the node may not have kept all answers: {cause}")));
     }
     Ok(if have_all { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -154,10 +160,10 @@ impl Fetch {
     }
 
     /// The cache, and the node in this process that keeps its answers, if one does.
-    async fn open(&self) -> Result<(HttpCache, Option<Node>), CliError> {
+    async fn open(&self, failure: &Failure) -> Result<(HttpCache, Option<Node>), CliError> {
         let settings = HttpCache::builder().deadline(Duration::from_secs(self.timeout));
         let settings = settings.headers(headers(&self.header)?);
-        let refused = |cause: mnemon_http_cache::FetchError| CliError::Refused(cause.to_string());
+        let refused = |cause: mnemon_http_cache::FetchError| CliError::NoStore(cause.to_string());
         if let Some(mut server) = self.through.clone().named() {
             server.ask_password()?;
             let connection = tokio::task::spawn_blocking(move || Connection::open(server)).await;
@@ -166,6 +172,7 @@ impl Fetch {
                 None => Arc::new(NodeStore::Other(connection)),
                 Some(kind) => Arc::new(NodeTable::open(connection, kind).await.map_err(refused)?),
             };
+            let store = Arc::new(WatchedStore { store, failure: failure.clone() });
             return Ok((settings.over(store).map_err(refused)?, None));
         }
         let kind = self.store.unwrap_or(StoreKind::Disc);
@@ -179,8 +186,13 @@ impl Fetch {
                     let cache = settings.store(StoreKind::Disc).open(&node).await.map_err(refused)?;
                     return Ok((cache, Some(node)));
                 }
+                Err(cause) if cause.to_string().contains("is in use by another node") => {
+                    output::note(&format!(
+                        "nothing is kept this time: another `mnemon fetch` is using {}; commands that run at once can share a node with --connect",
+                        directory.display()
+                    ));
+                }
                 Err(cause) => {
-                    // Another one may fetch at the same time.
                     output::note(&format!("nothing is kept this time: {cause}"));
                 }
             }

@@ -32,11 +32,11 @@ impl Connection {
     /// Connects and authenticates.
     ///
     /// # Errors
-    /// `Unreachable`; `Refused` for a wrong password.
+    /// `UnreachableResp`; `Refused` for a wrong password.
     pub(super) async fn open(bench: &Bench, tls: Option<Arc<ClientConfig>>) -> Result<Self, CliError> {
         let address = bench.server.connect.clone();
         let failed =
-            |cause: io::Error| CliError::Unreachable { url: address.clone(), cause: cause.to_string() };
+            |cause: io::Error| CliError::UnreachableResp { url: address.clone(), cause: cause.to_string() };
         let stream = TcpStream::connect(&address).await.map_err(failed)?;
         stream.set_nodelay(true).map_err(failed)?;
         let link = match tls {

@@ -71,9 +71,19 @@ fn checked(reply: Reply) -> Result<Reply, FetchError> {
 
 impl Connection {
     /// # Errors
-    /// `Unreachable`, `Refused`.
+    /// `UnreachableResp`, `Lost`; `NoStore` without the right password.
     pub(crate) fn open(server: Server) -> Result<Self, CliError> {
-        let client = Client::connect(&server)?;
+        let mut client = Client::connect(&server).map_err(|error| match error {
+            CliError::Refused(cause) => CliError::NoStore(cause),
+            other => other,
+        })?;
+        let url = &server.connect;
+        let reply = client.ask(&["PING"]).map_err(|cause| CliError::Lost { url: url.clone(), cause })?;
+        if matches!(reply, Reply::Error(text) if text.starts_with("NOAUTH")) {
+            return Err(CliError::NoStore(format!(
+                "{url} needs a password; give it with --password or MNEMON_PASSWORD"
+            )));
+        }
         Ok(Self { server, client: Arc::new(Mutex::new(Some(client))) })
     }
 

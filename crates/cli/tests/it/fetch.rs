@@ -253,3 +253,41 @@ fn a_node_drops_what_a_channel_of_redis_names() {
     let text = String::from_utf8_lossy(&refused.stderr);
     assert!(!refused.status.success() && text.contains("--fetch-host"), "{text}");
 }
+
+#[test]
+fn a_node_that_cannot_keep_answers_fails_the_command() {
+    let url = format!("http://{}/a", origin().0);
+    let node = Running::start(binary().args([
+        "--resp",
+        "127.0.0.1:0",
+        "--password",
+        "pw",
+        "--user",
+        "ada:pw:rw:users",
+    ]));
+    let through = node.address().to_string();
+    let check = |flags: &[&str], status, cause| {
+        let output = finished(binary().args(["fetch", &url, "--connect", &through]).args(flags));
+        assert_eq!(output.status.code(), Some(status), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(cause), "{output:?}");
+    };
+    check(&[], 2, "MNEMON_PASSWORD");
+    check(&["--password=wrong"], 2, "WRONGPASS");
+    check(&["--password=pw", "--store", "process"], 2, "leave out --connect");
+    check(&["--password=pw", "--store", "disc"], 2, "nothing was fetched");
+    check(&["--password=pw", "--user", "ada"], 1, "NOPERM");
+    check(&["--password=pw"], 0, "");
+    drop(node);
+    check(&[], 2, "MNEMON_CONNECT\n");
+}
+
+#[test]
+fn a_second_fetch_at_once_says_that_the_first_one_has_the_cache() {
+    let (address, hits) = origin();
+    let place = place("fetch-twice");
+    let _first = Running::spawn(&mut fetch(&place, &[&format!("http://{address}/silent-once")]));
+    wait_until(|| hits.load(Ordering::SeqCst) == 1);
+    let second = finished(&mut fetch(&place, &[&format!("http://{address}/a"), "-o", "json"]));
+    assert_eq!(count(&second, "miss"), 1);
+    assert!(String::from_utf8_lossy(&second.stderr).contains("another `mnemon fetch`"), "{second:?}");
+}

@@ -251,7 +251,7 @@ impl Read for Source {
 /// An error of a connection that is none with a node.
 pub(super) fn of_source(cause: CliError) -> CliError {
     match cause {
-        CliError::Unreachable { url, cause } => CliError::Source { url, cause },
+        CliError::UnreachableResp { url, cause } => CliError::Source { url, cause },
         other => other,
     }
 }
