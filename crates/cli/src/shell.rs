@@ -8,6 +8,7 @@ mod interrupt;
 mod print;
 mod prompt;
 mod records;
+mod syntax;
 
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::process::ExitCode;
@@ -18,6 +19,7 @@ use mnemon_resp::protocol::{Limits, Parser, Progress, Reply};
 
 use crate::client::{Client, Server, Words};
 use crate::error::CliError;
+use guide::Guide;
 use interrupt::Interrupt;
 use print::render;
 
@@ -60,7 +62,7 @@ pub(crate) fn as_text(reply: &Reply) -> String {
 /// Runs commands: those of the command line, else those of stdin, typed or piped.
 ///
 /// # Errors
-/// `Unreachable`, `Refused` when there is no connection; `Lost` when it breaks.
+/// `UnreachableResp`, `Refused` when there is no connection; `Lost` when it breaks.
 pub(crate) fn run(mut shell: Shell) -> Result<ExitCode, CliError> {
     shell.server.ask_password()?;
     let by_default = if io::stdout().is_terminal() { Style::Pretty } else { Style::Raw };
@@ -119,6 +121,7 @@ impl Talk {
         match words.first() {
             None => Ok(()),
             Some(name) if name.first() == Some(&b'#') => Ok(()),
+            Some(name) if name.eq_ignore_ascii_case(b"help") || name == b"?" => self.help(&words),
             Some(_) => match manner(&words) {
                 Manner::Silent => {
                     self.complain("ERR the shell needs answers: CLIENT REPLY OFF and SKIP are not for it");
@@ -127,6 +130,15 @@ impl Talk {
                 manner => self.exchange(&words, &manner),
             },
         }
+    }
+
+    /// Answers `help` in a script. It asks over a connection of its own, since the script may be within `MULTI`.
+    fn help(&self, words: &Words) -> Result<(), CliError> {
+        let lost = |cause| CliError::Lost { url: self.server.connect.clone(), cause };
+        let guide = Guide::learn(&mut Client::connect(&self.server)?).map_err(lost)?;
+        let topic = words.get(1).map(|topic| String::from_utf8_lossy(topic));
+        crate::output::print(&guide.help(topic.as_deref()));
+        Ok(())
     }
 
     fn exchange(&mut self, words: &Words, manner: &Manner) -> Result<(), CliError> {

@@ -5,6 +5,7 @@ use std::io;
 use mnemon_resp::protocol::Reply;
 
 use crate::client::Client;
+use crate::shell::syntax;
 
 /// A command, as the server describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -131,7 +132,10 @@ fn commands(docs: Reply, infos: &Reply) -> Vec<Entry> {
             let info =
                 items(infos).iter().find(|info| items(info).first().is_some_and(|own| text(own) == name));
             Entry {
-                arguments: told.or_else(|| info.map(|info| placeholders(&name, info))).unwrap_or_default(),
+                arguments: told
+                    .or_else(|| syntax::arguments(&name))
+                    .or_else(|| info.map(|info| placeholders(&name, info)))
+                    .unwrap_or_default(),
                 name: name.to_ascii_uppercase(),
                 summary: fact("summary").map(text).unwrap_or_default(),
             }
@@ -291,7 +295,7 @@ mod tests {
         assert_eq!(guide.hint("SET a "), Some("value [PX milliseconds]".into()));
         assert_eq!(guide.hint("SET a"), None);
         assert_eq!(guide.hint("SET a b PX 1 "), None);
-        assert_eq!(guide.hint("t.read ").unwrap(), "table arg [arg …] — Read records");
+        assert_eq!(guide.hint("t.read ").unwrap(), "table key [key ...] — Read records");
         assert_eq!(guide.hint("nosuch "), None);
         assert_eq!(guide.hint(""), None);
     }

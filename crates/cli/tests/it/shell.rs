@@ -234,3 +234,21 @@ mod terminal {
         shell.ends();
     }
 }
+
+#[test]
+fn piped_help_shows_the_full_syntax_of_every_command_on_tables() {
+    let node = node();
+    assert!(out(&fed(shell(&node), "help\n")).contains("help COMMAND"));
+    let all = out(&fed(shell(&node), "help T.\n"));
+    assert!(all.lines().count() > 25 && !all.contains(" arg ") && !all.contains('…'), "{all}");
+    node.connect().ask("T.CREATE t ATTRS id,name KIND ordered_set", "+OK\r\n");
+    // The server lists the options when it meets one that it does not know.
+    for start in ["T.CREATE u", "T.PLACE t", "T.TRANSFORM t", "T.RANGE t", "T.STORAGE t ram"] {
+        let output = fed(shell(&node), &format!("help {start}\n{start} what else\n"));
+        let (help, refusal) = (out(&output), err(&output));
+        let (_, usage) = refusal.split_once(" takes ").expect(start);
+        for option in usage.split(|sign: char| !sign.is_ascii_uppercase()) {
+            assert!(help.contains(option), "{option}: {help}");
+        }
+    }
+}

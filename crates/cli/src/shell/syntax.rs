@@ -1,0 +1,45 @@
+//! The syntax of the commands on tables, of which `COMMAND DOCS` has only a summary.
+
+/// All that take arguments.
+const COMMANDS: &[&str] = &[
+    "T.ACCESS table rw|ro",
+    "T.ADDINDEX table attribute",
+    "T.BACKUP [name [table ...]]",
+    "T.CANCEL table",
+    "T.CLEAR table",
+    "T.CONFLICTS table",
+    "T.COPY ADD|DROP|MOVE table node [node-to-move-to]",
+    "T.COUNTER table key attribute increment",
+    "T.CREATE name [KIND set|ordered_set|bag] [ATTRS name[:type],...] [INDEX name,...] [TTL ms] [MAXENTRIES n] \
+     [MAXBYTES n] [ACCESS rw|ro] [STORAGE ram|disc|disc_only] [DURABILITY commit|interval:MS|none] \
+     [LOADORDER n] [COPIES all|N|node,...|local] [PARTITIONS n] [CONSISTENCY strong|eventual]",
+    "T.DELETE table key [key ...]",
+    "T.DELETEOBJECT table record [record ...]",
+    "T.DELINDEX table attribute",
+    "T.DROP table",
+    "T.INDEXREAD table attribute value",
+    "T.INFO table",
+    "T.MATCH table condition [LIMIT n] [REV]",
+    "T.PLACE table (COPIES all|N|node,... | CONSISTENCY eventual | \
+     PARTITIONS n COPIES n [STORAGE ram|disc] [CONSISTENCY strong|eventual])",
+    "T.RANGE table [FROM key] [TO key] [LIMIT n] [REV]",
+    "T.READ table key [key ...]",
+    "T.STORAGE table ram|disc|disc_only [DURABILITY commit|interval:MS|none]",
+    "T.SUBSCRIBE table [DETAILED]",
+    "T.TRANSFORM table ATTRS name[:type],... [INDEX name,...] [RENAME old:new,...] [DEFAULTS json-object]",
+    "T.UNSUBSCRIBE [table ...]",
+    "T.WAIT timeout-ms table [table ...]",
+    "T.WRITE table record [NX] [TTL ms | KEEPTTL]",
+];
+
+/// The arguments of a command; a group in brackets counts as one.
+pub(super) fn arguments(command: &str) -> Option<Vec<String>> {
+    let mut known = COMMANDS.iter().filter_map(|line| line.split_once(' '));
+    let (_, syntax) = known.find(|(name, _)| name.eq_ignore_ascii_case(command))?;
+    let mut depth = 0;
+    let is_between = |sign: char| {
+        depth += i32::from("[(".contains(sign)) - i32::from("])".contains(sign));
+        sign == ' ' && depth == 0
+    };
+    Some(syntax.split(is_between).map(str::to_owned).collect())
+}
