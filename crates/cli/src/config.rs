@@ -1,6 +1,7 @@
 //! `mnemon config`: which settings a node would have, and where each came from.
 
 use clap::{Args, Subcommand};
+use mnemon_node::NodeError;
 use serde_json::json;
 
 use crate::arguments::Settings;
@@ -50,7 +51,12 @@ pub(crate) fn run(question: &Question, settings: &[Effective]) -> Result<(), Cli
     serve::builder(question.settings())?.check()?;
     logging::filter(question.settings().log.as_deref())?;
     match question {
-        Question::Check { .. } => print("ok: a node can start with these settings\n"),
+        Question::Check { settings } => {
+            if let Some(tls) = settings.clients.tls_at(None) {
+                tls.check().map_err(|cause| NodeError::Resp(cause.into()))?;
+            }
+            print("ok: a node can start with these settings\n");
+        }
         Question::Effective { output: Form::Table, .. } => {
             let rows = settings
                 .iter()

@@ -27,6 +27,14 @@ pub struct TlsSettings {
 pub(crate) type FileVersion = [Option<(SystemTime, u64)>; 2];
 
 impl TlsSettings {
+    /// Reads both files as a server does at its start.
+    ///
+    /// # Errors
+    /// `Identity`, with the file that is at fault.
+    pub fn check(&self) -> Result<(), TlsError> {
+        self.read(&[]).map(drop)
+    }
+
     /// The state of both files now; `None` for one that cannot be looked at.
     pub(crate) fn file_version(&self) -> FileVersion {
         let of = |path: &Path| {

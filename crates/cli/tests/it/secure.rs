@@ -123,3 +123,14 @@ fn https_needs_a_certificate_and_protection_as_every_address() {
         assert!(log.contains(part), "{log}");
     }
 }
+
+#[test]
+fn config_check_refuses_a_key_that_is_not_the_certificates() {
+    let ([certificate, key], [_, other]) = (identity("checked"), identity("checked-other"));
+    let check = |key: &str| run(&["config", "check", "--tls-cert", &certificate, "--tls-key", key]);
+    assert!(check(&key).status.success());
+    for wrong in [other.as_str(), "absent.pem"] {
+        let output = check(wrong);
+        assert!(output.status.code() == Some(2) && told(&output)[1].contains(wrong), "{output:?}");
+    }
+}
