@@ -128,7 +128,7 @@ pub(super) fn restore(wanted: &Restoring) -> Result<(), CliError> {
         return say(*output, "the backup is good; the node restores it at its next start");
     }
     let restored: Restored = done(target, &path, &request)?;
-    show(*output, &restored, list_restored);
+    show(*output, &restored, |restored| list_restored(restored, wanted.tables.as_deref()));
     Ok(())
 }
 
@@ -201,11 +201,13 @@ fn list(backups: &[Backup]) -> String {
     table(&header, rows)
 }
 
-fn list_restored(restored: &Restored) -> String {
+/// `chosen`: the tables of `--tables`. That others were skipped needs no row.
+fn list_restored(restored: &Restored, chosen: Option<&[String]>) -> String {
     let done = restored.tables.iter().map(|done| {
         let what = if done.made { "made".to_owned() } else { done.mode.to_string() };
         vec![done.name.clone(), what, done.rows.to_string()]
     });
-    let skipped = restored.skipped.iter().map(|name| vec![name.clone(), "skip".to_owned(), "-".to_owned()]);
+    let skipped = restored.skipped.iter().filter(|name| chosen.is_none_or(|chosen| chosen.contains(name)));
+    let skipped = skipped.map(|name| vec![name.clone(), "skip".to_owned(), "-".to_owned()]);
     table(&["table", "done", "rows"], done.chain(skipped))
 }

@@ -300,3 +300,15 @@ fn a_node_that_is_killed_in_a_restore_has_all_of_it_or_nothing() {
     }
     assert!(new > 0, "no restore was done or completed: {old} {new}");
 }
+
+#[test]
+fn a_restore_of_some_tables_lists_no_others() {
+    let node = start(&place("ctl-restore-some"));
+    for table in ["carts", "users"] {
+        node.connect().ask(&format!("T.CREATE {table} ATTRS id,name"), "+OK\r\n");
+    }
+    done(&node, &["ctl", "backup", "create", "both"]);
+    let listed = done(&node, &["ctl", "restore", "both", "--tables", "carts"]);
+    assert!(listed.contains("carts") && !listed.contains("skip"), "{listed}");
+    assert!(done(&node, &["ctl", "restore", "both", "--table", "users=skip"]).contains("skip"));
+}
