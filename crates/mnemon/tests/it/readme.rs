@@ -55,3 +55,12 @@ fn only_lines_of_one_example_in_their_order_are_a_quotation() {
     assert!(!is_quoted("one();\nthree();\n", example));
     assert!(!is_quoted("three();\n// …\none();\n", example));
 }
+
+#[test]
+fn each_block_of_the_tutorial_is_a_whole_program() {
+    let tutorial = include_str!("../../../../docs/embedding.md");
+    for block in tutorial.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next()) {
+        let is_whole = |example: &&str| example.find("\nuse ").is_some_and(|at| example[at + 1..] == *block);
+        assert!(EXAMPLES.iter().any(is_whole), "copy an example from its first `use` to its end:\n{block}");
+    }
+}
