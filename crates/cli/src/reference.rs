@@ -2,6 +2,9 @@
 //!
 //! Both hold all of the grammar and nothing else, so that a new flag is in them without another line.
 
+#[cfg(test)]
+mod settings;
+
 use std::io;
 
 use clap::{Arg, Command};
