@@ -126,9 +126,10 @@ impl Session {
             "swapdb" => args.iter().skip(1).filter_map(numbered).map(database).collect(),
             "move" => [Some(selected), numbered(arg(args, 2))].into_iter().flatten().map(database).collect(),
             "copy" => {
-                let place = args.iter().position(|option| is("DB", option));
-                let other = place.and_then(|place| numbered(arg(args, place + 1)));
-                [Some(selected), other].into_iter().flatten().map(database).collect()
+                // Keys may be called so as well, and the option may stand several times.
+                let places = (3..args.len()).filter(|place| is("DB", arg(args, *place)));
+                let others = places.filter_map(|place| numbered(arg(args, place + 1)));
+                std::iter::once(selected).chain(others).map(database).collect()
             }
             // Scripts are kept by the node, not in a database.
             "script" => Vec::new(),

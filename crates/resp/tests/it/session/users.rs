@@ -70,6 +70,15 @@ fn rights_are_those_of_the_tables_a_command_touches() {
 }
 
 #[test]
+fn copy_needs_rights_on_its_destination_however_that_is_named() {
+    let users = vec!["eve:pw:rw:db0".parse().unwrap()];
+    let node = Node::with(Settings { password: Some("secret".to_owned()), users, ..Settings::default() });
+    let mut eve = as_user(&node, "eve", "pw");
+    eve.set_up(&["SET db v"]);
+    check(&mut eve, &[("COPY db b DB 2", NO_KEY), ("COPY a b DB 0 DB 2", NO_KEY), ("COPY db 2", ":1\r\n")]);
+}
+
+#[test]
 fn inside_a_transaction_the_selected_database_counts() {
     let node = node();
     let mut ada = as_user(&node, "ada", "pw");
