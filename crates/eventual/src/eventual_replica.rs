@@ -54,6 +54,11 @@ impl EventualReplica {
         }
     }
 
+    /// Lets the time begin with this one: for a node that has just heard that of its cluster.
+    pub fn begin_time(&self, time_ms: u64) {
+        self.store.begin_time(time_ms);
+    }
+
     /// Whether there are any tables.
     #[must_use]
     pub fn is_used(&self) -> bool {

@@ -13,6 +13,8 @@ use crate::repair::Asked;
 #[derive(Clone)]
 pub struct HandOver {
     confirmed: HybridTimestamp,
+    /// The other copy has said how much it has.
+    has_begun: bool,
     /// The keys that are left.
     next: Option<Asked>,
 }
@@ -20,18 +22,23 @@ pub struct HandOver {
 impl HandOver {
     /// The next message; `None`: there are no more. Blocks while it reads rows.
     pub fn next_message(&mut self, own: &EventualReplica) -> Option<Vec<u8>> {
+        let header = || append(&Message::HandOver(own.clock.limit(own.store.now_ms())), Vec::new());
+        if !self.has_begun {
+            return Some(header());
+        }
         let mut asked = self.next.take()?;
         let items;
         (items, asked.from) = own.items(&asked, Told::WrittenBy(own.node, self.confirmed));
         self.next = asked.from.is_some().then_some(asked);
-        let header = append(&Message::HandOver(own.clock.limit(own.store.now_ms())), Vec::new());
-        (!items.is_empty()).then(|| [header, items].concat())
+        (!items.is_empty()).then(|| [header(), items].concat())
     }
 
     /// Whether this answer says that the other copy has the message.
     #[must_use]
-    pub fn is_taken(answer: &[u8]) -> bool {
-        matches!(postcard::from_bytes(answer), Ok(Answer::Taken))
+    pub fn take_answer(&mut self, answer: &[u8]) -> bool {
+        let Ok(Answer::Taken(heard)) = postcard::from_bytes(answer) else { return false };
+        (self.confirmed, self.has_begun) = (self.confirmed.max(heard), true);
+        true
     }
 
     /// Whether a message is one of a hand-over: the only kind that a removed copy may send.
@@ -53,17 +60,27 @@ impl EventualReplica {
     #[must_use]
     pub fn retire(&self, remaining: &[u64]) -> HandOver {
         self.refuse_writes();
-        HandOver { confirmed: self.peers.confirmed_by_any(remaining), next: Some(Asked::all()) }
+        HandOver {
+            confirmed: self.peers.confirmed_by_any(remaining),
+            has_begun: false,
+            next: Some(Asked::all()),
+        }
     }
 
-    pub(crate) fn take_over(&self, now: HybridTimestamp, items: &[u8]) -> Answer {
+    pub(crate) fn take_over(&self, from: u64, now: HybridTimestamp, items: &[u8]) -> Answer {
         if let Some(by_ms) = self.ahead_by(now) {
             return Answer::Ahead { by_ms };
         }
         self.clock.see(now);
         self.take_in(items, None);
         // Another copy may have a tombstone for one of these rows that this one has forgotten.
-        self.peers.suspect_all();
-        Answer::Taken
+        if !items.is_empty() {
+            self.peers.suspect_all();
+        }
+        if self.tables.load().values().any(|table| table.copy.is_sealed()) {
+            // This copy has been removed as well.
+            return Answer::Unknown;
+        }
+        Answer::Taken(self.peers.heard_of_removed(from))
     }
 }

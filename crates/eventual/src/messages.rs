@@ -73,8 +73,8 @@ pub(crate) enum Answer {
     Page(Page),
     /// The message makes no sense to this version.
     Unknown,
-    /// What was handed over is here.
-    Taken,
+    /// What was handed over is here, and so were all of the sender's writes up to then.
+    Taken(HybridTimestamp),
 }
 
 /// What came of news that were sent.
@@ -203,7 +203,7 @@ impl EventualReplica {
             Ok((Message::News(header), items)) => self.hear(from, &header, items),
             Ok((Message::Digests, _)) => Answer::Digests(self.digests()),
             Ok((Message::Page(asked), _)) => Answer::Page(self.page(&asked)),
-            Ok((Message::HandOver(now), items)) => self.take_over(now, items),
+            Ok((Message::HandOver(now), items)) => self.take_over(from, now, items),
             Err(_) => Answer::Unknown,
         };
         append(&answer, Vec::new())

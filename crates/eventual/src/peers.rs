@@ -18,6 +18,8 @@ use crate::table::LocalWrite;
 const NEWS_MAX: usize = if cfg!(test) { 64 } else { 1 << 20 };
 /// News that are kept although all have heard them, for nodes that start again.
 const NEWS_KEPT: usize = if cfg!(test) { 8 } else { 1 << 8 };
+/// Removed copies of which it is remembered how much they have to hand over.
+const REMOVED_KEPT: usize = 16;
 
 /// Another node.
 #[derive(Debug, Default)]
@@ -116,6 +118,8 @@ struct State {
     /// Up to when all writes of all nodes are here.
     known: HybridTimestamp,
     peers: BTreeMap<u64, Peer>,
+    /// The last ones that were removed, and up to when their writes were here by then.
+    removed: VecDeque<(u64, HybridTimestamp)>,
 }
 
 /// The other nodes.
@@ -165,6 +169,8 @@ impl Peers {
             let peer = peer.unwrap_or_else(|| Peer { next, told, suspicions: 1, ..Peer::default() });
             state.peers.insert(number, Peer { name, ..peer });
         }
+        old.iter().for_each(|(number, peer)| state.removed.push_front((*number, peer.heard)));
+        state.removed.truncate(REMOVED_KEPT);
         if !old.is_empty() {
             // One that has gone may have told some nodes what others have not heard.
             state.peers.values_mut().for_each(Peer::suspect);
@@ -267,6 +273,18 @@ impl Peers {
     pub(crate) fn sent_to(&self, number: u64) -> HybridTimestamp {
         let state = self.state.lock();
         state.peers.get(&number).map_or(state.limit, |peer| peer.sent.map_or(peer.told, |sent| sent.until))
+    }
+
+    /// Up to when the writes of a copy are here that was removed, or is about to be.
+    pub(crate) fn heard_of_removed(&self, number: u64) -> HybridTimestamp {
+        let state = self.state.lock();
+        let removed = || state.removed.iter().find(|(known, _)| *known == number).map(|(_, heard)| *heard);
+        state.peers.get(&number).map(|peer| peer.heard).or_else(removed).unwrap_or_default()
+    }
+
+    /// Whether this copy has got the rows of no other yet.
+    pub(crate) fn is_new(&self) -> bool {
+        self.state.lock().peers.values().all(|peer| peer.cleared == 0)
     }
 
     /// The name of a node, and up to when its writes are here.

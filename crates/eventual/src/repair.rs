@@ -305,7 +305,8 @@ impl Repair {
                 }
             }
             (Step::Get { theirs, mut asked }, Ok(Answer::Page(Page { now, items, next }))) => {
-                if own.ahead_by(now).is_some() {
+                // A new copy needs the rows also when the cluster's time was set back behind their timestamps.
+                if own.ahead_by(now).is_some() && !own.peers.is_new() {
                     return false;
                 }
                 // What is written here from now on comes after what is in the page.

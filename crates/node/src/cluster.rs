@@ -8,6 +8,7 @@ mod balancing;
 mod client_ports;
 mod conditions;
 mod copies;
+mod departures;
 mod discovering;
 mod eventual;
 mod forwarding;
@@ -355,7 +356,7 @@ impl Cluster {
     /// Ends the node's part. The members go on without it.
     pub(crate) async fn shutdown(mut self) {
         if let Some(replicas) = self.status.peers.eventual.get() {
-            replicas.flush().await;
+            replicas.flush(&self.catalog).await;
         }
         self.tasks.iter().for_each(JoinHandle::abort);
         let copies = self.status.copies.clone();

@@ -112,8 +112,12 @@ fn a_node_that_is_replaced_during_a_split_brings_its_writes_back_and_no_deleted_
     // The second node has both partitions, and the first one has that of these keys.
     ask::<()>(&mut clients[0], &["SADD", "{b}tags", "a", "b"]).unwrap();
     ask::<()>(&mut clients[0], &["SET", "{b}old", "1"]).unwrap();
-    wait_for(&mut clients[1], &["GET", "{b}old"], "1");
-    wait_until(|| ask::<Value>(&mut clients[1], &["T.INFO", "db1:16"]).is_ok());
+    // A node forwards until its own replica has loaded; only then it can tell of that one's conflicts.
+    for client in &mut clients[..2] {
+        wait_until(|| ask::<Value>(client, &["T.CONFLICTS", "db1:16"]).is_ok());
+        wait_until(|| ask::<usize>(client, &["SCARD", "{b}tags"]).unwrap() == 2);
+        wait_for(client, &["GET", "{b}old"], "1");
+    }
     cluster.cut(1, &[0, 2], false);
     ask::<()>(&mut clients[1], &["SADD", "{b}tags", "alone"]).unwrap();
     ask::<()>(&mut clients[1], &["INCRBY", "{b}count", "2"]).unwrap();

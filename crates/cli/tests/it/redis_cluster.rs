@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use redis::cluster::ClusterClient;
-use redis::{Commands as _, Connection};
+use redis::{AsyncCommands as _, Connection};
 
 use crate::cluster::{Cluster, ask, refusal};
 use crate::process::wait_until;
@@ -95,12 +95,14 @@ fn clients_of_redis_cluster_go_on_through_a_kill_and_a_join() {
     ports[..3].iter().for_each(|port| wait_until(|| knows_all(&mut cluster_client(*port), 3)));
 
     let running: Vec<Child> = clients().into_iter().map(|client| start(client, ports[0])).collect();
-    let mut rust = ClusterClient::new([("127.0.0.1", ports[0])]).unwrap().get_connection().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let rust = ClusterClient::new([("127.0.0.1", ports[0])]).unwrap();
+    let mut rust = runtime.block_on(rust.get_async_connection()).unwrap();
     let (mut size, mut written) = (0, 0);
     let mut grows = |cluster: &Cluster| {
         // All of them write, and go on.
         for key in written..written + 50 {
-            wait_until(|| rust.set::<_, _, ()>(format!("rust:{key}"), key).is_ok());
+            wait_until(|| runtime.block_on(rust.set::<_, _, ()>(format!("rust:{key}"), key)).is_ok());
         }
         written += 50;
         wait_until(|| {
@@ -117,7 +119,9 @@ fn clients_of_redis_cluster_go_on_through_a_kill_and_a_join() {
     wait_until(|| knows_all(&mut own, 3));
     grows(&cluster);
     running.into_iter().for_each(finish);
-    (0..written).for_each(|key| assert_eq!(rust.get::<_, usize>(format!("rust:{key}")).unwrap(), key));
+    (0..written).for_each(|key| {
+        assert_eq!(runtime.block_on(rust.get::<_, usize>(format!("rust:{key}"))).unwrap(), key)
+    });
 }
 
 fn cluster_client(port: u16) -> Connection {

@@ -2,7 +2,6 @@
 //! Bugs are planted to show that the simulation would notice.
 
 use super::*;
-use crate::HandOver;
 use crate::messages::Message;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +38,7 @@ impl Cluster {
         for other in others {
             let mut hand_over = hand_over.clone();
             while let Some(message) = hand_over.next_message(own) {
-                assert!(HandOver::is_taken(&self.nodes[other].engine.answer(number(place), &message)));
+                assert!(hand_over.take_answer(&self.nodes[other].engine.answer(number(place), &message)));
             }
         }
     }

@@ -5,7 +5,7 @@
 
 mod planner;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,8 +44,11 @@ impl GroupController {
             if main.leader() == Some(own) {
                 self.drop_remains(&mut remains).await;
             }
+            // A partition that cannot move must not hold up the others.
+            let mut failed = BTreeSet::new();
             while main.leader() == Some(own)
-                && let Some((partition, step)) = self.next_steps(&main, 1).and_then(|mut steps| steps.pop())
+                && let Some((partition, step)) =
+                    self.next_steps(&main, &failed, 1).and_then(|mut steps| steps.pop())
             {
                 let done = if step.is_empty {
                     self.renew(&partition, &step.nodes).await
@@ -57,7 +60,8 @@ impl GroupController {
                         tracing::warn!(partition, cause, "a partition cannot be moved yet");
                         told = cause;
                     }
-                    break;
+                    failed.insert(partition);
+                    continue;
                 }
                 tracing::info!(partition, "a partition has gone to other nodes");
                 // A node that stops waits for these steps.
@@ -68,7 +72,7 @@ impl GroupController {
 
     /// The partitions that move next, as this node sees it, each with the names of the nodes that it will be on.
     pub(super) fn next_moves(&self, main: &RaftReplica) -> BTreeMap<String, Vec<String>> {
-        let steps = self.next_steps(main, SHOWN_STEPS).unwrap_or_default().into_iter();
+        let steps = self.next_steps(main, &BTreeSet::new(), SHOWN_STEPS).unwrap_or_default().into_iter();
         steps.map(|(partition, step)| (partition, self.copies.names_of(&step.nodes))).collect()
     }
 
@@ -86,9 +90,16 @@ impl GroupController {
     }
 
     /// So many of the next steps, with the names of their partitions; `None`: it is not known yet where all are.
-    fn next_steps(&self, main: &RaftReplica, count: usize) -> Option<Vec<(String, Step)>> {
+    fn next_steps(
+        &self,
+        main: &RaftReplica,
+        skipped: &BTreeSet<String>,
+        count: usize,
+    ) -> Option<Vec<(String, Step)>> {
         let (all, mut plan) = (self.catalog.everything_partitioned(), Plan::default());
-        for (_, of) in &all {
+        for (table, (_, of)) in all.iter().enumerate() {
+            let places = of.names().iter().enumerate().filter(|(_, name)| skipped.contains(*name));
+            plan.skipped.extend(places.map(|(partition, _)| (table, partition)));
             let partitions = of.names().iter().map(|name| self.holders(name)).collect::<Option<_>>()?;
             let (copies, in_ram) = (usize::from(of.partition_layout.copies), of.partition_layout.in_ram);
             plan.tables.push(Assignment { partitions, copies, in_ram });
@@ -112,7 +123,7 @@ impl GroupController {
     /// `None`: it is lost.
     fn state_of(&self, node: NodeId) -> Option<NodeState> {
         Some(match self.peers.absence(node) {
-            None if self.peers.leaving.lock().contains(&node) => NodeState::Leaving,
+            None if self.peers.leaving.has(node) => NodeState::Leaving,
             None if self.peers.stopping.has(node) => NodeState::Stopping,
             None if self.peers.can_reach(node) => NodeState::Up,
             Some(absence) if absence.since.elapsed() >= self.replace_after => return None,

@@ -15,7 +15,7 @@ use std::time::Duration;
 use mnemon_cluster::NodeId;
 use mnemon_eventual::EventualReplica;
 use mnemon_replica::{GroupClock, Member, RaftReplica};
-use mnemon_store::{Group as _, Replica as _, Store};
+use mnemon_store::{Group, Store};
 use mnemon_table::Catalog;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
@@ -89,12 +89,15 @@ impl EventualReplicas {
     }
 
     /// For a node that stops, after its clients have gone: waits until the others have what was written here last.
-    pub(super) async fn flush(&self) {
+    pub(super) async fn flush(&self, catalog: &Catalog) {
         let mut replicas: Vec<_> = self.partitions.lock().values().map(|of| of.replica.clone()).collect();
         // They must not confirm writes that they no longer take.
         self.is_started.store(false, Ordering::SeqCst);
         // What other nodes forward is refused from here on, and they try again elsewhere.
-        replicas.iter().for_each(|replica| replica.refuse_writes());
+        for replica in &replicas {
+            catalog.remove_group(&(replica.clone() as Arc<dyn Group>));
+            replica.refuse_writes();
+        }
         replicas.extend(self.everywhere.is_used().then(|| self.everywhere.clone()));
         let until = Instant::now() + TELL_ALL_WITHIN;
         for replica in replicas {
@@ -109,7 +112,7 @@ impl GroupController {
         let Some(replicas) = self.peers.eventual.get() else { return };
         let mut status = main.status();
         drop(timeout(TIME_WITHIN, status.wait_for(|now| now.leader.is_some())).await);
-        replicas.everywhere.store().begin_time(main.time_ms().0);
+        replicas.everywhere.begin_time(main.time_ms().0);
         let route = Route { peers: self.peers.clone(), partition: None };
         let mut replication = Replication::new(route, replicas.everywhere.clone());
         let remote =

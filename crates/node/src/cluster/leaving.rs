@@ -113,7 +113,7 @@ impl ClusterStatus {
                 .count()
                 + self.peers.eventual.get().map_or(0, EventualReplicas::handing_over)
         };
-        self.peers.leaving.lock().insert(self.peers.own());
+        self.peers.leaving.add(self.peers.own());
         for node in self.peers.members.all().into_values().filter(|node| self.peers.can_reach(*node)) {
             drop(self.peers.links().call(node, encode(&Request::Leaving), GIVE_AWAY_WITHIN).await);
         }

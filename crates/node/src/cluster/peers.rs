@@ -17,12 +17,12 @@ use tokio::time::Instant;
 
 use super::client_ports::ClientPorts;
 use super::copies::Copies;
+use super::departures::Departures;
 use super::discovering::Beacon;
 use super::eventual::EventualReplicas;
 use super::group_links::Numbers;
 use super::service::{decode, encode};
 use super::sightings::{SIGHTINGS, Seen, Sightings};
-use super::stopping::Stopping;
 
 /// The last byte of a message says what it is: one of a group, whose number stands before it, [`Published`], or one for processes.
 pub(super) const CONSENSUS: u8 = 1;
@@ -75,8 +75,8 @@ pub(crate) struct Peers {
     /// What others may call here.
     processes: OnceLock<Processes>,
     /// Nodes that are about to leave the cluster, by their own word.
-    pub(super) leaving: Mutex<BTreeSet<NodeId>>,
-    pub(super) stopping: Stopping,
+    pub(super) leaving: Departures,
+    pub(super) stopping: Departures,
     pub(super) client_ports: ClientPorts,
     /// What others say of nodes with which this one has no connection.
     pub(super) sightings: Sightings,
@@ -103,8 +103,8 @@ impl Peers {
             has_cluster: AtomicBool::new(false),
             clients: OnceLock::new(),
             processes: OnceLock::new(),
-            leaving: Mutex::default(),
-            stopping: Stopping::default(),
+            leaving: Departures::default(),
+            stopping: Departures::default(),
             client_ports: ClientPorts::default(),
             sightings: Sightings::default(),
             eventual: OnceLock::new(),

@@ -208,13 +208,13 @@ impl Handler for Service {
                 Some(Request::Here(address)) => {
                     if peers.members.number_of(from.node).is_some() {
                         peers.links().know(from.node, &address);
-                        peers.leaving.lock().remove(&from.node);
+                        peers.leaving.remove(from.node);
                     }
                     let found = peers.links().found().into_iter();
                     Reply::Found(found.map(|(node, address)| (node.0, address)).collect())
                 }
                 Some(Request::Leaving) => {
-                    peers.leaving.lock().insert(from.node);
+                    peers.leaving.add(from.node);
                     peers.tell_of_leaving(&from.name);
                     Reply::Taken
                 }

@@ -2,11 +2,9 @@
 //!
 //! So a rolling restart empties no cache. The node gets a share again when it is back.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mnemon_cluster::NodeId;
-use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -17,34 +15,9 @@ use super::service::{Request, encode};
 
 /// Between two announcements, and how long the answers are waited for.
 const ANNOUNCE_EVERY: Duration = Duration::from_millis(300);
-/// How long an announcement counts.
-const ANNOUNCEMENT_COUNTS: Duration = Duration::from_secs(30);
 /// The node stops all the same when no partition has gone for so long, or no node has led the cluster.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(60);
 const LEADER_WITHIN_MS: u64 = 3_000;
-
-/// The nodes that have announced that they stop, and when they did last.
-#[derive(Default)]
-pub(super) struct Stopping(Mutex<BTreeMap<NodeId, Instant>>);
-
-impl Stopping {
-    pub(super) fn add(&self, node: NodeId) {
-        self.0.lock().insert(node, Instant::now());
-    }
-
-    /// The connection to a node has ended: when there is one again, it is to its next start.
-    pub(super) fn remove(&self, node: NodeId) {
-        self.0.lock().remove(&node);
-    }
-
-    pub(super) fn has(&self, node: NodeId) -> bool {
-        self.0.lock().get(&node).is_some_and(|at| at.elapsed() < ANNOUNCEMENT_COUNTS)
-    }
-
-    pub(super) fn is_any(&self) -> bool {
-        self.0.lock().values().any(|at| at.elapsed() < ANNOUNCEMENT_COUNTS)
-    }
-}
 
 impl GroupController {
     /// How many such partitions this node has or is getting; `None`: the cluster has none.

@@ -4,7 +4,7 @@
 //! No step gives up anything that comes earlier in that order, so the steps end, and a node that joins gets its share of each table and no more.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A partitioned table or database.
 #[derive(Clone, Debug)]
@@ -47,6 +47,8 @@ pub(super) struct Plan {
     /// A node that is missing here is lost: others are to have what it had.
     pub(super) nodes: BTreeMap<u128, NodeState>,
     pub(super) zones: BTreeMap<u128, String>,
+    /// Partitions that stay where they are, each with its table first.
+    pub(super) skipped: BTreeSet<(usize, usize)>,
 }
 
 /// Copies by node.
@@ -107,6 +109,12 @@ impl<'p> TablePlan<'p> {
         self.plan.nodes.get(&node) == Some(&state)
     }
 
+    /// The partitions for which there may be steps, with their nodes.
+    fn partitions(&self) -> impl Iterator<Item = (usize, &Vec<u128>)> {
+        let all = self.plan.tables[self.table].partitions.iter().enumerate();
+        all.filter(|(partition, _)| !self.plan.skipped.contains(&(self.table, *partition)))
+    }
+
     /// A node's copies of this table, and of all.
     fn load(&self, node: u128) -> (usize, usize) {
         let of = |counts: &Counts| counts.get(&node).copied().unwrap_or(0);
@@ -128,11 +136,11 @@ impl<'p> TablePlan<'p> {
 
     /// A step for the first partition that has too few copies, or too many.
     fn repair(&self) -> Option<Step> {
-        let Assignment { partitions, copies, in_ram } = &self.plan.tables[self.table];
+        let Assignment { copies, in_ram, .. } = &self.plan.tables[self.table];
         let goes = |node| {
             self.is(node, NodeState::Leaving) || self.is(node, NodeState::Stopping) && *in_ram && *copies == 1
         };
-        partitions.iter().enumerate().find_map(|(partition, holders)| {
+        self.partitions().find_map(|(partition, holders)| {
             let mut nodes: Vec<u128> =
                 holders.iter().copied().filter(|node| self.plan.nodes.contains_key(node)).collect();
             let is_empty = *in_ram && nodes.iter().all(|node| self.is(*node, NodeState::Ended));
@@ -150,14 +158,18 @@ impl<'p> TablePlan<'p> {
             } else {
                 // A cluster may shrink below the number of copies.
                 let have_all = || self.plan.nodes.keys().all(|node| goes(*node) || staying.contains(node));
-                let is_shrinking = (1..nodes.len()).contains(&staying.len()) && have_all();
+                let is_kept = staying.iter().any(|node| self.is(*node, NodeState::Up));
+                let is_shrinking = is_kept && staying.len() < nodes.len() && have_all();
                 if nodes.len() <= *copies && !is_shrinking {
                     return None;
                 }
+                // A node that goes keeps the rows until one has them that is up.
+                let is_absent = |node| self.is(node, NodeState::Away) || self.is(node, NodeState::Ended);
                 let rank = |node| {
                     (
+                        goes(node) && is_kept,
+                        is_absent(node),
                         goes(node),
-                        !self.is(node, NodeState::Up),
                         self.in_zone_of(node, &nodes),
                         self.load(node),
                     )
@@ -187,10 +199,8 @@ impl<'p> TablePlan<'p> {
     /// The move that improves most, of partitions whose nodes are all up.
     fn best_move(&self) -> Option<(Reason, Step)> {
         let partitions = &self.plan.tables[self.table].partitions;
-        let movable = partitions
-            .iter()
-            .enumerate()
-            .filter(|(_, holders)| holders.iter().all(|node| self.is(*node, NodeState::Up)));
+        let movable =
+            self.partitions().filter(|(_, holders)| holders.iter().all(|node| self.is(*node, NodeState::Up)));
         let copies =
             movable.flat_map(|(partition, holders)| holders.iter().map(move |from| (partition, *from)));
         let moves = copies.filter_map(|(partition, from)| {

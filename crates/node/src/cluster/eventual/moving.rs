@@ -5,11 +5,13 @@
 use std::time::Duration;
 
 use mnemon_cluster::NodeId;
+use mnemon_store::Replica as _;
 use mnemon_table::EventualPartition;
 use tokio::time::{Instant, sleep};
 
 use super::replication::Remote;
 use super::{PAUSE, PartitionRequest};
+use crate::cluster::group_links::MAIN;
 use crate::cluster::groups::GroupController;
 use crate::cluster::service::{Reply, Request, decode, encode};
 
@@ -46,6 +48,12 @@ impl GroupController {
                 }
                 sleep(PAUSE / 4).await;
             }
+        }
+        // Another node may lead by now, and have decided otherwise.
+        let main = self.copies.get(MAIN).ok_or("this node stops")?.member;
+        main.read().await.map_err(|cause| cause.to_string())?;
+        if main.leader() != Some(main.membership().member) || current()?.replicas != between.replicas {
+            return Err("another node has taken the move over".to_owned());
         }
         self.place_on(&between, nodes).await
     }

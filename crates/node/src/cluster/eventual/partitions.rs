@@ -26,6 +26,8 @@ use crate::cluster::service::Reply;
 
 /// How long a new replica waits for others that cannot be reached: its node may not have connected to them yet.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
+/// How long a removed replica waits for them. Later they get its writes when they compare all rows with another one.
+const REACH_ALL_WITHIN: Duration = Duration::from_secs(10);
 
 /// This node's replica of a partition.
 #[derive(Clone)]
@@ -195,16 +197,19 @@ impl GroupController {
     async fn hand_writes_over(&self, route: &Route, group: u32, replica: &Arc<EventualReplica>) {
         let remaining: Vec<u64> = self.own_and_others(group).1.iter().map(|other| other.id).collect();
         let (writes, mut done) = (replica.retire(&remaining), BTreeSet::new());
+        let began = Instant::now();
         loop {
-            let (others, mut is_missing) = (self.own_and_others(group).1, false);
-            for other in others.iter().filter(|other| self.peers.can_reach(other.node)) {
-                if done.contains(&other.id) || send_all(route, replica, writes.clone(), other).await {
+            for other in self.own_and_others(group).1.iter().filter(|other| self.peers.can_reach(other.node))
+            {
+                if !done.contains(&other.id) && send_all(route, replica, writes.clone(), other).await {
                     done.insert(other.id);
-                } else {
-                    is_missing = true;
                 }
             }
-            if others.is_empty() || !is_missing && !done.is_empty() {
+            // The partition may have moved on meanwhile.
+            let (have, lack): (Vec<Remote>, Vec<Remote>) =
+                self.own_and_others(group).1.into_iter().partition(|other| done.contains(&other.id));
+            let are_away = lack.iter().all(|other| !self.peers.can_reach(other.node));
+            if lack.is_empty() || !have.is_empty() && are_away && began.elapsed() >= REACH_ALL_WITHIN {
                 return;
             }
             sleep(PAUSE).await;
@@ -221,9 +226,9 @@ async fn send_all(route: &Route, replica: &Arc<EventualReplica>, mut writes: Han
             return false;
         };
         let Some(message) = message else { return true };
-        if !route.ask(to, message).await.is_some_and(|answer| HandOver::is_taken(&answer)) {
+        writes = rest;
+        if !route.ask(to, message).await.is_some_and(|answer| writes.take_answer(&answer)) {
             return false;
         }
-        writes = rest;
     }
 }

@@ -1,7 +1,5 @@
 //! Placement reaches its goal, and moves no more than that takes.
 
-use std::collections::BTreeSet;
-
 use mnemon_sim::Seed;
 
 use super::*;
@@ -175,4 +173,19 @@ fn placement_reaches_its_goal_over_all_zones_whichever_nodes_come_and_go() {
             }
         }
     }
+}
+
+#[test]
+fn a_node_that_stops_finds_another_one_when_the_first_dies_half_way() {
+    let mut plan = plan(&[Assignment { partitions: vec![vec![0, 1]], copies: 1, in_ram: true }], 3);
+    plan.nodes.extend([(0, NodeState::Stopping), (1, NodeState::Ended)]);
+    assert_eq!(Vec::from_iter(plan.map(|step| step.nodes)), [vec![0], vec![0, 2], vec![2]]);
+}
+
+#[test]
+fn a_partition_that_cannot_move_holds_up_no_other() {
+    let mut plan = plan(&[table(4, 1, 2)], 2);
+    plan.nodes.insert(0, NodeState::Leaving);
+    plan.skipped.insert((0, 0));
+    assert_eq!(Vec::from_iter(plan.map(|step| step.partition)), [2, 2]);
 }

@@ -1,0 +1,34 @@
+//! Nodes that have announced that they leave or stop. They repeat it while they wait, so one that gives up gets partitions again.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use mnemon_cluster::NodeId;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// How long an announcement counts.
+const ANNOUNCEMENT_COUNTS: Duration = Duration::from_secs(30);
+
+/// The nodes, and when each has announced it last.
+#[derive(Default)]
+pub(super) struct Departures(Mutex<BTreeMap<NodeId, Instant>>);
+
+impl Departures {
+    pub(super) fn add(&self, node: NodeId) {
+        self.0.lock().insert(node, Instant::now());
+    }
+
+    /// The node has ended, or started again.
+    pub(super) fn remove(&self, node: NodeId) {
+        self.0.lock().remove(&node);
+    }
+
+    pub(super) fn has(&self, node: NodeId) -> bool {
+        self.0.lock().get(&node).is_some_and(|at| at.elapsed() < ANNOUNCEMENT_COUNTS)
+    }
+
+    pub(super) fn is_any(&self) -> bool {
+        self.0.lock().values().any(|at| at.elapsed() < ANNOUNCEMENT_COUNTS)
+    }
+}
