@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use mlua::{Function, HookTriggers, Lua, LuaOptions, StdLib, VmState};
 
+use crate::compiler::{CHUNK, Compiler};
 use crate::running::Shared;
-use crate::signals::Signals;
+use crate::signals::{STOPPED, Signals, Stop};
 use crate::stack::{self, Context};
 use crate::{Calls, Script, ScriptError, Value, native};
 
@@ -18,6 +19,8 @@ use crate::{Calls, Script, ScriptError, Value, native};
 const LOOK_EVERY: u32 = 1_000;
 /// Scripts whose functions are kept.
 const KEPT: usize = 1_000;
+/// How long a script may take to compile.
+const COMPILE_TIME: Duration = Duration::from_secs(2);
 
 /// What a script may take.
 #[derive(Clone, Copy, Debug)]
@@ -41,8 +44,7 @@ pub struct Interpreter {
     signals: Arc<Signals>,
     random: RandomState,
     runs: u64,
-    /// Keeps the name of chunks from being collected while one is read.
-    _name: mlua::LuaString,
+    compiler: Compiler,
     /// Functions of the interpreter know its address. It is the last field, so it goes after the interpreter.
     _context: Box<Context>,
 }
@@ -74,7 +76,9 @@ impl Interpreter {
         let lua = Lua::new_with(libraries, LuaOptions::default())?;
         let signals = Arc::new(Signals::default());
         let running = Shared::default();
-        let native = native::table(&lua, &running, &signals)?;
+        let compiler = Compiler::new(&lua, signals.clone())?;
+        let native = native::table(&lua, &running, &signals, compiler.clone(), limits.memory)?;
+        lua.load(include_str!("standard.lua")).set_name("=prelude").call::<()>(&native)?;
         let context = Context::new(running.clone(), signals.clone());
         let prelude = lua.load(include_str!("prelude.lua")).set_name("=prelude");
         let prelude = prelude.call((native, stack::call_function(&lua, &context)?))?;
@@ -82,14 +86,13 @@ impl Interpreter {
         let own = signals.clone();
         lua.set_global_hook(HookTriggers::new().every_nth_instruction(LOOK_EVERY), move |_, _| {
             match own.look() {
-                Some(_) => Err(mlua::Error::runtime("the script was stopped")),
+                Some(_) => Err(mlua::Error::runtime(STOPPED)),
                 None => Ok(VmState::Continue),
             }
         })?;
         lua.set_memory_limit(limits.memory)?;
-        let name = lua.create_string(native::CHUNK)?;
         let (functions, random) = (HashMap::new(), RandomState::new());
-        Ok(Self { lua, run, functions, running, signals, random, runs: 0, _name: name, _context: context })
+        Ok(Self { lua, run, functions, running, signals, random, runs: 0, compiler, _context: context })
     }
 
     /// By which the script that runs can be stopped.
@@ -107,13 +110,19 @@ impl Interpreter {
     /// Whether a script can be read.
     ///
     /// # Errors
-    /// `Invalid`.
+    /// `Invalid`, also if it takes too long to compile; `Stopped` if it is killed meanwhile.
     pub fn check(&mut self, script: &Script) -> Result<(), ScriptError> {
         if self.functions.contains_key(script.digest()) {
             return Ok(());
         }
-        let function = native::load(&self.lua, script.text()).map_err(|cause| {
-            ScriptError::Invalid(format!("Error compiling script (new function): {cause}"))
+        self.signals.begin(COMPILE_TIME);
+        let invalid =
+            |cause: &str| ScriptError::Invalid(format!("Error compiling script (new function): {cause}"));
+        let compiled = self.compiler.compile(&self.lua, script.text());
+        let function = compiled.map_err(|cause| match self.signals.stopped() {
+            Some(Stop::Killed) => ScriptError::Stopped(Stop::Killed),
+            Some(Stop::TimedOut) => invalid("it takes too long; split it into smaller scripts"),
+            None => invalid(&cause),
         })?;
         if self.functions.len() >= KEPT {
             self.functions.clear();
@@ -163,14 +172,13 @@ impl Interpreter {
             drop(running);
             resume_unwind(panic);
         }
-        let answer = match (self.signals.stopped(), result) {
-            (Some(stop), _) => Err(ScriptError::Stopped(stop)),
-            (None, Err(error)) => Err(failed(&error)),
-            (None, Ok((true, value))) => Value::from_lua(&value, running.version)
+        let answer = match result {
+            Err(error) => Err(failed(&error)),
+            Ok((true, value)) => Value::from_lua(&value, running.version, &self.signals)
                 .map_err(|cause| ScriptError::Raised(cause.into_bytes())),
-            (None, Ok((false, raised))) => Err(raised_error(&raised, script)),
+            Ok((false, raised)) => Err(raised_error(&raised, script)),
         };
-        (answer, calls)
+        (self.signals.stopped().map_or(answer, |stop| Err(ScriptError::Stopped(stop))), calls)
     }
 }
 
@@ -182,12 +190,20 @@ fn raised_error(raised: &mlua::Value, script: &Script) -> ScriptError {
     };
     let text =
         raised.raw_get::<mlua::LuaString>("err").map(|text| text.as_bytes().to_vec()).unwrap_or_default();
-    if text.ends_with(b"not enough memory") {
+    if text.ends_with(native::NO_MEMORY.as_bytes()) {
         return ScriptError::Memory;
     }
     let only_line = (!script.text().contains(&b'\n')).then_some(1);
     let line = raised.raw_get::<Option<usize>>("line").ok().flatten().or(only_line);
     let line = line.map_or(String::new(), |line| format!(":{line}"));
-    let place = format!(" script: {}, on {}{line}.", script.digest(), native::CHUNK);
+    // A C function names its caller, which may be a wrapper that the author of the script does not know.
+    let text = match text.strip_prefix(b"ERR prelude:") {
+        Some(rest) => {
+            let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
+            [b"ERR user_script", line.as_bytes(), &rest[digits..]].concat()
+        }
+        None => text,
+    };
+    let place = format!(" script: {}, on {}{line}.", script.digest(), CHUNK);
     ScriptError::Raised([text, place.into_bytes()].concat())
 }

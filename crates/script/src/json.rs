@@ -1,10 +1,13 @@
 //! The library `cjson`. Texts are bytes here, whatever their encoding.
 
-use mlua::{Lua, Table, Value, Variadic};
+use std::sync::Arc;
 
-use crate::native::{bad, good, number, text};
+use mlua::{Lua, Table, UserData, UserDataRefMut, Value, Variadic};
+
+use crate::native::{LONGEST_ENCODED, number, stoppable, string, text};
 use crate::number_text;
 use crate::running::Shared;
+use crate::signals::{Signals, StopCheck};
 
 /// What scripts may set. They hold for one run.
 #[derive(Clone, Copy)]
@@ -27,37 +30,34 @@ impl Default for Options {
 /// Nesting that no setting goes beyond: each level takes a part of the stack.
 const DEEPEST: usize = 1_000;
 
-pub(crate) fn add(lua: &Lua, native: &Table, running: &Shared) -> mlua::Result<()> {
+impl UserData for Options {}
+
+/// The options of a library that `cjson.new` has made; `None` for `cjson` itself.
+type Instance = Option<UserDataRefMut<Options>>;
+
+pub(crate) fn add(lua: &Lua, native: &Table, running: &Shared, signals: &Arc<Signals>) -> mlua::Result<()> {
+    native.set("json_options", lua.create_function(|_, ()| Ok(Options::default()))?)?;
     let own = running.clone();
-    let encode = move |lua: &Lua, value: Value| {
-        let (options, mut out) = (own.lock().json, Vec::new());
-        match encode(&value, &options, 1, &mut out) {
-            Ok(()) => good(lua, lua.create_string(out)?),
-            Err(cause) => bad(lua, &cause),
-        }
-    };
-    native.set("json_encode", lua.create_function(encode)?)?;
+    let encode = stoppable(lua, signals, move |lua, (instance, value): (Instance, Value), stop| {
+        let options = instance.map_or_else(|| own.lock().json, |options| *options);
+        let mut out = Vec::new();
+        encode(&value, &options, 1, &mut out, stop)?;
+        string(lua, &out)
+    })?;
+    native.set("json_encode", encode)?;
     let own = running.clone();
-    let decode = move |lua: &Lua, value: Option<Value>| {
-        let deepest = own.lock().json.deepest_read;
-        let decoded =
-            text(value.as_ref()).and_then(|text| Reader { lua, text: &text, at: 0, deepest }.read());
-        match decoded {
-            Ok(value) => good(lua, value),
-            Err(cause) => bad(lua, &cause),
-        }
-    };
-    native.set("json_decode", lua.create_function(decode)?)?;
+    let decode = stoppable(lua, signals, move |lua, (instance, value): (Instance, Option<Value>), stop| {
+        let deepest = instance.map_or_else(|| own.lock().json, |options| *options).deepest_read;
+        Reader { lua, text: &text(value.as_ref())?, at: 0, deepest, stop }.read()
+    })?;
+    native.set("json_decode", decode)?;
     let own = running.clone();
-    let option = move |lua: &Lua, (name, values): (String, Variadic<Value>)| match set(
-        &mut own.lock().json,
-        &name,
-        &values,
-    ) {
-        Ok(()) => good(lua, values.first().cloned().unwrap_or(Value::Nil)),
-        Err(cause) => bad(lua, &cause),
-    };
-    native.set("json_option", lua.create_function(option)?)
+    let option = stoppable(lua, signals, move |_, arguments: (Instance, String, Variadic<Value>), _| {
+        let (mut instance, name, values) = arguments;
+        set(instance.as_deref_mut().unwrap_or(&mut own.lock().json), &name, &values)?;
+        Ok(values.first().cloned())
+    })?;
+    native.set("json_option", option)
 }
 
 fn set(options: &mut Options, name: &str, values: &[Value]) -> Result<(), String> {
@@ -86,11 +86,15 @@ fn set(options: &mut Options, name: &str, values: &[Value]) -> Result<(), String
     }
 }
 
-/// The longest text that is made.
-const LONGEST: usize = 64 << 20;
-
-fn encode(value: &Value, options: &Options, depth: usize, out: &mut Vec<u8>) -> Result<(), String> {
-    if out.len() > LONGEST {
+fn encode(
+    value: &Value,
+    options: &Options,
+    depth: usize,
+    out: &mut Vec<u8>,
+    stop: &StopCheck<'_>,
+) -> Result<(), String> {
+    stop.count_value()?;
+    if out.len() > LONGEST_ENCODED {
         return Err("Cannot serialise, the text is too long".to_owned());
     }
     match value {
@@ -103,7 +107,7 @@ fn encode(value: &Value, options: &Options, depth: usize, out: &mut Vec<u8>) -> 
         Value::Table(_) if depth > options.deepest => {
             return Err(format!("Cannot serialise, excessive depth ({depth})"));
         }
-        Value::Table(table) => return encode_table(table, options, depth, out),
+        Value::Table(table) => return encode_table(table, options, depth, out, stop),
         other => return Err(format!("Cannot serialise {}: type not supported", other.type_name())),
     }
     Ok(())
@@ -151,7 +155,13 @@ fn list_length(table: &Table) -> Option<(usize, usize)> {
     Some((longest, count))
 }
 
-fn encode_table(table: &Table, options: &Options, depth: usize, out: &mut Vec<u8>) -> Result<(), String> {
+fn encode_table(
+    table: &Table,
+    options: &Options,
+    depth: usize,
+    out: &mut Vec<u8>,
+    stop: &StopCheck<'_>,
+) -> Result<(), String> {
     let failed = |cause: mlua::Error| cause.to_string();
     if let Some((longest, count)) = list_length(table).filter(|(longest, _)| *longest > 0) {
         let (ratio, short) = options.sparse;
@@ -165,7 +175,7 @@ fn encode_table(table: &Table, options: &Options, depth: usize, out: &mut Vec<u8
                 if place > 1 {
                     out.push(b',');
                 }
-                encode(&table.raw_get(place).map_err(failed)?, options, depth + 1, out)?;
+                encode(&table.raw_get(place).map_err(failed)?, options, depth + 1, out, stop)?;
             }
             out.push(b']');
             return Ok(());
@@ -186,7 +196,7 @@ fn encode_table(table: &Table, options: &Options, depth: usize, out: &mut Vec<u8
             _ => return Err("Cannot serialise table: table key must be a number or string".to_owned()),
         }
         out.push(b':');
-        encode(&value, options, depth + 1, out)?;
+        encode(&value, options, depth + 1, out, stop)?;
     }
     out.push(b'}');
     Ok(())
@@ -196,6 +206,7 @@ struct Reader<'t> {
     lua: &'t Lua,
     text: &'t [u8],
     at: usize,
+    stop: &'t StopCheck<'t>,
     deepest: usize,
 }
 
@@ -237,6 +248,7 @@ impl Reader<'_> {
     }
 
     fn value(&mut self, depth: usize) -> Result<Value, String> {
+        self.stop.count_value()?;
         match self.peek() {
             Some(b'{' | b'[') if depth > self.deepest => {
                 Err(format!("Found too many nested data structures ({depth}) at character {}", self.at + 1))

@@ -27,14 +27,17 @@
 //! ```
 
 mod bit;
+mod compiler;
 mod interpreter;
 mod json;
 mod msgpack;
 mod native;
 mod number;
 mod pack;
+mod pattern;
 mod running;
 mod script;
+mod search;
 mod signals;
 mod stack;
 mod value;

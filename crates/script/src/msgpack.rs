@@ -2,21 +2,19 @@
 
 use mlua::{Lua, Table, Value};
 
-use crate::native::{number, text};
+use crate::native::{LONGEST_ENCODED, MOST_RESULTS, number, text};
+use crate::signals::StopCheck;
 
 /// Tables within tables; what is deeper becomes nil, as in Redis.
 const DEEPEST: usize = 16;
 /// The same for what is read, where it is an error.
 const DEEPEST_READ: usize = 200;
 
-/// Values that one call gives.
-const MOST: usize = 7_000;
-
 /// All arguments, one behind the other.
-pub(crate) fn pack(arguments: &[Value]) -> Vec<u8> {
+pub(crate) fn pack(arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<u8>, String> {
     let mut out = Vec::new();
-    arguments.iter().for_each(|argument| put(argument, 0, &mut out));
-    out
+    arguments.iter().try_for_each(|argument| put(argument, 0, &mut out, stop))?;
+    Ok(out)
 }
 
 /// Appends a length: in the first byte where it fits, else behind a byte that says how wide it is.
@@ -34,7 +32,7 @@ fn put_length(len: usize, (short, base): (usize, u8), wide: &[(u8, u32)], out: &
     }
 }
 
-fn put(value: &Value, depth: usize, out: &mut Vec<u8>) {
+fn put(value: &Value, depth: usize, out: &mut Vec<u8>, stop: &StopCheck<'_>) -> Result<(), &'static str> {
     match value {
         Value::String(text) => {
             let bytes = text.as_bytes();
@@ -56,9 +54,13 @@ fn put(value: &Value, depth: usize, out: &mut Vec<u8>) {
                 out.extend_from_slice(&number.to_be_bytes());
             }
         }
-        Value::Table(table) if depth < DEEPEST => put_table(table, depth + 1, out),
+        Value::Table(table) if depth < DEEPEST => put_table(table, depth + 1, out, stop)?,
         _ => out.push(0xC0),
     }
+    if out.len() > LONGEST_ENCODED {
+        return Err("the packed text is too long");
+    }
+    stop.count_value()
 }
 
 fn put_integer(number: i64, out: &mut Vec<u8>) {
@@ -78,10 +80,16 @@ fn put_integer(number: i64, out: &mut Vec<u8>) {
     out.extend_from_slice(&bytes[8 - len..]);
 }
 
-fn put_table(table: &Table, depth: usize, out: &mut Vec<u8>) {
+fn put_table(
+    table: &Table,
+    depth: usize,
+    out: &mut Vec<u8>,
+    stop: &StopCheck<'_>,
+) -> Result<(), &'static str> {
     // Looked at one by one, as the interpreter lends few values at a time.
     let (mut len, mut highest, mut is_list) = (0_usize, 0.0_f64, true);
     for (key, _) in table.pairs::<Value, Value>().flatten() {
+        stop.count_value()?;
         len += 1;
         match key {
             Value::Integer(place) if place >= 1 => highest = highest.max(place as f64),
@@ -93,24 +101,25 @@ fn put_table(table: &Table, depth: usize, out: &mut Vec<u8>) {
     if is_list && highest <= len as f64 {
         put_length(len, (16, 0x90), &[(0xDC, 2), (0xDD, 4)], out);
         for place in 1..=len {
-            put(&table.raw_get(place).unwrap_or(Value::Nil), depth, out);
+            put(&table.raw_get(place).unwrap_or(Value::Nil), depth, out, stop)?;
         }
-        return;
+        return Ok(());
     }
     put_length(len, (16, 0x80), &[(0xDE, 2), (0xDF, 4)], out);
     for (key, value) in table.pairs::<Value, Value>().flatten() {
-        put(&key, depth, out);
-        put(&value, depth, out);
+        put(&key, depth, out, stop)?;
+        put(&value, depth, out, stop)?;
     }
+    Ok(())
 }
 
 /// All values of a text.
-pub(crate) fn unpack(lua: &Lua, arguments: &[Value]) -> Result<Vec<Value>, String> {
+pub(crate) fn unpack(lua: &Lua, arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<Value>, String> {
     let text = text(arguments.first())?;
-    let mut reader = Reader { lua, text: &text, at: 0 };
+    let mut reader = Reader { lua, text: &text, at: 0, stop };
     let mut values = Vec::new();
     while reader.at < text.len() {
-        if values.len() >= MOST {
+        if values.len() >= MOST_RESULTS {
             return Err("too many results to unpack".to_owned());
         }
         values.push(reader.value(0)?);
@@ -119,17 +128,27 @@ pub(crate) fn unpack(lua: &Lua, arguments: &[Value]) -> Result<Vec<Value>, Strin
 }
 
 /// Where to go on, -1 at the end, and the value at an offset.
-pub(crate) fn unpack_one(lua: &Lua, arguments: &[Value]) -> Result<Vec<Value>, String> {
-    some(lua, arguments.first(), 1, arguments.get(1))
+pub(crate) fn unpack_one(lua: &Lua, arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<Value>, String> {
+    some(lua, arguments.first(), 1, arguments.get(1), stop)
 }
 
 /// The same with so many values.
-pub(crate) fn unpack_limit(lua: &Lua, arguments: &[Value]) -> Result<Vec<Value>, String> {
-    let limit = number(arguments.get(1))?.clamp(0.0, MOST as f64) as usize;
-    some(lua, arguments.first(), limit, arguments.get(2))
+pub(crate) fn unpack_limit(
+    lua: &Lua,
+    arguments: &[Value],
+    stop: &StopCheck<'_>,
+) -> Result<Vec<Value>, String> {
+    let limit = number(arguments.get(1))?.clamp(0.0, MOST_RESULTS as f64) as usize;
+    some(lua, arguments.first(), limit, arguments.get(2), stop)
 }
 
-fn some(lua: &Lua, of: Option<&Value>, limit: usize, offset: Option<&Value>) -> Result<Vec<Value>, String> {
+fn some(
+    lua: &Lua,
+    of: Option<&Value>,
+    limit: usize,
+    offset: Option<&Value>,
+    stop: &StopCheck<'_>,
+) -> Result<Vec<Value>, String> {
     let text = text(of)?;
     let offset = if offset.is_some() { number(offset)? } else { 0.0 };
     if !(0.0..=text.len() as f64).contains(&offset) {
@@ -138,7 +157,7 @@ fn some(lua: &Lua, of: Option<&Value>, limit: usize, offset: Option<&Value>) -> 
             text.len()
         ));
     }
-    let mut reader = Reader { lua, text: &text, at: offset as usize };
+    let mut reader = Reader { lua, text: &text, at: offset as usize, stop };
     let mut values = vec![Value::Nil];
     while reader.at < text.len() && values.len() <= limit {
         values.push(reader.value(0)?);
@@ -151,6 +170,7 @@ struct Reader<'t> {
     lua: &'t Lua,
     text: &'t [u8],
     at: usize,
+    stop: &'t StopCheck<'t>,
 }
 
 impl Reader<'_> {
@@ -170,6 +190,7 @@ impl Reader<'_> {
     }
 
     fn value(&mut self, depth: usize) -> Result<Value, String> {
+        self.stop.count_value()?;
         if depth > DEEPEST_READ {
             return Err("The input is nested too deeply.".to_owned());
         }

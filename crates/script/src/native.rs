@@ -1,18 +1,23 @@
-//! The functions that `prelude.lua` calls.
+//! The functions that `standard.lua` and `prelude.lua` call.
 
 use std::sync::Arc;
 
-use mlua::{Function, IntoLua, Lua, Table, Value, Variadic};
+use mlua::{FromLuaMulti, Function, IntoLua, Lua, Table, Value, Variadic};
 
+use crate::compiler::{CHUNK, Compiler};
 use crate::running::{Running, Shared};
 use crate::script::sha1hex;
-use crate::signals::Signals;
-use crate::{bit, json, msgpack, number_text, pack};
+use crate::signals::{STOPPED, Signals, StopCheck};
+use crate::{bit, json, msgpack, number_text, pack, search};
 
 /// The version of Redis whose scripts these are.
 const VERSION: (&str, u32) = ("7.0.15", 0x0007_000f);
-/// The name of all chunks. One that is still in use is never collected while a chunk is being read.
-pub(crate) const CHUNK: &str = "@user_script";
+/// Lua's error when memory is short.
+pub(crate) const NO_MEMORY: &str = "not enough memory";
+/// Bytes that `cjson`, `cmsgpack` and `struct` encode in one call. The interpreter's memory limit does not cover their buffers.
+pub(crate) const LONGEST_ENCODED: usize = 64 << 20;
+/// Values that one call of `cmsgpack` or `struct` returns.
+pub(crate) const MOST_RESULTS: usize = 7_000;
 /// Functions that are looked at for a line of the script.
 const FRAMES: usize = 32;
 
@@ -88,30 +93,58 @@ fn random(running: &mut Running) -> f64 {
     (mixed >> 11) as f64 / (1_u64 << 53) as f64
 }
 
-/// Reads a chunk of text; a compiled one is refused.
-pub(crate) fn load(lua: &Lua, chunk: &[u8]) -> Result<Function, String> {
-    let chunk = lua.load(chunk).set_name(CHUNK).set_mode(mlua::chunk::ChunkMode::Text);
-    chunk.into_function().map_err(|cause| match cause {
-        mlua::Error::SyntaxError { message, .. } => message,
-        other => other.to_string(),
+/// Runs work whose time depends on its arguments, unless the script is to stop.
+fn unless_stopped<T>(
+    signals: &Signals,
+    work: impl FnOnce(&StopCheck<'_>) -> Result<T, String>,
+) -> Result<T, String> {
+    signals.look().map_or_else(|| work(&StopCheck::new(signals)), |_| Err(STOPPED.to_owned()))
+}
+
+/// A function that gives an [`Answer`] and can be stopped.
+pub(crate) fn stoppable<A: FromLuaMulti, R: IntoLua>(
+    lua: &Lua,
+    signals: &Arc<Signals>,
+    work: impl Fn(&Lua, A, &StopCheck<'_>) -> Result<R, String> + Send + 'static,
+) -> mlua::Result<Function> {
+    let signals = signals.clone();
+    lua.create_function(move |lua, arguments| {
+        match unless_stopped(&signals, |stop| work(lua, arguments, stop)) {
+            Ok(result) => good(lua, result),
+            Err(cause) => bad(lua, &cause),
+        }
     })
 }
 
-/// The table of all functions.
-pub(crate) fn table(lua: &Lua, running: &Shared, signals: &Arc<Signals>) -> mlua::Result<Table> {
+/// Bytes as a string of Lua.
+pub(crate) fn string(lua: &Lua, bytes: &[u8]) -> Result<mlua::LuaString, String> {
+    lua.create_string(bytes).map_err(|_| NO_MEMORY.to_owned())
+}
+
+/// The table of all functions. `memory`: the bytes that the interpreter may hold.
+pub(crate) fn table(
+    lua: &Lua,
+    running: &Shared,
+    signals: &Arc<Signals>,
+    compiler: Compiler,
+    memory: usize,
+) -> mlua::Result<Table> {
     let native = lua.create_table()?;
+    native.set("memory", memory as f64)?;
     native.set("null", Value::NULL)?;
     native.set("version", VERSION.0)?;
     native.set("version_number", VERSION.1)?;
     let own = signals.clone();
-    native.set("is_stopped", lua.create_function(move |_, ()| Ok(own.stopped().is_some()))?)?;
+    native.set("is_stopped", lua.create_function(move |_, ()| Ok(own.look().is_some()))?)?;
     native.set("line", lua.create_function(|lua, ()| Ok(line(lua)))?)?;
-    native.set("sha1hex", lua.create_function(|_, text: mlua::LuaString| Ok(sha1hex(&text.as_bytes())))?)?;
-    let load = |lua: &Lua, text: mlua::LuaString| match load(lua, &text.as_bytes()) {
-        Ok(loaded) => good(lua, loaded),
-        Err(cause) => bad(lua, &cause),
-    };
-    native.set("load", lua.create_function(load)?)?;
+    native.set(
+        "sha1hex",
+        stoppable(lua, signals, |_, text: mlua::LuaString, _| Ok(sha1hex(&text.as_bytes())))?,
+    )?;
+    let load = stoppable(lua, signals, move |lua, text: mlua::LuaString, _| {
+        compiler.compile(lua, &text.as_bytes())
+    })?;
+    native.set("load", load)?;
     let with_running = |change: fn(&mut Running, f64) -> f64| {
         let own = running.clone();
         lua.create_function(move |_, value: Option<f64>| {
@@ -141,28 +174,30 @@ pub(crate) fn table(lua: &Lua, running: &Shared, signals: &Arc<Signals>) -> mlua
         Ok(())
     };
     native.set("log", lua.create_function(log)?)?;
-    add_libraries(lua, &native, running)?;
+    search::add(lua, &native, signals, memory)?;
+    add_libraries(lua, &native, running, signals)?;
     Ok(native)
 }
 
+/// Writes values into a text.
+type Pack = fn(&[Value], &StopCheck<'_>) -> Result<Vec<u8>, String>;
 /// Reads values out of a text.
-type Unpack = fn(&Lua, &[Value]) -> Result<Vec<Value>, String>;
+type Unpack = fn(&Lua, &[Value], &StopCheck<'_>) -> Result<Vec<Value>, String>;
 
 /// What the libraries `bit`, `cjson`, `cmsgpack` and `struct` consist of.
-fn add_libraries(lua: &Lua, native: &Table, running: &Shared) -> mlua::Result<()> {
+fn add_libraries(lua: &Lua, native: &Table, running: &Shared, signals: &Arc<Signals>) -> mlua::Result<()> {
     for name in bit::NAMES {
         let run = move |lua: &Lua, arguments| bit::call(lua, name, &arguments);
         native.set(format!("bit_{name}"), lua.create_function(run)?)?;
     }
-    json::add(lua, native, running)?;
-    let packed =
-        |lua: &Lua, arguments: Variadic<Value>| good(lua, lua.create_string(msgpack::pack(&arguments))?);
-    native.set("msgpack_pack", lua.create_function(packed)?)?;
-    let structured = |lua: &Lua, arguments: Variadic<Value>| match pack::pack(&arguments) {
-        Ok(bytes) => good(lua, lua.create_string(bytes)?),
-        Err(cause) => bad(lua, &cause),
-    };
-    native.set("struct_pack", lua.create_function(structured)?)?;
+    json::add(lua, native, running, signals)?;
+    let packing: [(&str, Pack); 2] = [("msgpack_pack", msgpack::pack), ("struct_pack", pack::pack)];
+    for (name, pack) in packing {
+        let packed = stoppable(lua, signals, move |lua, arguments: Variadic<Value>, stop| {
+            string(lua, &pack(&arguments, stop)?)
+        })?;
+        native.set(name, packed)?;
+    }
     let unpacking: [(&str, Unpack); 4] = [
         ("msgpack_unpack", msgpack::unpack),
         ("msgpack_unpack_limit", msgpack::unpack_limit),
@@ -170,13 +205,14 @@ fn add_libraries(lua: &Lua, native: &Table, running: &Shared) -> mlua::Result<()
         ("struct_unpack", pack::unpack),
     ];
     for (name, unpack) in unpacking {
-        let unpacked = move |lua: &Lua, arguments: Variadic<Value>| several(lua, unpack(lua, &arguments));
+        let signals = signals.clone();
+        let unpacked = move |lua: &Lua, arguments: Variadic<Value>| {
+            several(lua, unless_stopped(&signals, |stop| unpack(lua, &arguments, stop)))
+        };
         native.set(name, lua.create_function(unpacked)?)?;
     }
-    let size = |lua: &Lua, arguments: Variadic<Value>| match pack::size(&arguments) {
-        Ok(size) => good(lua, size),
-        Err(cause) => bad(lua, &cause),
-    };
-    native.set("struct_size", lua.create_function(size)?)?;
-    Ok(())
+    native.set(
+        "struct_size",
+        stoppable(lua, signals, |_, arguments: Variadic<Value>, _| pack::size(&arguments))?,
+    )
 }

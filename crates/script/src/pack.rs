@@ -2,10 +2,13 @@
 
 use mlua::{Lua, Value};
 
-use crate::native::{number, text};
+use crate::native::{LONGEST_ENCODED, MOST_RESULTS, number, text};
+use crate::signals::StopCheck;
 
 /// Bytes that an integer may have.
 const WIDEST: usize = 8;
+/// Bytes of a format.
+const LONGEST_FORMAT: usize = 64 << 10;
 
 /// One part of a format.
 #[derive(Clone, Copy)]
@@ -45,6 +48,9 @@ struct Item {
 
 /// The parts of a format.
 fn items(format: &[u8]) -> Result<Vec<Item>, String> {
+    if format.len() > LONGEST_FORMAT {
+        return Err("the format is too long".to_owned());
+    }
     let (mut is_big, mut widest_align, mut at, mut items) = (false, 1, 0, Vec::new());
     while let Some(letter) = format.get(at) {
         at += 1;
@@ -106,7 +112,7 @@ fn ordered(mut bytes: Vec<u8>, is_big: bool) -> Vec<u8> {
 }
 
 /// Values by a format.
-pub(crate) fn pack(arguments: &[Value]) -> Result<Vec<u8>, String> {
+pub(crate) fn pack(arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<u8>, String> {
     let (mut out, mut values) = (Vec::new(), arguments.iter().skip(1));
     for item in items(&text(arguments.first())?)? {
         out.resize(out.len().next_multiple_of(item.align), 0);
@@ -135,12 +141,16 @@ pub(crate) fn pack(arguments: &[Value]) -> Result<Vec<u8>, String> {
                 out.extend_from_slice(if len == 0 { &text } else { &text[..len] });
             }
         }
+        if out.len() > LONGEST_ENCODED {
+            return Err("the packed text is too long".to_owned());
+        }
+        stop.count_value()?;
     }
     Ok(out)
 }
 
 /// The values in a text, and where to go on behind them, counted from 1.
-pub(crate) fn unpack(lua: &Lua, arguments: &[Value]) -> Result<Vec<Value>, String> {
+pub(crate) fn unpack(lua: &Lua, arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<Value>, String> {
     const SHORT: &str = "data string too short";
     let (format, data) = (text(arguments.first())?, text(arguments.get(1))?);
     let first = if arguments.len() > 2 { number(arguments.get(2))? } else { 1.0 };
@@ -149,6 +159,10 @@ pub(crate) fn unpack(lua: &Lua, arguments: &[Value]) -> Result<Vec<Value>, Strin
     }
     let (mut at, mut values) = (first as usize - 1, Vec::new());
     for item in items(&format)? {
+        if values.len() >= MOST_RESULTS {
+            return Err("too many results to unpack".to_owned());
+        }
+        stop.count_value()?;
         at = at.next_multiple_of(item.align);
         let rest = data.get(at..).ok_or(SHORT)?;
         let len = match item.part {
@@ -197,7 +211,8 @@ pub(crate) fn size(arguments: &[Value]) -> Result<usize, String> {
         if matches!(item.part, Part::Terminated | Part::Bytes(0)) {
             return Err("variable-size format in struct.size".to_owned());
         }
-        size = size.next_multiple_of(item.align) + item.part.len();
+        let start = size.checked_next_multiple_of(item.align);
+        size = start.and_then(|start| start.checked_add(item.part.len())).ok_or("integral size overflow")?;
     }
     Ok(size)
 }

@@ -58,6 +58,7 @@ local base = {
     _VERSION = _VERSION,
     assert = assert,
     error = error,
+    gcinfo = gcinfo,
     getmetatable = getmetatable,
     ipairs = ipairs,
     rawequal = rawequal,
@@ -66,10 +67,21 @@ local base = {
     tonumber = tonumber,
     tostring = tostring,
     type = type,
+    unpack = unpack,
 }
 
+-- As in Redis 7.0, `pcall` gives an error reply as its text, and `xpcall` gives it as a table.
+local function caught(ok, ...)
+    if ok then
+        return ok, ...
+    end
+    local raised = ...
+    local text = type(raised) == 'table' and rawget(raised, 'err')
+    return stopped(ok, (type(text) == 'string' or type(text) == 'number') and text or raised)
+end
+
 function base.pcall(call, ...)
-    return stopped(pcall(call, ...))
+    return caught(pcall(call, ...))
 end
 
 -- Nothing interrupts a handler that is called because the script is to stop.
@@ -110,18 +122,18 @@ function base.rawset(of, key, value)
     return rawset(of, key, value)
 end
 
-function base.unpack(list, first, last)
-    first, last = first or 1, last or #list
-    if type(first) ~= 'number' or type(last) ~= 'number' or not (last - first < 8000) then
-        error('too many results to unpack', 2)
+-- Scripts can ask how much memory is in use. They do not control the collector, which the next script inherits.
+function base.collectgarbage(option)
+    if option == 'count' then
+        return collectgarbage('count')
     end
-    return unpack(list, first, last)
+    return option == 'step' or 0
 end
 
 function base.loadstring(text)
     local ok, loaded = native.load(text)
     if not ok then
-        return nil, loaded
+        return stopped(nil, loaded)
     end
     return setfenv(loaded, globals.current)
 end
@@ -144,17 +156,6 @@ local libraries = {}
 
 libraries.string = string
 string.dump = nil
-
--- The search for a pattern calls itself for each of its parts, as deep as it is long.
-for _, name in ipairs({ 'find', 'gmatch', 'gsub', 'match' }) do
-    local search = string[name]
-    string[name] = function(text, pattern, ...)
-        if type(pattern) == 'string' and #pattern > 1000 and not (name == 'find' and select(2, ...)) then
-            error('the pattern is too long', 2)
-        end
-        return search(text, pattern, ...)
-    end
-end
 getmetatable('').__metatable = false
 
 libraries.table = table
@@ -197,20 +198,34 @@ for _, name in ipairs({
     libraries.bit[name] = raising(native['bit_' .. name])
 end
 
-libraries.cjson = {
-    _NAME = 'cjson',
-    decode = raising(native.json_decode),
-    encode = raising(native.json_encode),
-    null = native.null,
-}
-for _, name in ipairs({
-    'decode_invalid_numbers', 'decode_max_depth', 'encode_invalid_numbers', 'encode_keep_buffer', 'encode_max_depth',
-    'encode_number_precision', 'encode_sparse_array',
-}) do
-    libraries.cjson[name] = raising(function(...)
-        return native.json_option(name, ...)
-    end)
+-- The library `cjson` with these options; without any, with those of the run.
+local function json_library(options)
+    local function bound(call)
+        return raising(function(...)
+            return call(options, ...)
+        end)
+    end
+    local cjson = {
+        _NAME = 'cjson',
+        decode = bound(native.json_decode),
+        encode = bound(native.json_encode),
+        null = native.null,
+    }
+    function cjson.new()
+        return json_library(native.json_options())
+    end
+    for _, name in ipairs({
+        'decode_invalid_numbers', 'decode_max_depth', 'encode_invalid_numbers', 'encode_keep_buffer', 'encode_max_depth',
+        'encode_number_precision', 'encode_sparse_array',
+    }) do
+        cjson[name] = raising(function(...)
+            return native.json_option(options, name, ...)
+        end)
+    end
+    return cjson
 end
+
+libraries.cjson = json_library(nil)
 
 libraries.cmsgpack = {
     _NAME = 'cmsgpack',
@@ -278,11 +293,13 @@ function redis.status_reply(...)
     return { ok = text_of(...) }
 end
 
+local sha1hex = raising(native.sha1hex)
+
 function redis.sha1hex(...)
     if select('#', ...) ~= 1 then
         fail('wrong number of arguments')
     end
-    return native.sha1hex(tostring((...)))
+    return sha1hex(tostring((...)))
 end
 
 function redis.log(level, ...)

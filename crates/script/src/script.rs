@@ -4,8 +4,8 @@ use sha1::{Digest, Sha1};
 
 use crate::ScriptError;
 
-/// The longest script. A lexer that counts in 32 bits never sees more.
-const LONGEST: usize = 64 << 20;
+/// The longest script. The lexer's 32-bit arithmetic overflows on a long-string delimiter of 1 GiB (CVE-2025-46819).
+pub(crate) const LONGEST: usize = 64 << 20;
 
 /// A script.
 #[derive(Clone, Debug, PartialEq, Eq)]

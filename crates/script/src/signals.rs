@@ -1,5 +1,6 @@
 //! Telling a script to stop.
 
+use std::cell::Cell;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -11,6 +12,13 @@ pub enum Stop {
     /// Its time was up.
     TimedOut,
 }
+
+/// The error that ends a script which is to stop.
+pub(crate) const STOPPED: &str = "the script was stopped";
+/// Steps between two checks for a stop. A step is about the work on one byte.
+const STEPS: usize = 4_096;
+/// Steps that one value of Lua counts as.
+const VALUE_STEPS: usize = 64;
 
 const KILLED: u8 = 1;
 const TIMED_OUT: u8 = 2;
@@ -78,5 +86,32 @@ impl Signals {
             self.stop.store(TIMED_OUT, Ordering::SeqCst);
         }
         self.stopped()
+    }
+}
+
+/// Lets a function written in Rust notice a stop: the interpreter's hook does not run inside it.
+pub(crate) struct StopCheck<'s> {
+    signals: &'s Signals,
+    steps: Cell<usize>,
+}
+
+impl<'s> StopCheck<'s> {
+    pub(crate) fn new(signals: &'s Signals) -> Self {
+        Self { signals, steps: Cell::new(0) }
+    }
+
+    /// Counts steps of work, and fails if the script is to stop.
+    pub(crate) fn count(&self, steps: usize) -> Result<(), &'static str> {
+        let steps = self.steps.take() + steps;
+        if steps < STEPS {
+            self.steps.set(steps);
+            return Ok(());
+        }
+        self.signals.look().map_or(Ok(()), |_| Err(STOPPED))
+    }
+
+    /// Counts the work of reading or making one value of Lua.
+    pub(crate) fn count_value(&self) -> Result<(), &'static str> {
+        self.count(VALUE_STEPS)
     }
 }

@@ -28,7 +28,8 @@ use mlua::ffi::{
 use mlua::{Function, IntoLuaMulti, Lua, Table};
 
 use crate::running::{Running, Shared};
-use crate::signals::Signals;
+use crate::signals::{STOPPED, Signals};
+use crate::value::MOST_BYTES;
 use crate::words::Words;
 use crate::{Value, number_text};
 
@@ -171,6 +172,10 @@ unsafe fn perform(state: *mut lua_State, context: &Context) {
                 return;
             }
         }
+        if running.words.size() > MOST_BYTES {
+            running.reply = Some(refused("the command of the script has too many bytes"));
+            return;
+        }
     }
     let reply = answer(&mut running, &context.signals);
     running.reply = Some(reply);
@@ -188,7 +193,7 @@ fn word_of(number: f64) -> String {
 
 fn answer(running: &mut Running, signals: &Signals) -> Value {
     if signals.look().is_some() {
-        return refused("the script was stopped");
+        return refused(STOPPED);
     }
     if running.words.is_empty() {
         return refused("Please specify at least one argument for this redis lib call");

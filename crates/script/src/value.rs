@@ -1,11 +1,15 @@
 //! Replies as scripts have them, and what scripts give as replies.
 
-use mlua::Table;
+use mlua::{LuaString, Table};
+
+use crate::signals::{Signals, StopCheck};
 
 /// Tables that a script may put into each other in its answer.
 const DEEPEST: usize = 100;
 /// Elements of an answer, those of tables within tables included: a few tables may stand for very many.
 const MOST: usize = 1 << 22;
+/// Bytes of all strings in an answer or a command: one string may occur many times.
+pub(crate) const MOST_BYTES: usize = 512 << 20;
 
 /// A reply to a call, or the answer of a script.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,45 +36,66 @@ pub enum Value {
     Bool(bool),
 }
 
+/// How large an answer has become.
+struct Size<'s> {
+    elements: usize,
+    bytes: usize,
+    stop: StopCheck<'s>,
+}
+
+impl Size<'_> {
+    /// Counts a string and copies it.
+    fn copy(&mut self, text: &LuaString) -> Result<Vec<u8>, String> {
+        let text = text.as_bytes();
+        self.bytes += text.len();
+        if self.bytes > MOST_BYTES {
+            return Err("ERR the answer of the script has too many bytes".to_owned());
+        }
+        self.stop.count(text.len())?;
+        Ok(text.to_vec())
+    }
+}
+
 impl Value {
     /// What a script has returned.
-    pub(crate) fn from_lua(value: &mlua::Value, version: u8) -> Result<Self, String> {
-        Self::at_depth(value, version, 0, &mut 0)
+    pub(crate) fn from_lua(value: &mlua::Value, version: u8, signals: &Signals) -> Result<Self, String> {
+        Self::at_depth(value, version, 0, &mut Size { elements: 0, bytes: 0, stop: StopCheck::new(signals) })
     }
 
-    fn at_depth(value: &mlua::Value, version: u8, depth: usize, count: &mut usize) -> Result<Self, String> {
-        *count += 1;
-        if *count > MOST {
+    fn at_depth(value: &mlua::Value, version: u8, depth: usize, size: &mut Size<'_>) -> Result<Self, String> {
+        size.stop.count_value()?;
+        size.elements += 1;
+        if size.elements > MOST {
             return Err("ERR the answer of the script has too many elements".to_owned());
         }
         if depth > DEEPEST {
             return Err("ERR reached lua stack limit".to_owned());
         }
         Ok(match value {
-            mlua::Value::String(text) => Self::Bulk(text.as_bytes().to_vec()),
+            mlua::Value::String(text) => Self::Bulk(size.copy(text)?),
             mlua::Value::Integer(number) => Self::Int(*number),
             mlua::Value::Number(number) => Self::Int(*number as i64),
             mlua::Value::Boolean(is_true) if version == 3 => Self::Bool(*is_true),
             mlua::Value::Boolean(true) => Self::Int(1),
-            mlua::Value::Table(table) => return Self::of_table(table, version, depth, count),
+            mlua::Value::Table(table) => return Self::of_table(table, version, depth, size),
             _ => Self::Nil,
         })
     }
 
-    fn of_table(table: &Table, version: u8, depth: usize, count: &mut usize) -> Result<Self, String> {
+    fn of_table(table: &Table, version: u8, depth: usize, size: &mut Size<'_>) -> Result<Self, String> {
         let field = |name: &str| table.raw_get::<mlua::Value>(name).unwrap_or(mlua::Value::Nil);
         if let mlua::Value::String(text) = field("err") {
-            return Ok(Self::Error(text.as_bytes().to_vec()));
+            return Ok(Self::Error(size.copy(&text)?));
         }
         if let mlua::Value::String(text) = field("ok") {
-            return Ok(Self::Status(text.as_bytes().to_vec()));
+            return Ok(Self::Status(size.copy(&text)?));
         }
         match field("double") {
             mlua::Value::Number(number) => return Ok(Self::Double(number)),
             mlua::Value::Integer(number) => return Ok(Self::Double(number as f64)),
             _ => {}
         }
-        let mut below = |value: &mlua::Value| Self::at_depth(value, version, depth + 1, count);
+        let mut below = |value: &mlua::Value| Self::at_depth(value, version, depth + 1, size);
         if let mlua::Value::Table(map) = field("map") {
             let pairs = map.pairs::<mlua::Value, mlua::Value>().flatten();
             return pairs

@@ -38,6 +38,11 @@ impl Words {
         (0..self.len()).map(|place| self.get(place))
     }
 
+    /// The bytes of all words together.
+    pub(crate) fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
     pub(crate) fn push(&mut self, word: &[u8]) {
         self.bytes.extend_from_slice(word);
         self.ends.push(self.bytes.len());

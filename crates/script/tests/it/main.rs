@@ -2,6 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+mod advisories;
+mod codecs;
+mod patterns;
+mod standard;
+mod stopping;
+
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -57,6 +63,46 @@ fn raised(script: &str) -> String {
             before.to_owned()
         }
         other => panic!("{script}: {other:?}"),
+    }
+}
+
+/// Asserts that a chunk, which returns a string, returns the same in the sandbox as in unchanged Lua.
+fn assert_same_as_lua(interpreter: &mut Interpreter, chunk: &str, arguments: &[&[u8]]) {
+    // `try` describes the results of a call, or its error without the place.
+    let chunk = format!("{}\n{chunk}", include_str!("try.lua"));
+    let lua = mlua::Lua::new();
+    let strings: Vec<_> = arguments.iter().map(|bytes| lua.create_string(bytes).unwrap()).collect();
+    lua.globals().set("ARGV", strings).unwrap();
+    let expected: mlua::LuaString = lua.load(&chunk).set_name("=lua").call(()).unwrap();
+    let answer =
+        interpreter.run(&Script::new(chunk.as_bytes()).unwrap(), &[], arguments, Server::default()).0;
+    let Ok(Value::Bulk(found)) = answer else { panic!("{chunk}: {answer:?}") };
+    let shown = |bytes: &[u8]| bytes.escape_ascii().to_string();
+    assert_eq!(shown(&found), shown(&expected.as_bytes()), "{}", chunk.lines().last().unwrap());
+}
+
+#[test]
+fn pcall_gives_an_error_reply_as_text_and_xpcall_as_a_table() {
+    assert_eq!(text("return select(2, pcall(redis.call, 'NOPE'))"), "ERR no such command");
+    assert_eq!(text("return select(2, pcall(error, {code = 'own'})).code"), "own");
+    assert_eq!(text("return select(2, pcall(redis.pcall, 'NOPE')).err"), "ERR no such command");
+    assert_eq!(text("return select(2, xpcall(function() redis.call('NOPE') end, type))"), "table");
+}
+
+#[test]
+fn a_script_can_measure_memory_but_cannot_stop_the_collector() {
+    assert_eq!(run("return gcinfo() > 0 and collectgarbage('count') > 0"), Ok(Value::Int(1)));
+    let garbage = "collectgarbage('stop') for _ = 1, 1e6 do local t = {1, 2} end return collectgarbage()";
+    assert_eq!(run(garbage), Ok(Value::Int(0)));
+}
+
+#[test]
+fn one_string_many_times_does_not_make_an_unbounded_answer_or_command() {
+    let many = "local s, t = ('x'):rep(2^20), {} for i = 1, 600 do t[i] = s end";
+    for end in ["return t", "redis.call(unpack(t))"] {
+        let script = Script::new(format!("{many} {end}").as_bytes()).unwrap();
+        let error = interpreter().run(&script, &[], &[], Server::default()).0.err().unwrap();
+        assert!(error.to_string().contains("too many bytes"), "{end}: {error}");
     }
 }
 
@@ -181,18 +227,7 @@ fn a_script_leaves_nothing_to_the_next_one() {
         let expected = vec![Value::Int(0), Value::Int(3), Value::Int(2), bulk, Value::Int(2)];
         assert_eq!(run_in(&mut interpreter, look), Ok(Value::Array(expected)), "{attack}");
     }
-    for name in [
-        "collectgarbage",
-        "getfenv",
-        "setfenv",
-        "newproxy",
-        "debug",
-        "io",
-        "os",
-        "package",
-        "require",
-        "dofile",
-    ] {
+    for name in ["getfenv", "setfenv", "newproxy", "debug", "io", "os", "package", "require", "dofile"] {
         assert!(raised(&format!("return {name}")).contains("nonexistent global"), "{name}");
     }
     assert_eq!(run("return string.dump == nil"), Ok(Value::Int(1)));
@@ -243,7 +278,7 @@ fn what_would_take_the_stack_or_all_memory_is_refused() {
         run("return (('x'):rep(5000) .. 'y'):find(('x'):rep(2000) .. 'y', 1, true)"),
         Ok(Value::Int(3_001))
     );
-    let doubled = "local t = {} for _ = 1, 34 do t = {t, t} end";
+    let doubled = "local t = {('x'):rep(1000)} for _ = 1, 34 do t = {t, t} end";
     assert!(raised(&format!("{doubled} local v = cjson.encode(t)")).ends_with("the text is too long"));
     let large = "local t, m = {}, {} for i = 1, 20000 do t[i] = 'v' .. i m['k' .. i] = i end
         local a, b = cmsgpack.unpack(cmsgpack.pack(t, m)) return {#a, a[20000], b.k20000}";
