@@ -7,12 +7,12 @@ use mnemon_resp::protocol::Reply;
 
 use crate::client::{Client, serve};
 
-fn array(words: &[&str]) -> Reply {
+pub(super) fn array(words: &[&str]) -> Reply {
     Reply::Array(words.iter().map(Reply::bulk).collect())
 }
 
 /// Comes back when so many clients wait.
-fn until_waiting(watcher: &mut Client, count: usize) {
+pub(super) fn until_waiting(watcher: &mut Client, count: usize) {
     loop {
         let Reply::Bulk(list) = watcher.say("CLIENT LIST") else { panic!("no list of clients") };
         let list = String::from_utf8(list).unwrap();
@@ -23,7 +23,7 @@ fn until_waiting(watcher: &mut Client, count: usize) {
 }
 
 /// Clients that wait one after another, each with its command.
-fn waiting(server: &Server, watcher: &mut Client, commands: &[&str]) -> Vec<Client> {
+pub(super) fn waiting(server: &Server, watcher: &mut Client, commands: &[&str]) -> Vec<Client> {
     let mut clients = Vec::new();
     for command in commands {
         let mut client = Client::connect(server.local_addr());
