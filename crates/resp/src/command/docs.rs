@@ -13,7 +13,7 @@ const GUIDE: &str = include_str!("docs/guide.md");
 
 /// Commands of Redis 7.0 that are not supported, where others of their family are.
 const ABSENT: &[(Family, &[&str])] = &[
-    (Family::Generic, &["migrate"]),
+    (Family::Generic, &["migrate", "restore-asking"]),
     (
         Family::Server,
         &[
@@ -39,8 +39,16 @@ const INTRODUCTION: &str = "# Commands
 This page is generated: change the command table or the guide it names, then bless it.
 
 A client of Redis 7.0 finds its commands here with the same replies and the same error texts, over RESP2 and RESP3. Where
-one differs, the last column says how. Those that are missing say `no`; HyperLogLog, geography and functions are missing as a whole. Data in `db0` to
+one differs, the last column says how. Those that are missing say `no`. Data in `db0` to
 `db15` are strings, hashes, lists, sets, sorted sets and streams; everything else is a [table](#tables).
+
+These families are not supported at all:
+
+| family | commands | supported |
+|---|---|---|
+| HyperLogLog | `PFADD`, `PFCOUNT`, `PFDEBUG`, `PFMERGE`, `PFSELFTEST` | no |
+| geospatial indexes | `GEOADD`, `GEODIST`, `GEOHASH`, `GEOPOS`, `GEORADIUS`, `GEORADIUS_RO`, `GEORADIUSBYMEMBER`, `GEORADIUSBYMEMBER_RO`, `GEOSEARCH`, `GEOSEARCHSTORE` | no |
+| functions | `FCALL`, `FCALL_RO`, `FUNCTION DELETE`, `FUNCTION DUMP`, `FUNCTION FLUSH`, `FUNCTION HELP`, `FUNCTION KILL`, `FUNCTION LIST`, `FUNCTION LOAD`, `FUNCTION RESTORE`, `FUNCTION STATS` | no; use [scripts](redis.md#scripts) |
 ";
 
 fn title(family: Family) -> &'static str {
