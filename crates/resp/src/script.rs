@@ -1,8 +1,9 @@
 //! Scripts: those that are known, who runs them, and how one that runs is stopped.
 //!
-//! A script runs on copies of the rows it touches (see [`workspace`]) and becomes one commit. So it holds up nobody, and one that
+//! A script runs on an overlay (see [`workspace`]) and becomes one commit. So it holds up nobody, and one that
 //! met a change of another client is run again, of which nobody sees anything.
 
+mod pending_commit;
 pub(crate) mod reply;
 pub(crate) mod run;
 pub(crate) mod workspace;
@@ -12,7 +13,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use mnemon_script::{Interpreter, Limits, Script, ScriptError, Signals};
-use mnemon_store::Overlay;
 use parking_lot::Mutex;
 
 /// Scripts that `EVAL` has brought and that are still known.
@@ -35,8 +35,6 @@ pub(crate) struct Known {
 pub(crate) struct Scripts {
     known: Mutex<Library>,
     idle: Mutex<Vec<Interpreter>>,
-    /// What workspaces have left for the next ones.
-    overlays: Mutex<Vec<Overlay>>,
     running: Mutex<Vec<Arc<Signals>>>,
     /// Held by a script that others have kept from its commit.
     pub(crate) turn: tokio::sync::Mutex<()>,
@@ -109,19 +107,6 @@ impl Scripts {
         // One that has much garbage would have too little room for the next script.
         if idle.len() < IDLE && interpreter.used_memory() < KEPT_BYTES {
             idle.push(interpreter);
-        }
-    }
-
-    /// An overlay without rows, at this time.
-    fn overlay(&self, now_ms: u64) -> Overlay {
-        let spare = self.overlays.lock().pop();
-        spare.and_then(|spare| spare.at(now_ms)).unwrap_or_else(|| Overlay::new(now_ms))
-    }
-
-    fn spare(&self, overlay: Overlay) {
-        let mut overlays = self.overlays.lock();
-        if overlays.len() < IDLE {
-            overlays.push(overlay);
         }
     }
 

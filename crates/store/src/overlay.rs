@@ -1,161 +1,305 @@
-//! Rows with operations laid over them that no commit has applied yet.
+//! The state after some operations, as a layer over the stored rows. Transactions, `MULTI` and scripts read their own writes here.
 //!
-//! The operations run in a store of their own, where they do what they will do in the commit.
+//! An overlay runs the same code on its rows as a commit does, and never touches a store. Its owner reads the stored rows, from
+//! the present state or from a snapshot, and makes the commit.
 
-use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
+mod slot;
 
-use crate::clock::ManualClock;
-use crate::config::{Counters, StoreConfig};
-use crate::copy::{TableCopy, TableOptions};
-use crate::error::StoreError;
-use crate::event::{Cause, TableId};
+use std::collections::HashMap;
+
+use smallvec::SmallVec;
+
+use crate::apply::apply;
+use crate::commit::Check;
+use crate::event::TableId;
 use crate::kind::Kind;
-use crate::op::{Expiry, Op, OpError, Outcome, When};
+use crate::op::{Op, OpError, Outcome};
 use crate::row::Row;
-use crate::store::Store;
+use crate::row_slot::RowSlot;
+use slot::OverlaySlot;
 
-/// Some rows of some tables, of kind `set`, as operations leave them.
-pub struct Overlay {
-    store: Store,
-    copies: Vec<Arc<TableCopy>>,
-    time: Arc<ManualClock>,
-    now_ms: u64,
+/// Up to this many entries are searched linearly; most transactions touch a few rows.
+const LINEAR_MAX: usize = 8;
+
+type Key = SmallVec<[u8; 24]>;
+
+/// What an overlay knows of the row under a key.
+#[derive(Clone, Debug, Default)]
+enum State {
+    #[default]
+    Unknown,
+    Loaded(Option<Row>),
+    Written(Option<Row>),
 }
 
-/// Tables that one may know when it is used again.
-const KEPT_TABLES: usize = 16;
-
-impl std::fmt::Debug for Overlay {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Overlay").field("copies", &self.copies).finish_non_exhaustive()
-    }
+/// A key that was read or written.
+#[derive(Debug)]
+pub struct OverlayEntry {
+    /// Its table.
+    pub table: TableId,
+    /// The version of the stored row that was read; 0: absent; `None`: never read.
+    pub seen: Option<u64>,
+    key: Key,
+    state: State,
+    /// How often the table had been cleared when `state` was set. A later clear voids the state.
+    generation: u32,
 }
 
-impl Overlay {
-    /// Without any rows, at this time.
+impl OverlayEntry {
+    /// The key's bytes.
     #[must_use]
-    pub fn new(now_ms: u64) -> Self {
-        let time = Arc::new(ManualClock::at(now_ms));
-        let random = || RandomState::new().hash_one(0);
-        let config = StoreConfig {
-            clock: Box::new(time.clone()),
-            sink: None,
-            shards: 1,
-            hash_seed: [random(), random(), random(), random()],
-            snapshot_bytes_max: 0,
-            counters: Arc::<Counters>::default(),
-        };
-        Self { store: Store::new(config), copies: Vec::new(), time, now_ms }
-    }
-
-    /// The same one at another time, if it has no rows: making one costs as much as dozens of operations. `None` where it has some, and
-    /// where the time has gone back.
-    #[must_use]
-    pub fn at(mut self, now_ms: u64) -> Option<Self> {
-        let is_usable = self.copies.iter().all(|copy| copy.is_empty()) && self.copies.len() <= KEPT_TABLES;
-        self.time.advance(now_ms.checked_sub(self.now_ms).filter(|_| is_usable)?);
-        self.now_ms = now_ms;
-        Some(self)
-    }
-
-    /// Takes a row out.
-    pub fn remove(&mut self, table: TableId, key: &[u8]) {
-        let Some(copy) = self.copies.iter().find(|copy| copy.id() == table) else { return };
-        let delete = Op::Delete { key: key.into(), cause: Cause::Delete, version: 0 };
-        // Nothing refuses that; who uses the rest again makes sure that it is empty.
-        drop(self.store.commit_one(copy, self.now_ms, &delete));
-    }
-
-    fn copy(&mut self, table: TableId) -> Result<Arc<TableCopy>, StoreError> {
-        if let Some(known) = self.copies.iter().find(|copy| copy.id() == table) {
-            return Ok(known.clone());
-        }
-        let copy = self.store.create(table, TableOptions::new(Kind::Set))?;
-        self.copies.push(copy.clone());
-        Ok(copy)
-    }
-
-    /// Puts a row as it is. A collection is shared with it.
-    ///
-    /// # Errors
-    /// None in practice; the store's are passed on.
-    pub fn put(&mut self, table: TableId, row: &Row) -> Result<(), StoreError> {
-        let key = row.key().into();
-        let expiry = row.expires_at().map_or(Expiry::Never, Expiry::At);
-        let put = match row.as_collection() {
-            None => {
-                Op::Put { key, body: row.body().into(), expiry, when: When::Always, over_bytes_only: false }
-            }
-            Some(collection) => Op::PutCollection { key, collection: collection.clone(), expiry },
-        };
-        self.apply(table, &put).map(drop)
-    }
-
-    /// Applies an operation.
-    ///
-    /// # Errors
-    /// None in practice; the store's are passed on.
-    pub fn apply(&mut self, table: TableId, op: &Op<'_>) -> Result<Result<Outcome, OpError>, StoreError> {
-        let copy = self.copy(table)?;
-        self.store.commit_one(&copy, self.now_ms, op).map(|(_, outcome)| outcome)
-    }
-
-    /// The row under a key.
-    #[must_use]
-    pub fn row(&self, table: TableId, key: &[u8]) -> Option<Row> {
-        let copy = self.copies.iter().find(|copy| copy.id() == table)?;
-        self.store.get(copy, key)
+    #[inline]
+    pub fn key(&self) -> &[u8] {
+        &self.key
     }
 }
 
-/// The row that will be under a key after these operations, when `row` is there before them. They are on this key or on its whole
-/// table; those that are refused change nothing. O(row + operations), but a collection is shared with the row.
+/// Reads and uncommitted writes, by table and key. Finding a key is O(1), and two short keys need no allocation.
+///
+/// After a [`swap`](Self::swap), the other methods take the [`origin`](Self::origin) of a table.
 ///
 /// ```
-/// use mnemon_store::{Op, Row, row_after};
+/// use mnemon_store::{Kind, Op, Overlay, Row, TableId};
 ///
-/// let row = Row::bytes(7, None, b"k", b"old");
+/// let (table, mut overlay) = (TableId(1), Overlay::default());
+/// overlay.load(table, b"k", Some(Row::bytes(7, None, b"k", b"old")));
 /// let append = Op::Append { key: b"k"[..].into(), tail: b"er"[..].into() };
-/// let after = row_after(b"k", Some(&row), [&append], 1);
-/// assert_eq!(after.as_ref().map(Row::body), Some(&b"older"[..]));
-/// assert!(row_after(b"k", Some(&row), [&append, &Op::Clear], 1).is_none());
+/// overlay.apply(table, Kind::Set, &append, 1)?;
+/// assert_eq!(overlay.row(table, b"k").flatten().map(Row::body), Some(&b"older"[..]));
+/// assert_eq!(overlay.checks().count(), 1);
+/// # Ok::<(), mnemon_store::OpError>(())
 /// ```
-#[must_use]
-pub fn row_after<'o, 'a: 'o>(
-    key: &[u8],
-    row: Option<&Row>,
-    ops: impl IntoIterator<Item = &'o Op<'a>>,
-    now_ms: u64,
-) -> Option<Row> {
-    const TABLE: TableId = TableId(0);
-    let mut overlay = Overlay::new(now_ms);
-    if let Some(row) = row {
-        overlay.put(TABLE, row).ok()?;
-    }
-    for op in ops {
-        drop(overlay.apply(TABLE, op));
-    }
-    overlay.row(TABLE, key)
+#[derive(Debug, Default)]
+pub struct Overlay {
+    entries: SmallVec<[OverlayEntry; 2]>,
+    /// Built when there are more than `LINEAR_MAX` entries.
+    positions: Option<HashMap<(TableId, Key), usize>>,
+    /// Tables that were cleared, and how often.
+    generations: Vec<(TableId, u32)>,
+    /// Tables that were swapped, each with its origin.
+    origins: Vec<(TableId, TableId)>,
+    /// What writes have replaced while a savepoint is open.
+    undo: Vec<(usize, State)>,
+    savepoints: usize,
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Reads.
+impl Overlay {
+    /// The keys, in the order in which they were first read or written.
+    #[must_use]
+    #[inline]
+    pub fn entries(&self) -> &[OverlayEntry] {
+        &self.entries
+    }
 
-    #[test]
-    fn one_without_rows_serves_again_at_a_later_time() {
-        let row = Row::bytes(7, Some(50), b"k", b"v");
-        let mut overlay = Overlay::new(10);
-        overlay.put(TableId(1), &row).unwrap();
-        assert!(overlay.row(TableId(1), b"k").is_some());
-        overlay.remove(TableId(1), b"k");
-        let mut overlay = overlay.at(60).expect("it is empty");
-        assert!(overlay.row(TableId(1), b"k").is_none());
-        overlay.put(TableId(1), &row).unwrap();
-        assert!(overlay.row(TableId(1), b"k").is_none(), "its time has passed");
-        overlay.put(TableId(1), &Row::bytes(8, None, b"k", b"v")).unwrap();
-        assert!(overlay.at(70).is_none(), "a row is there");
-        assert!(Overlay::new(10).at(9).is_none());
+    /// The position of a key among the [`entries`](Self::entries).
+    #[must_use]
+    #[inline]
+    pub fn position(&self, table: TableId, key: &[u8]) -> Option<usize> {
+        match &self.positions {
+            None => self.entries.iter().position(|entry| entry.table == table && *entry.key == *key),
+            Some(positions) => positions.get(&(table, Key::from_slice(key))).copied(),
+        }
+    }
+
+    /// The entry of a key.
+    #[must_use]
+    #[inline]
+    pub fn get(&self, table: TableId, key: &[u8]) -> Option<&OverlayEntry> {
+        self.position(table, key).map(|position| &self.entries[position])
+    }
+
+    #[inline]
+    fn entry(&mut self, table: TableId, key: &[u8]) -> usize {
+        if let Some(position) = self.position(table, key) {
+            return position;
+        }
+        let (position, key) = (self.entries.len(), Key::from_slice(key));
+        self.entries.push(OverlayEntry { table, key, seen: None, state: State::Unknown, generation: 0 });
+        if position >= LINEAR_MAX {
+            self.index_new_entries();
+        }
+        position
+    }
+
+    fn index_new_entries(&mut self) {
+        let positions = self.positions.get_or_insert_default();
+        let new = self.entries.iter().enumerate().skip(positions.len());
+        positions.extend(new.map(|(position, entry)| ((entry.table, entry.key.clone()), position)));
+    }
+
+    /// Records the version of a stored row that was read; 0: absent.
+    #[inline]
+    pub fn note_read(&mut self, table: TableId, key: &[u8], version: u64) {
+        let position = self.entry(table, key);
+        self.entries[position].seen = Some(version);
+    }
+
+    /// Records a read and keeps the stored row, for later reads and operations. Does nothing if the key is loaded or written.
+    pub fn load(&mut self, table: TableId, key: &[u8], row: Option<Row>) {
+        let position = self.entry(table, key);
+        let entry = &mut self.entries[position];
+        if matches!(entry.state, State::Unknown) {
+            entry.seen = Some(row.as_ref().map_or(0, Row::version));
+            entry.state = State::Loaded(row);
+        }
+    }
+
+    /// The row under a key, or its absence; `None`: only the store knows.
+    #[must_use]
+    pub fn row(&self, table: TableId, key: &[u8]) -> Option<Option<&Row>> {
+        match self.position(table, key).map(|position| self.state(&self.entries[position])) {
+            Some(State::Loaded(row) | State::Written(row)) => Some(row.as_ref()),
+            _ => self.is_cleared(table).then_some(None),
+        }
+    }
+
+    #[inline]
+    fn state<'e>(&self, entry: &'e OverlayEntry) -> &'e State {
+        if entry.generation == self.generation(entry.table) { &entry.state } else { &State::Unknown }
+    }
+
+    /// The conditions of a commit that relies on all reads.
+    #[inline]
+    pub fn checks(&self) -> impl Iterator<Item = Check<'_>> {
+        self.entries.iter().filter_map(|entry| {
+            Some(Check::Key { table: entry.table, key: entry.key().into(), version: entry.seen? })
+        })
+    }
+
+    /// Drops all rows and keeps the [`checks`](Self::checks). A commit changes a row in place only if no one else holds it.
+    pub fn release_rows(&mut self) {
+        self.entries.iter_mut().for_each(|entry| entry.state = State::Unknown);
+    }
+}
+
+/// Writes.
+impl Overlay {
+    /// Sets the row under a key; `None` deletes it.
+    #[inline]
+    pub fn write(&mut self, table: TableId, key: &[u8], row: Option<Row>) {
+        *self.state_for_write(table, key) = State::Written(row);
+    }
+
+    /// Applies an operation on one key as a commit at `now_ms` would, except that a written row has version 0. A row that is
+    /// neither loaded nor written counts as absent. The first change of a collection copies one path of it.
+    ///
+    /// # Errors
+    /// Those of the operation; `WrongType` for one without a key.
+    pub fn apply(
+        &mut self,
+        table: TableId,
+        kind: Kind,
+        op: &Op<'_>,
+        now_ms: u64,
+    ) -> Result<Outcome, OpError> {
+        let key = op.key().ok_or(OpError::WrongType)?;
+        let state = self.state_for_write(table, key);
+        let row = match std::mem::take(state) {
+            State::Unknown => None,
+            State::Loaded(row) | State::Written(row) => row,
+        };
+        let mut slot = OverlaySlot { key, kind, now_ms, row };
+        let outcome = apply(&mut slot, op);
+        // A row may be written with an expiry in the past.
+        slot.expire();
+        *state = State::Written(slot.row);
+        outcome
+    }
+
+    #[inline]
+    fn state_for_write(&mut self, table: TableId, key: &[u8]) -> &mut State {
+        let (position, generation) = (self.entry(table, key), self.generation(table));
+        let entry = &mut self.entries[position];
+        if entry.generation != generation {
+            (entry.generation, entry.state) = (generation, State::Unknown);
+        }
+        if self.savepoints > 0 {
+            self.undo.push((position, entry.state.clone()));
+        }
+        &mut entry.state
+    }
+
+    /// The row that was written under the key of an entry, or its absence; `None`: the key was not written.
+    #[must_use]
+    #[inline]
+    pub fn written<'e>(&self, entry: &'e OverlayEntry) -> Option<Option<&'e Row>> {
+        if let State::Written(row) = self.state(entry) { Some(row.as_ref()) } else { None }
+    }
+
+    /// The keys that were written, each with its row unless that was deleted.
+    #[inline]
+    pub fn writes(&self) -> impl Iterator<Item = (&OverlayEntry, Option<&Row>)> {
+        self.entries.iter().filter_map(|entry| Some((entry, self.written(entry)?)))
+    }
+
+    /// The rows that a scan of a table adds to the stored ones. O(entries).
+    pub fn written_rows(&self, table: TableId) -> impl Iterator<Item = &Row> {
+        self.writes().filter_map(move |(entry, row)| row.filter(|_| entry.table == table))
+    }
+
+    /// Whether a scan skips the stored row under a key, because that was replaced or deleted.
+    #[must_use]
+    #[inline]
+    pub fn hides(&self, table: TableId, key: &[u8]) -> bool {
+        self.is_cleared(table) || self.get(table, key).is_some_and(|entry| self.written(entry).is_some())
+    }
+
+    /// Opens a savepoint for writes of rows. It does not cover `clear` and `swap`.
+    pub fn savepoint(&mut self) -> usize {
+        self.savepoints += 1;
+        self.undo.len()
+    }
+
+    /// Closes the innermost savepoint. `roll_back` undoes the writes since; the reads stay.
+    pub fn close_savepoint(&mut self, savepoint: usize, roll_back: bool) {
+        self.savepoints = self.savepoints.saturating_sub(1);
+        if roll_back {
+            for (position, old) in self.undo.drain(savepoint.min(self.undo.len())..).rev() {
+                self.entries[position].state = old;
+            }
+        }
+        if self.savepoints == 0 {
+            self.undo.clear();
+        }
+    }
+}
+
+/// Whole tables. Each method is O(tables that were cleared or swapped).
+impl Overlay {
+    /// Deletes all rows of a table.
+    pub fn clear(&mut self, table: TableId) {
+        match self.generations.iter_mut().find(|(cleared, _)| *cleared == table) {
+            Some((_, generation)) => *generation += 1,
+            None => self.generations.push((table, 1)),
+        }
+    }
+
+    /// Whether all stored rows of a table are gone.
+    #[must_use]
+    #[inline]
+    pub fn is_cleared(&self, table: TableId) -> bool {
+        self.generation(table) > 0
+    }
+
+    #[inline]
+    fn generation(&self, table: TableId) -> u32 {
+        self.generations
+            .iter()
+            .find(|(cleared, _)| *cleared == table)
+            .map_or(0, |(_, generation)| *generation)
+    }
+
+    /// Swaps the rows of two tables.
+    pub fn swap(&mut self, one: TableId, other: TableId) {
+        let swapped = [(one, self.origin(other)), (other, self.origin(one))];
+        self.origins.retain(|(table, _)| *table != one && *table != other);
+        self.origins.extend(swapped);
+    }
+
+    /// The table that stores the rows which `table` has after the swaps so far.
+    #[must_use]
+    pub fn origin(&self, table: TableId) -> TableId {
+        self.origins.iter().find(|(swapped, _)| *swapped == table).map_or(table, |(_, origin)| *origin)
     }
 }

@@ -12,8 +12,9 @@ use crate::event::{Cause, Change, FieldChange};
 use crate::index::{self, Index};
 use crate::kind::Kind;
 use crate::large::{self, Large};
-use crate::op::Expiry;
+use crate::op::Op;
 use crate::row::Row;
+use crate::row_slot::RowSlot;
 use crate::rows::HashedKey;
 use crate::shard::Shard;
 use crate::snapshot::Keeping;
@@ -58,9 +59,44 @@ pub(crate) struct RowGuard<'c, 'g> {
     pub(crate) subscribed: bool,
 }
 
-impl RowGuard<'_, '_> {
-    /// Deletes the row when its time has passed, so that what follows sees only live rows.
-    pub(crate) fn expire(&mut self) {
+impl RowSlot for RowGuard<'_, '_> {
+    fn key(&self) -> &[u8] {
+        self.at.key
+    }
+
+    fn kind(&self) -> Kind {
+        self.copy.spec().kind
+    }
+
+    fn version(&self) -> u64 {
+        self.context.version
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.context.now_ms
+    }
+
+    fn is_subscribed(&self) -> bool {
+        self.subscribed
+    }
+
+    fn note_use(&self, row: &Row) {
+        self.copy.note_use(row);
+    }
+
+    fn end_leases(&mut self, op: &Op<'_>) {
+        self.shard.leases.end(self.at.key, op);
+    }
+
+    fn wake_one(&self) {
+        self.copy.arrivals.arrived(self.at.key);
+    }
+
+    fn wake_all(&self) {
+        self.copy.arrivals.arrived_for_all(self.at.key);
+    }
+
+    fn expire(&mut self) {
         if self.shard.expiring() > 0
             && self.shard.get(self.at).is_some_and(|row| row.is_expired(self.context.now_ms))
         {
@@ -70,17 +106,17 @@ impl RowGuard<'_, '_> {
     }
 
     /// Whether nothing but the rows and their expiry has to be kept in step.
-    pub(crate) fn is_plain_set(&self) -> bool {
+    fn is_plain_set(&self) -> bool {
         self.copy.spec().kind != Kind::Bag && !self.subscribed && self.indexes.is_empty()
     }
 
-    pub(crate) fn row(&self) -> Option<&Row> {
+    fn row(&self) -> Option<&Row> {
         self.shard.get(self.at)
     }
 
     /// The row for a change of its bytes in place, where that may be done: nothing but the rows has to be kept in step, no
     /// open snapshot may see it, and it does not expire.
-    pub(crate) fn row_in_place(&mut self) -> Option<&mut Row> {
+    fn row_in_place(&mut self) -> Option<&mut Row> {
         if !self.is_plain_set() {
             return None;
         }
@@ -89,18 +125,9 @@ impl RowGuard<'_, '_> {
         (row.version() > seen_up_to && row.expires_at().is_none()).then_some(row)
     }
 
-    /// The expiry of the row to be written.
-    pub(crate) fn expiry(&self, wanted: Expiry) -> Option<u64> {
-        match wanted {
-            Expiry::Never => None,
-            Expiry::At(at_ms) => Some(at_ms),
-            Expiry::Keep => self.row().and_then(Row::expires_at),
-        }
-    }
-
     /// Writes a value of plain bytes: in place where it can be, which saves the allocation of a row and a cache line
     /// that nobody has touched for long.
-    pub(crate) fn put_bytes(&mut self, body: &[u8], expires_at: Option<u64>) {
+    fn put_bytes(&mut self, body: &[u8], expires_at: Option<u64>) {
         let version = self.context.version;
         if let Some(row) = large::built(&mut self.context.large, version, expires_at, self.at.key, body) {
             let old = self.put(row);
@@ -118,28 +145,20 @@ impl RowGuard<'_, '_> {
         }
     }
 
-    /// Changes the bytes of the row's value, which stays as long as it is, where that can be done in place. `false`, and
-    /// nothing is done, where it cannot: then the caller writes the whole value.
-    pub(crate) fn alter_bytes(&mut self, change: impl FnOnce(&mut [u8])) -> bool {
-        let version = self.context.version;
-        self.row_in_place().is_some_and(|row| row.alter(version, change))
-    }
-
-    /// Writes a value of plain bytes and gives the row that was there.
-    pub(crate) fn replace_bytes(&mut self, body: &[u8], expires_at: Option<u64>) -> Option<Row> {
+    fn replace_bytes(&mut self, body: &[u8], expires_at: Option<u64>) -> Option<Row> {
         let (version, key) = (self.context.version, self.at.key);
         let built = large::built(&mut self.context.large, version, expires_at, key, body);
         self.put(built.unwrap_or_else(|| Row::bytes(version, expires_at, key, body)))
     }
 
     /// Frees what was replaced, a large row when the locks are gone.
-    pub(crate) fn free(&mut self, old: Option<Row>) {
+    fn free(&mut self, old: Option<Row>) {
         if let Some(old) = old {
             large::free(&mut self.context.large, old);
         }
     }
 
-    pub(crate) fn put(&mut self, row: Row) -> Option<Row> {
+    fn put(&mut self, row: Row) -> Option<Row> {
         let watched = (self.subscribed || !self.indexes.is_empty()).then(|| row.clone());
         let before = self.shard.bytes();
         let old = self.shard.put(self.at, row, self.context.keeping);
@@ -151,7 +170,7 @@ impl RowGuard<'_, '_> {
         old
     }
 
-    pub(crate) fn remove(&mut self, cause: Cause) -> Option<Row> {
+    fn remove(&mut self, cause: Cause) -> Option<Row> {
         let before = self.shard.bytes();
         let old = self.shard.remove(self.at, self.context.keeping, self.context.version)?;
         self.count(-1, before);
@@ -160,9 +179,7 @@ impl RowGuard<'_, '_> {
         Some(old)
     }
 
-    /// Changes the row's collection, or a new one made by `empty`. A collection that ends up empty takes the row
-    /// along. `fields` says what subscribers of a hash are told.
-    pub(crate) fn change_collection<R>(
+    fn change_collection<R>(
         &mut self,
         empty: impl FnOnce() -> Collection,
         change: impl FnOnce(&mut Collection) -> R,
@@ -207,7 +224,7 @@ impl RowGuard<'_, '_> {
 
     /// Changes the row's collection where it is, when it `is_wanted`, nothing but the rows has to be kept in step and
     /// nobody else holds it. Saves building a row anew for each change of a field.
-    pub(crate) fn change_in_place<R, F>(
+    fn change_in_place<R, F>(
         &mut self,
         is_wanted: impl FnOnce(&Collection) -> bool,
         change: F,
@@ -229,7 +246,9 @@ impl RowGuard<'_, '_> {
         self.count(-i64::from(is_empty), before);
         Ok(result)
     }
+}
 
+impl RowGuard<'_, '_> {
     fn count(&self, entries: i64, bytes_before: usize) {
         self.copy.count(entries, self.shard.bytes() as i64 - bytes_before as i64);
     }

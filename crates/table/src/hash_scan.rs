@@ -8,7 +8,7 @@ use std::ops::Bound;
 use mnemon_store::{Before, Row, Snapshot, Source};
 
 use crate::error::TableError;
-use crate::search::CommitOverlay;
+use crate::search::MidCommit;
 use crate::table_version::TableVersion;
 use crate::view::{AsOf, Span, View, Walk, walk_pages};
 
@@ -107,7 +107,7 @@ impl TableVersion {
             State::Present => walk_pages(store, self, self.copy(), span.scan().at_most(most), None, visit),
             State::Snapshot(snapshot) => AsOf::new(store, snapshot).walk(self, &span, visit),
             State::During(before, ahead) => {
-                CommitOverlay::new(store, before, self, ahead)?.walk(self, &span, visit)
+                MidCommit::new(store, before, self, ahead)?.walk(self, &span, visit)
             }
         }
     }

@@ -4,14 +4,10 @@
 //! snapshot of the state just before the commit and from what the operations ahead of them changed: as if each had
 //! run in its place, and with no lock held while they scan.
 
-use std::collections::HashMap;
-use std::sync::Arc;
-
-use mnemon_store::collection::Hash;
 use mnemon_store::event::FieldChange;
 use mnemon_store::{
-    Applied, Before, Change, Check, Collection, Commit, CommitResult, Row, Source, Store, TableId, TableOp,
-    entry_keys,
+    Applied, Before, Change, Check, Commit, CommitResult, Op, Overlay, Row, Source, Store, TableId, TableOp,
+    When, entry_keys,
 };
 use mnemon_term::Term;
 
@@ -66,7 +62,7 @@ impl Search {
         ahead: usize,
     ) -> Result<Vec<Object>, TableError> {
         let table = &*table.as_of(&before.snapshot)?;
-        let view = &mut CommitOverlay::new(table.store(), before, table, ahead)?;
+        let view = &mut MidCommit::new(table.store(), before, table, ahead)?;
         match self {
             Self::Range(range) => reading::range(view, table, range),
             Self::Index { attribute, value } => {
@@ -78,7 +74,20 @@ impl Search {
 }
 
 impl Catalog {
-    /// As [`Catalog::submit`], but gives way to nobody; the answer also brings the state around the commit, for
+    /// As [`Catalog::submit`], but does not queue behind transactions that are being retried.
+    ///
+    /// # Errors
+    /// As `submit`.
+    pub fn submit_at_once<'a>(
+        &self,
+        checks: Vec<Check<'a>>,
+        ops: Vec<TableOp<'a>>,
+    ) -> CommitResult<Result<Applied, TableError>> {
+        let commit = Commit { time_ms: self.store().now_ms(), checks, ops, with_before: false };
+        self.explained(&commit, self.submit_commit(&commit))
+    }
+
+    /// As [`Catalog::submit_at_once`]; the answer also brings the state around the commit, for
     /// [`Search::run_during`]. Drop it soon: it holds a snapshot.
     ///
     /// # Errors
@@ -94,90 +103,79 @@ impl Catalog {
 }
 
 /// A state in the middle of a commit: the snapshot before it with the changes of its first operations.
-pub(crate) struct CommitOverlay<'a> {
+pub(crate) struct MidCommit<'a> {
     before: AsOf<'a>,
-    /// Rows changed so far, by key; `None`: gone.
-    changed: HashMap<Vec<u8>, Option<Row>>,
-    /// The table was cleared, so nothing of the snapshot is left.
-    cleared: bool,
+    overlay: Overlay,
+    /// The table that had the rows before the commit.
+    origin: TableId,
 }
 
-impl<'a> CommitOverlay<'a> {
+impl<'a> MidCommit<'a> {
     pub(crate) fn new(
         store: &'a Store,
         before: &'a Before,
         table: &TableVersion,
         ahead: usize,
     ) -> Result<Self, TableError> {
-        let done = before.changes.iter().filter(|(place, _)| *place < ahead).map(|(_, change)| change);
-        let (home, done) = lineage(table.id(), done);
-        let instead = (home != table.id()).then(|| store.copy(home)).transpose()?;
-        let snapshot = AsOf { store, snapshot: &before.snapshot, instead };
-        let mut during = Self { before: snapshot, changed: HashMap::new(), cleared: false };
+        let done = before.changes.iter().take_while(|(place, _)| *place < ahead).map(|(_, change)| change);
+        let origin = origin_after(table.id(), done.clone());
+        let instead = (origin != table.id()).then(|| store.copy(origin)).transpose()?;
+        let before = AsOf { store, snapshot: &before.snapshot, instead };
+        let mut view = Self { before, overlay: Overlay::default(), origin };
         for change in done {
-            match change {
-                Change::Row { old, new, .. } => {
-                    if let Some(row) = new.as_ref().or(old.as_ref()) {
-                        during.changed.insert(row.key().to_vec(), new.clone());
-                    }
-                }
-                Change::Fields { key, fields, .. } => {
-                    let old = during.row(table, key)?;
-                    during.changed.insert(key.to_vec(), with_fields(old, key, fields));
-                }
-                Change::Cleared { .. } => {
-                    during.cleared = true;
-                    during.changed.clear();
-                }
-                _ => {}
-            }
+            view.replay(table, change)?;
         }
-        Ok(during)
+        Ok(view)
     }
-}
 
-/// In which table the rows of this one were before these changes, and which of them were changes of those rows.
-fn lineage<'c>(
-    table: TableId,
-    changes: impl DoubleEndedIterator<Item = &'c Change>,
-) -> (TableId, Vec<&'c Change>) {
-    let (mut home, mut own) = (table, Vec::new());
-    for change in changes.rev() {
+    fn replay(&mut self, table: &TableVersion, change: &Change) -> Result<(), TableError> {
         match change {
-            Change::Swapped { table, with } if *table == home => home = *with,
-            Change::Swapped { table, with } if *with == home => home = *table,
-            Change::Swapped { .. } => {}
-            other if other.table() == home => own.push(other),
+            Change::Swapped { table, with } => self.overlay.swap(*table, *with),
+            _ if self.overlay.origin(change.table()) != self.origin => {}
+            Change::Row { old, new, .. } => {
+                if let Some(row) = new.as_ref().or(old.as_ref()) {
+                    self.overlay.write(self.origin, row.key(), new.clone());
+                }
+            }
+            Change::Fields { key, fields, .. } => {
+                let row = self.row(table, key)?;
+                self.overlay.load(self.origin, key, row);
+                for field in fields {
+                    // The commit has done the same, so it succeeds. At time 0 nothing expires: that is a change of its own.
+                    drop(self.overlay.apply(self.origin, table.kind(), &field_op(key, field), 0));
+                }
+            }
+            Change::Cleared { .. } => self.overlay.clear(self.origin),
             _ => {}
         }
+        Ok(())
     }
-    own.reverse();
-    (home, own)
 }
 
-/// A row with some fields of its hash changed. The elements are shared with the row, so it costs what the change does.
-fn with_fields(old: Option<Row>, key: &[u8], fields: &[FieldChange]) -> Option<Row> {
-    let version = old.as_ref().map_or(1, Row::version);
-    let expires_at = old.as_ref().and_then(Row::expires_at);
-    let mut hash = match old.as_ref().and_then(Row::as_collection).map(|collection| &**collection) {
-        Some(Collection::Hash(hash)) => hash.clone(),
-        _ => Hash::default(),
-    };
-    for (field, value) in fields {
-        match value {
-            Some(value) => hash.insert(field, value),
-            None => hash.remove(field),
-        };
+/// The table that had the rows which this one has after the changes.
+fn origin_after<'c>(table: TableId, changes: impl Iterator<Item = &'c Change>) -> TableId {
+    let mut overlay = Overlay::default();
+    for change in changes {
+        if let Change::Swapped { table, with } = change {
+            overlay.swap(*table, *with);
+        }
     }
-    let collection = Arc::new(Collection::Hash(hash));
-    (!collection.is_empty()).then(|| Row::collection(version, expires_at, key, collection))
+    overlay.origin(table)
 }
 
-impl View for CommitOverlay<'_> {
+/// The operation that makes this change to a hash.
+fn field_op<'a>(key: &'a [u8], (field, value): &'a FieldChange) -> Op<'a> {
+    let (key, field) = (key.into(), (&**field).into());
+    match value.as_deref() {
+        Some(value) => Op::FieldPut { key, fields: vec![(field, value.into())], when: When::Always },
+        None => Op::FieldDelete { key, fields: vec![field] },
+    }
+}
+
+impl View for MidCommit<'_> {
     fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError> {
-        match self.changed.get(key) {
-            Some(row) => Ok(row.clone()),
-            None if self.cleared => Ok(None),
+        match self.overlay.row(self.origin, key) {
+            Some(row) => Ok(row.cloned()),
             None => self.before.row(table, key),
         }
     }
@@ -188,11 +186,11 @@ impl View for CommitOverlay<'_> {
         span: &Span,
         visit: &mut dyn FnMut(&Row) -> Walk,
     ) -> Result<(), TableError> {
-        let mut own = positioned(table, span, self.changed.values().flatten());
+        let mut own = positioned(table, span, self.overlay.written_rows(self.origin));
         own.reverse();
         let mut enough = Walk::On;
-        if !self.cleared {
-            let Self { before, changed, .. } = self;
+        if !self.overlay.is_cleared(self.origin) {
+            let Self { before, overlay, origin } = self;
             before.walk(table, span, &mut |row| {
                 let place = table.position_in(span, row);
                 while enough == Walk::On
@@ -200,7 +198,7 @@ impl View for CommitOverlay<'_> {
                 {
                     enough = own.pop().map_or(Walk::On, |(_, row)| visit(&row));
                 }
-                if enough == Walk::On && !changed.contains_key(row.key()) {
+                if enough == Walk::On && !overlay.hides(*origin, row.key()) {
                     enough = visit(row);
                 }
                 enough
@@ -255,7 +253,7 @@ impl TableVersion {
 
 #[cfg(test)]
 mod tests {
-    use mnemon_store::{Cause, Expiry, Kind, ManualClock, Op, When};
+    use mnemon_store::{Cause, Expiry, Kind, ManualClock};
     use mnemon_term::{Record, TermRef};
 
     use super::*;

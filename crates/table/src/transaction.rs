@@ -7,7 +7,6 @@
 
 mod attempt;
 mod consistent;
-mod overlay;
 mod partition;
 mod retry;
 mod retry_queues;
@@ -29,6 +28,7 @@ use crate::table::{Table, TableVersionRef};
 use crate::table_version::TableVersion;
 use mnemon_store::Kind;
 
+use attempt::Savepoint;
 pub(crate) use attempt::{Attempt, Phase};
 use retry::Touched;
 pub(crate) use retry_queues::RetryQueues;
@@ -401,7 +401,7 @@ fn address(store: &Store) -> usize {
 /// An inner transaction that runs. One that is dropped while it waits takes its writes back.
 struct Inner<'t> {
     shared: &'t Shared,
-    savepoint: usize,
+    savepoint: Savepoint,
     undone: bool,
 }
 

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use mnemon_store::Before;
+use mnemon_store::{Before, Overlay};
 use mnemon_table::query::Plan as Access;
 use mnemon_table::{Object, Search, State, Table, TableError};
 
 use crate::answer::Answer;
 use crate::bounds::Bounds;
-use crate::command::key::walk::{KeyWalk, Written};
+use crate::command::key::walk::KeyWalk;
 use crate::command::record;
 use crate::error_reply;
 use crate::protocol::writer;
@@ -77,9 +77,9 @@ impl Request {
 
     /// The answer to a question for keys, however long it takes, when some rows have been written that no commit has yet. `table`: where the
     /// others are at present.
-    pub(crate) fn answer_keys(&self, table: &Table, written: &Written) -> Option<Answer> {
+    pub(crate) fn answer_keys(&self, table: &Table, overlay: &Overlay) -> Option<Answer> {
         match &self.what {
-            What::Keys(walk) => Some(walk.answer_after(table, written)),
+            What::Keys(walk) => Some(walk.answer_after(table, overlay)),
             What::Search(_) => None,
         }
     }

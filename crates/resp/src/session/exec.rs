@@ -5,6 +5,7 @@
 //! commands add the rows they looked at to the conditions; if only those have changed, the whole is planned again.
 //! Queries are answered behind the commit, each from the state in which it stood in the queue.
 
+mod guarded_reads;
 mod planner;
 
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use mnemon_store::{Applied, Check, CommitResult, Row, TableId, TableOp};
+use mnemon_store::{Applied, Check, CommitResult, Overlay, Row, TableId, TableOp};
 use mnemon_table::{Catalog, Table, TableError};
 
 use crate::answer::Answer;
@@ -57,6 +57,12 @@ impl Decider {
 /// Keys of one database as places.
 pub(super) fn places<'k>(home: &Arc<Table>, keys: Vec<&'k [u8]>) -> Vec<TableKey<'k>> {
     keys.into_iter().map(|key| (home.clone(), key.into())).collect()
+}
+
+/// The database that stores the rows which this one has after the swaps of an overlay.
+pub(crate) fn origin<'t>(catalog: &'t Catalog, overlay: &Overlay, table: &'t Arc<Table>) -> &'t Arc<Table> {
+    let origin = overlay.origin(table.id());
+    if origin == table.id() { table } else { catalog.database_of(origin).unwrap_or(table) }
 }
 
 /// The rows at places, each as it is when it is read.

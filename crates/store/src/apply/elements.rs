@@ -4,11 +4,11 @@ use crate::collection::CollectionType;
 use crate::event::FieldChange;
 use crate::op::{OpError, Outcome};
 use crate::row::{Row, Value};
-use crate::row_guard::RowGuard;
+use crate::row_slot::RowSlot;
 
 /// The collection, if there is one.
-pub(super) fn present<'c, T: CollectionType>(guard: &'c RowGuard<'_, '_>) -> Result<Option<&'c T>, OpError> {
-    match guard.row().map(Row::value) {
+pub(super) fn present<T: CollectionType>(slot: &impl RowSlot) -> Result<Option<&T>, OpError> {
+    match slot.row().map(Row::value) {
         None => Ok(None),
         Some(Value::Collection(collection)) => T::of(collection).ok_or(OpError::WrongType).map(Some),
         Some(Value::Bytes(_)) => Err(OpError::WrongType),
@@ -22,19 +22,19 @@ pub(super) fn number(count: usize) -> Outcome {
 
 /// Changes the collection, or a new one; call it only when `present` is no error.
 pub(super) fn change<T: CollectionType, R: Default>(
-    guard: &mut RowGuard<'_, '_>,
+    slot: &mut impl RowSlot,
     change: impl FnOnce(&mut T) -> R,
 ) -> R {
-    change_told(guard, change, Vec::new)
+    change_told(slot, change, Vec::new)
 }
 
 /// The same where subscribers are told of fields.
 pub(super) fn change_told<T: CollectionType, R: Default>(
-    guard: &mut RowGuard<'_, '_>,
+    slot: &mut impl RowSlot,
     change: impl FnOnce(&mut T) -> R,
     fields: impl FnOnce() -> Vec<FieldChange>,
 ) -> R {
-    guard.change_collection(
+    slot.change_collection(
         || T::default().into_collection(),
         |collection| T::of_mut(collection).map(change).unwrap_or_default(),
         fields,

@@ -5,32 +5,32 @@ use crate::collection::{Collection, Hash};
 use crate::decimal;
 use crate::event::FieldChange;
 use crate::op::{Bytes, OpError, When};
-use crate::row_guard::RowGuard;
+use crate::row_slot::RowSlot;
 
-fn hash<'c>(guard: &'c RowGuard<'_, '_>) -> Result<Option<&'c Hash>, OpError> {
-    elements::present(guard)
+fn hash(slot: &impl RowSlot) -> Result<Option<&Hash>, OpError> {
+    elements::present(slot)
 }
 
-/// Changes the hash; call it only when `hash(guard)` is no error.
+/// Changes the hash; call it only when `hash(slot)` is no error.
 fn change<R: Default>(
-    guard: &mut RowGuard<'_, '_>,
+    slot: &mut impl RowSlot,
     change: impl FnOnce(&mut Hash) -> R,
     fields: impl FnOnce() -> Vec<FieldChange>,
 ) -> R {
-    elements::change_told(guard, change, fields)
+    elements::change_told(slot, change, fields)
 }
 
 pub(super) fn put(
-    guard: &mut RowGuard<'_, '_>,
+    slot: &mut impl RowSlot,
     fields: &[(Bytes<'_>, Bytes<'_>)],
     when: When,
 ) -> Result<i64, OpError> {
     if when == When::Always
-        && let Some(new) = put_in_place(guard, fields)
+        && let Some(new) = put_in_place(slot, fields)
     {
         return Ok(new);
     }
-    let present = hash(guard)?;
+    let present = hash(slot)?;
     let has = |field: &[u8]| present.is_some_and(|hash| hash.get(field).is_some());
     let wanted: Vec<bool> = match when {
         When::Always => Vec::new(),
@@ -41,62 +41,58 @@ pub(super) fn put(
     }
     let chosen = || fields.iter().enumerate().filter(|(at, _)| wanted.get(*at).copied().unwrap_or(true));
     Ok(change(
-        guard,
+        slot,
         |hash| chosen().map(|(_, (field, value))| i64::from(hash.insert(field, value))).sum(),
         || chosen().map(|(_, (field, value))| ((**field).into(), Some((**value).into()))).collect(),
     ))
 }
 
 /// Sets fields of a hash that is there and can be changed where it is, with one look at the row: how many are new.
-fn put_in_place(guard: &mut RowGuard<'_, '_>, fields: &[(Bytes<'_>, Bytes<'_>)]) -> Option<i64> {
+fn put_in_place(slot: &mut impl RowSlot, fields: &[(Bytes<'_>, Bytes<'_>)]) -> Option<i64> {
     let put = |collection: &mut Collection| match collection {
         Collection::Hash(hash) => {
             fields.iter().map(|(field, value)| i64::from(hash.insert(field, value))).sum()
         }
         _ => 0,
     };
-    guard.change_in_place(|collection| matches!(collection, Collection::Hash(_)), put).ok()
+    slot.change_in_place(|collection| matches!(collection, Collection::Hash(_)), put).ok()
 }
 
-pub(super) fn delete(guard: &mut RowGuard<'_, '_>, fields: &[Bytes<'_>]) -> Result<i64, OpError> {
-    let Some(present) = hash(guard)? else { return Ok(0) };
+pub(super) fn delete(slot: &mut impl RowSlot, fields: &[Bytes<'_>]) -> Result<i64, OpError> {
+    let Some(present) = hash(slot)? else { return Ok(0) };
     if fields.iter().all(|field| present.get(field).is_none()) {
         return Ok(0);
     }
-    let gone: Vec<FieldChange> = if guard.subscribed {
+    let gone: Vec<FieldChange> = if slot.is_subscribed() {
         let there = fields.iter().filter(|field| present.get(field).is_some());
         there.map(|field| ((**field).into(), None)).collect()
     } else {
         Vec::new()
     };
-    Ok(change(guard, |hash| fields.iter().map(|field| i64::from(hash.remove(field))).sum(), || gone))
+    Ok(change(slot, |hash| fields.iter().map(|field| i64::from(hash.remove(field))).sum(), || gone))
 }
 
-fn set(guard: &mut RowGuard<'_, '_>, field: &[u8], value: &str) {
+fn set(slot: &mut impl RowSlot, field: &[u8], value: &str) {
     change(
-        guard,
+        slot,
         |hash| hash.insert(field, value.as_bytes()),
         || vec![(field.into(), Some(value.as_bytes().into()))],
     );
 }
 
-pub(super) fn increment(guard: &mut RowGuard<'_, '_>, field: &[u8], by: i64) -> Result<i64, OpError> {
-    let present = match hash(guard)?.and_then(|hash| hash.get(field)) {
+pub(super) fn increment(slot: &mut impl RowSlot, field: &[u8], by: i64) -> Result<i64, OpError> {
+    let present = match hash(slot)?.and_then(|hash| hash.get(field)) {
         None => 0,
         Some(value) => decimal::parse_integer(value).ok_or(OpError::NotAnInteger)?,
     };
     let sum = present.checked_add(by).ok_or(OpError::Overflow)?;
-    set(guard, field, decimal::integer_text(sum).as_str());
+    set(slot, field, decimal::integer_text(sum).as_str());
     Ok(sum)
 }
 
-pub(super) fn increment_float(
-    guard: &mut RowGuard<'_, '_>,
-    field: &[u8],
-    by: &[u8],
-) -> Result<String, OpError> {
-    let present = hash(guard)?.and_then(|hash| hash.get(field)).unwrap_or(b"0");
+pub(super) fn increment_float(slot: &mut impl RowSlot, field: &[u8], by: &[u8]) -> Result<String, OpError> {
+    let present = hash(slot)?.and_then(|hash| hash.get(field)).unwrap_or(b"0");
     let sum = decimal::add(present, by)?;
-    set(guard, field, &sum);
+    set(slot, field, &sum);
     Ok(sum)
 }

@@ -4,20 +4,20 @@ use super::elements::{change as change_elements, number, present};
 use crate::apply::holds;
 use crate::collection::List;
 use crate::op::{ListStep, OpError, Outcome};
-use crate::row_guard::RowGuard;
+use crate::row_slot::RowSlot;
 
-pub(super) fn change(guard: &mut RowGuard<'_, '_>, step: &ListStep<'_>) -> Result<Outcome, OpError> {
-    let list: Option<&List> = present(guard)?;
+pub(super) fn change(slot: &mut impl RowSlot, step: &ListStep<'_>) -> Result<Outcome, OpError> {
+    let list: Option<&List> = present(slot)?;
     Ok(match step {
         ListStep::Push { end, elements, when } => {
             if !holds(*when, list.is_some()) {
                 return Ok(Outcome::Int(0));
             }
-            let len = change_elements(guard, |list: &mut List| {
+            let len = change_elements(slot, |list: &mut List| {
                 elements.iter().for_each(|element| list.push(*end, element));
                 list.len()
             });
-            guard.copy.arrivals.arrived(guard.at.key);
+            slot.wake_one();
             number(len)
         }
         ListStep::Pop { end, count } => {
@@ -27,13 +27,13 @@ pub(super) fn change(guard: &mut RowGuard<'_, '_>, step: &ListStep<'_>) -> Resul
                 return Ok(Outcome::Elements(Some(Vec::new())));
             }
             let pop = |list: &mut List| (0..count).filter_map(|_| list.pop(*end)).collect();
-            Outcome::Elements(Some(change_elements(guard, pop)))
+            Outcome::Elements(Some(change_elements(slot, pop)))
         }
         ListStep::Set { position, element } => {
             let list = list.ok_or(OpError::Missing)?;
             let present = list.get(*position).ok_or(OpError::NoPosition)?;
             if present != &**element {
-                change_elements(guard, |list: &mut List| list.set(*position, element));
+                change_elements(slot, |list: &mut List| list.set(*position, element));
             }
             Outcome::Changed(true)
         }
@@ -42,24 +42,24 @@ pub(super) fn change(guard: &mut RowGuard<'_, '_>, step: &ListStep<'_>) -> Resul
             if !list.iter().any(|present| present == &**pivot) {
                 return Ok(Outcome::Int(-1));
             }
-            let len = change_elements(guard, |list: &mut List| {
+            let len = change_elements(slot, |list: &mut List| {
                 list.insert_beside(pivot, *before, element);
                 list.len()
             });
-            guard.copy.arrivals.arrived(guard.at.key);
+            slot.wake_one();
             number(len)
         }
         ListStep::Remove { count, element } => {
             if !list.is_some_and(|list| list.iter().any(|present| present == &**element)) {
                 return Ok(Outcome::Int(0));
             }
-            number(change_elements(guard, |list: &mut List| list.remove(*count, element)))
+            number(change_elements(slot, |list: &mut List| list.remove(*count, element)))
         }
         ListStep::Trim { start, stop } => {
             let Some(list) = list else { return Ok(Outcome::Changed(false)) };
             let stay = crate::collection::positions(list.len(), *start, *stop);
             if stay.len() < list.len() {
-                change_elements(guard, |list: &mut List| list.trim(*start, *stop));
+                change_elements(slot, |list: &mut List| list.trim(*start, *stop));
             }
             Outcome::Changed(true)
         }

@@ -3,17 +3,17 @@
 use super::elements::{change as change_elements, present};
 use crate::collection::Set;
 use crate::op::{OpError, Outcome, SetStep};
-use crate::row_guard::RowGuard;
+use crate::row_slot::RowSlot;
 
-pub(super) fn change(guard: &mut RowGuard<'_, '_>, step: &SetStep<'_>) -> Result<Outcome, OpError> {
-    let set: Option<&Set> = present(guard)?;
+pub(super) fn change(slot: &mut impl RowSlot, step: &SetStep<'_>) -> Result<Outcome, OpError> {
+    let set: Option<&Set> = present(slot)?;
     let has = |member: &[u8]| set.is_some_and(|set| set.contains(member));
     match step {
         SetStep::Add(members) => {
             if members.iter().all(|member| has(member)) {
                 return Ok(Outcome::Int(0));
             }
-            Ok(Outcome::Int(change_elements(guard, |set: &mut Set| {
+            Ok(Outcome::Int(change_elements(slot, |set: &mut Set| {
                 members.iter().map(|member| i64::from(set.insert(member))).sum()
             })))
         }
@@ -21,7 +21,7 @@ pub(super) fn change(guard: &mut RowGuard<'_, '_>, step: &SetStep<'_>) -> Result
             if !members.iter().any(|member| has(member)) {
                 return Ok(Outcome::Int(0));
             }
-            Ok(Outcome::Int(change_elements(guard, |set: &mut Set| {
+            Ok(Outcome::Int(change_elements(slot, |set: &mut Set| {
                 members.iter().map(|member| i64::from(set.remove(member))).sum()
             })))
         }
@@ -31,7 +31,7 @@ pub(super) fn change(guard: &mut RowGuard<'_, '_>, step: &SetStep<'_>) -> Result
                 return Ok(Outcome::Elements(set.map(|_| Vec::new())));
             }
             let pop = |set: &mut Set| set.take_any(count, *seed);
-            Ok(Outcome::Elements(Some(change_elements(guard, pop))))
+            Ok(Outcome::Elements(Some(change_elements(slot, pop))))
         }
     }
 }

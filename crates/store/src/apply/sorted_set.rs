@@ -4,7 +4,7 @@ use super::elements::{change as change_elements, number, present};
 use crate::apply::holds;
 use crate::collection::{End, SortedSet};
 use crate::op::{OpError, Outcome, ScoreWhen, Scores, SortedSetStep, When};
-use crate::row_guard::RowGuard;
+use crate::row_slot::RowSlot;
 
 /// Whether a member is to get this score instead of the one it has.
 fn is_wanted(new: f64, old: Option<f64>, when: When, score: ScoreWhen) -> bool {
@@ -16,10 +16,10 @@ fn is_wanted(new: f64, old: Option<f64>, when: When, score: ScoreWhen) -> bool {
     holds(when, old.is_some()) && old.is_none_or(is_better)
 }
 
-pub(super) fn change(guard: &mut RowGuard<'_, '_>, step: &SortedSetStep<'_>) -> Result<Outcome, OpError> {
-    let set: Option<&SortedSet> = present(guard)?;
+pub(super) fn change(slot: &mut impl RowSlot, step: &SortedSetStep<'_>) -> Result<Outcome, OpError> {
+    let set: Option<&SortedSet> = present(slot)?;
     match step {
-        SortedSetStep::Add { members, when, score } => Ok(add(guard, members, *when, *score)),
+        SortedSetStep::Add { members, when, score } => Ok(add(slot, members, *when, *score)),
         SortedSetStep::Increment { member, by, when, score } => {
             let old = set.and_then(|set| set.score(member));
             if !holds(*when, old.is_some()) {
@@ -33,7 +33,7 @@ pub(super) fn change(guard: &mut RowGuard<'_, '_>, step: &SortedSetStep<'_>) -> 
                 return Ok(Outcome::Score(None));
             }
             if old != Some(new) {
-                put(guard, |set| {
+                put(slot, |set| {
                     set.insert(member, new);
                     usize::from(old.is_none())
                 });
@@ -44,7 +44,7 @@ pub(super) fn change(guard: &mut RowGuard<'_, '_>, step: &SortedSetStep<'_>) -> 
             if !members.iter().any(|member| set.is_some_and(|set| set.score(member).is_some())) {
                 return Ok(Outcome::Int(0));
             }
-            Ok(number(change_elements(guard, |set: &mut SortedSet| {
+            Ok(number(change_elements(slot, |set: &mut SortedSet| {
                 members.iter().filter(|member| set.remove(member).is_some()).count()
             })))
         }
@@ -52,7 +52,7 @@ pub(super) fn change(guard: &mut RowGuard<'_, '_>, step: &SortedSetStep<'_>) -> 
             let ranks = set.map_or(0..0, |set| set.ranks(span));
             let count = ranks.len();
             if count > 0 {
-                change_elements(guard, |set: &mut SortedSet| set.remove_range(ranks));
+                change_elements(slot, |set: &mut SortedSet| set.remove_range(ranks));
             }
             Ok(number(count))
         }
@@ -67,7 +67,7 @@ pub(super) fn change(guard: &mut RowGuard<'_, '_>, step: &SortedSetStep<'_>) -> 
                 taken.reverse();
             }
             if count > 0 {
-                change_elements(guard, |set: &mut SortedSet| set.remove_range(ranks));
+                change_elements(slot, |set: &mut SortedSet| set.remove_range(ranks));
             }
             Ok(Outcome::Members(taken))
         }
@@ -75,8 +75,8 @@ pub(super) fn change(guard: &mut RowGuard<'_, '_>, step: &SortedSetStep<'_>) -> 
 }
 
 /// Gives members scores, one after another: a member may be named twice.
-fn add(guard: &mut RowGuard<'_, '_>, members: &Scores<'_>, when: When, score: ScoreWhen) -> Outcome {
-    let set: Option<&SortedSet> = present(guard).ok().flatten();
+fn add(slot: &mut impl RowSlot, members: &Scores<'_>, when: When, score: ScoreWhen) -> Outcome {
+    let set: Option<&SortedSet> = present(slot).ok().flatten();
     let changes = |set: Option<&SortedSet>, new: f64, member: &[u8]| {
         let old = set.and_then(|set| set.score(member));
         (is_wanted(new, old, when, score) && old != Some(new)).then_some(old)
@@ -85,7 +85,7 @@ fn add(guard: &mut RowGuard<'_, '_>, members: &Scores<'_>, when: When, score: Sc
         return Outcome::Integers(vec![Some(0), Some(0)]);
     }
     let (mut added, mut changed) = (0, 0);
-    put(guard, |set| {
+    put(slot, |set| {
         for (new, member) in members {
             match changes(Some(set), *new, member) {
                 Some(None) => added += 1,
@@ -100,9 +100,9 @@ fn add(guard: &mut RowGuard<'_, '_>, members: &Scores<'_>, when: When, score: Sc
 }
 
 /// Changes the set, and tells those who wait of so many new members.
-fn put(guard: &mut RowGuard<'_, '_>, change: impl FnOnce(&mut SortedSet) -> usize) {
-    let added = change_elements(guard, change);
+fn put(slot: &mut impl RowSlot, change: impl FnOnce(&mut SortedSet) -> usize) {
+    let added = change_elements(slot, change);
     if added > 0 {
-        guard.copy.arrivals.arrived(guard.at.key);
+        slot.wake_one();
     }
 }

@@ -6,7 +6,7 @@ use super::elements::{change as change_elements, number, present};
 use crate::apply::holds;
 use crate::collection::{Claim, Group, Stream, StreamId};
 use crate::op::{Entries, Entry, GroupStep, NewId, OpError, Outcome, StreamStep};
-use crate::row_guard::RowGuard;
+use crate::row_slot::RowSlot;
 
 /// The name that a new entry gets.
 fn named(id: NewId, last: StreamId, now_ms: u64) -> Result<StreamId, OpError> {
@@ -24,9 +24,9 @@ fn named(id: NewId, last: StreamId, now_ms: u64) -> Result<StreamId, OpError> {
     if id > last { Ok(id) } else { Err(OpError::IdTooLow) }
 }
 
-pub(super) fn change(guard: &mut RowGuard<'_, '_>, step: &StreamStep<'_>) -> Result<Outcome, OpError> {
-    let now_ms = guard.context.now_ms;
-    let stream: Option<&Stream> = present(guard)?;
+pub(super) fn change(slot: &mut impl RowSlot, step: &StreamStep<'_>) -> Result<Outcome, OpError> {
+    let now_ms = slot.now_ms();
+    let stream: Option<&Stream> = present(slot)?;
     Ok(match step {
         StreamStep::Add { id, fields, trim, when } => {
             if !holds(*when, stream.is_some()) {
@@ -34,20 +34,20 @@ pub(super) fn change(guard: &mut RowGuard<'_, '_>, step: &StreamStep<'_>) -> Res
             }
             let id = named(*id, stream.map_or(StreamId::MIN, |stream| stream.facts().last), now_ms)?;
             let fields: Vec<&[u8]> = fields.iter().map(|field| &**field).collect();
-            change_elements(guard, |stream: &mut Stream| {
+            change_elements(slot, |stream: &mut Stream| {
                 stream.push(id, &fields);
                 if let Some(trim) = trim {
                     stream.trim(*trim);
                 }
             });
-            guard.copy.arrivals.arrived_for_all(guard.at.key);
+            slot.wake_all();
             Outcome::Id(Some(id))
         }
         StreamStep::Delete(ids) => {
             if !stream.is_some_and(|stream| ids.iter().any(|id| stream.get(*id).is_some())) {
                 return Ok(Outcome::Int(0));
             }
-            number(change_elements(guard, |stream: &mut Stream| {
+            number(change_elements(slot, |stream: &mut Stream| {
                 ids.iter().filter(|id| stream.remove(**id)).count()
             }))
         }
@@ -55,27 +55,27 @@ pub(super) fn change(guard: &mut RowGuard<'_, '_>, step: &StreamStep<'_>) -> Res
             if stream.is_none_or(|stream| stream.trimmed(*trim) == 0) {
                 return Ok(Outcome::Int(0));
             }
-            number(change_elements(guard, |stream: &mut Stream| stream.trim(*trim)))
+            number(change_elements(slot, |stream: &mut Stream| stream.trim(*trim)))
         }
         StreamStep::SetFacts(facts) => {
             let stream = stream.ok_or(OpError::Missing)?;
             if stream.nth(stream.len().wrapping_sub(1)).is_some_and(|entry| entry.id() > facts.last) {
                 return Err(OpError::IdTooLow);
             }
-            change_elements(guard, |stream: &mut Stream| stream.set_facts(*facts));
+            change_elements(slot, |stream: &mut Stream| stream.set_facts(*facts));
             Outcome::Changed(true)
         }
-        StreamStep::Group { name, step } => return change_group(guard, name, step, now_ms),
+        StreamStep::Group { name, step } => return change_group(slot, name, step, now_ms),
     })
 }
 
 fn change_group(
-    guard: &mut RowGuard<'_, '_>,
+    slot: &mut impl RowSlot,
     name: &[u8],
     step: &GroupStep<'_>,
     now_ms: u64,
 ) -> Result<Outcome, OpError> {
-    let stream: Option<&Stream> = present(guard)?;
+    let stream: Option<&Stream> = present(slot)?;
     let group = stream.and_then(|stream| stream.group(name));
     if let GroupStep::Create { last, with_stream } = step {
         if group.is_some() {
@@ -84,7 +84,7 @@ fn change_group(
         if stream.is_none() && !with_stream {
             return Err(OpError::Missing);
         }
-        change_elements(guard, |stream: &mut Stream| {
+        change_elements(slot, |stream: &mut Stream| {
             let last = last.unwrap_or(stream.facts().last);
             stream.put_group(name, Group { last, ..Group::default() });
         });
@@ -93,11 +93,11 @@ fn change_group(
     if matches!(step, GroupStep::Destroy) {
         let is_there = group.is_some();
         if is_there {
-            change_elements(guard, |stream: &mut Stream| stream.remove_group(name));
+            change_elements(slot, |stream: &mut Stream| stream.remove_group(name));
             // Who waits for it is to hear that it is gone.
-            guard.copy.arrivals.arrived_for_all(guard.at.key);
+            slot.wake_all();
         }
-        return if guard.row().is_none() { Err(OpError::Missing) } else { Ok(Outcome::Changed(is_there)) };
+        return if slot.row().is_none() { Err(OpError::Missing) } else { Ok(Outcome::Changed(is_there)) };
     }
     let group = group.ok_or(if stream.is_none() { OpError::Missing } else { OpError::NoGroup })?;
     let has_news = || {
@@ -121,7 +121,7 @@ fn change_group(
     if let Some(outcome) = unchanged {
         return Ok(outcome);
     }
-    let outcome = change_elements(guard, |stream: &mut Stream| {
+    let outcome = change_elements(slot, |stream: &mut Stream| {
         stream.change_group(name, |group, entries| run(group, entries, step, now_ms))
     });
     outcome.ok_or(OpError::NoGroup)

@@ -4,11 +4,11 @@ use crate::bits::{self, BitStep, Overflow, STRING_MAX};
 use crate::decimal;
 use crate::op::OpError;
 use crate::row::{Row, Value};
-use crate::row_guard::RowGuard;
+use crate::row_slot::RowSlot;
 
 /// The string, if there is one.
-fn string<'c>(guard: &'c RowGuard<'_, '_>) -> Result<Option<&'c [u8]>, OpError> {
-    match guard.row().map(Row::value) {
+fn string(slot: &impl RowSlot) -> Result<Option<&[u8]>, OpError> {
+    match slot.row().map(Row::value) {
         None => Ok(None),
         Some(Value::Bytes(body)) => Ok(Some(body)),
         Some(Value::Collection(_)) => Err(OpError::WrongType),
@@ -21,10 +21,10 @@ fn sum(body: &[u8], by: i64) -> Result<i64, OpError> {
     present.checked_add(by).ok_or(OpError::Overflow)
 }
 
-pub(super) fn increment(guard: &mut RowGuard<'_, '_>, by: i64) -> Result<i64, OpError> {
+pub(super) fn increment(slot: &mut impl RowSlot, by: i64) -> Result<i64, OpError> {
     // One look at the row for all that is asked of it: counters are what people count fast.
-    let version = guard.context.version;
-    if let Some(row) = guard.row_in_place()
+    let version = slot.version();
+    if let Some(row) = slot.row_in_place()
         && let Value::Bytes(body) = row.value()
     {
         let sum = sum(body, by)?;
@@ -32,11 +32,11 @@ pub(super) fn increment(guard: &mut RowGuard<'_, '_>, by: i64) -> Result<i64, Op
             return Ok(sum);
         }
     }
-    let now_ms = guard.context.now_ms;
-    let (sum, expires_at) = match guard.row() {
+    let now_ms = slot.now_ms();
+    let (sum, expires_at) = match slot.row() {
         None => (by, None),
         Some(row) if row.is_expired(now_ms) => {
-            guard.expire();
+            slot.expire();
             (by, None)
         }
         Some(row) => match row.value() {
@@ -45,57 +45,57 @@ pub(super) fn increment(guard: &mut RowGuard<'_, '_>, by: i64) -> Result<i64, Op
         },
     };
     // In place it could not be done.
-    guard.replace_bytes(decimal::integer_text(sum).as_bytes(), expires_at);
+    slot.replace_bytes(decimal::integer_text(sum).as_bytes(), expires_at);
     Ok(sum)
 }
 
-pub(super) fn increment_float(guard: &mut RowGuard<'_, '_>, by: &[u8]) -> Result<String, OpError> {
-    let sum = decimal::add(string(guard)?.unwrap_or(b"0"), by)?;
-    let expires_at = guard.row().and_then(Row::expires_at);
-    guard.put_bytes(sum.as_bytes(), expires_at);
+pub(super) fn increment_float(slot: &mut impl RowSlot, by: &[u8]) -> Result<String, OpError> {
+    let sum = decimal::add(string(slot)?.unwrap_or(b"0"), by)?;
+    let expires_at = slot.row().and_then(Row::expires_at);
+    slot.put_bytes(sum.as_bytes(), expires_at);
     Ok(sum)
 }
 
-pub(super) fn append(guard: &mut RowGuard<'_, '_>, tail: &[u8]) -> Result<i64, OpError> {
-    let present = string(guard)?.unwrap_or_default();
+pub(super) fn append(slot: &mut impl RowSlot, tail: &[u8]) -> Result<i64, OpError> {
+    let present = string(slot)?.unwrap_or_default();
     let len = present.len() + tail.len();
     if len > STRING_MAX {
         return Err(OpError::TooLong);
     }
     let body = [present, tail].concat();
-    let expires_at = guard.row().and_then(Row::expires_at);
-    guard.put_bytes(&body, expires_at);
+    let expires_at = slot.row().and_then(Row::expires_at);
+    slot.put_bytes(&body, expires_at);
     i64::try_from(len).map_err(|_| OpError::TooLong)
 }
 
 /// The string as bytes that can be changed, `len` of them or more, and its expiry.
-fn grown(guard: &RowGuard<'_, '_>, len: usize) -> Result<(Vec<u8>, Option<u64>), OpError> {
-    let present = string(guard)?.unwrap_or_default();
+fn grown(slot: &impl RowSlot, len: usize) -> Result<(Vec<u8>, Option<u64>), OpError> {
+    let present = string(slot)?.unwrap_or_default();
     let mut body = Vec::with_capacity(len.max(present.len()));
     body.extend_from_slice(present);
     body.resize(len.max(present.len()), 0);
-    Ok((body, guard.row().and_then(Row::expires_at)))
+    Ok((body, slot.row().and_then(Row::expires_at)))
 }
 
-pub(super) fn set_range(guard: &mut RowGuard<'_, '_>, offset: u64, part: &[u8]) -> Result<i64, OpError> {
-    let len = string(guard)?.map_or(0, <[u8]>::len);
+pub(super) fn set_range(slot: &mut impl RowSlot, offset: u64, part: &[u8]) -> Result<i64, OpError> {
+    let len = string(slot)?.map_or(0, <[u8]>::len);
     if part.is_empty() {
         return i64::try_from(len).map_err(|_| OpError::TooLong);
     }
     let first = usize::try_from(offset).map_err(|_| OpError::TooLong)?;
     let end = first.checked_add(part.len()).filter(|end| *end <= STRING_MAX).ok_or(OpError::TooLong)?;
     let write = |body: &mut [u8]| body.iter_mut().skip(first).zip(part).for_each(|(byte, new)| *byte = *new);
-    if end <= len && guard.alter_bytes(write) {
+    if end <= len && slot.alter_bytes(write) {
         return i64::try_from(len).map_err(|_| OpError::TooLong);
     }
-    let (mut body, expires_at) = grown(guard, end)?;
+    let (mut body, expires_at) = grown(slot, end)?;
     write(&mut body);
-    guard.put_bytes(&body, expires_at);
+    slot.put_bytes(&body, expires_at);
     i64::try_from(body.len()).map_err(|_| OpError::TooLong)
 }
 
-pub(super) fn bits(guard: &mut RowGuard<'_, '_>, steps: &[BitStep]) -> Result<Vec<Option<i64>>, OpError> {
-    let len = string(guard)?.map_or(0, <[u8]>::len);
+pub(super) fn bits(slot: &mut impl RowSlot, steps: &[BitStep]) -> Result<Vec<Option<i64>>, OpError> {
+    let len = string(slot)?.map_or(0, <[u8]>::len);
     let grown_len = bits::grown_len(len, steps).ok_or(OpError::TooLong)?;
     // In place only what is sure to write: whether it can be done in place differs from copy to copy, and a row that
     // was not written must keep its version on all of them.
@@ -104,15 +104,15 @@ pub(super) fn bits(guard: &mut RowGuard<'_, '_>, steps: &[BitStep]) -> Result<Ve
     let mut answers = Vec::with_capacity(steps.len());
     if sure && len > 0 && grown_len == len {
         let run = |body: &mut [u8]| answers.extend(steps.iter().map(|step| step.run(body)));
-        if guard.alter_bytes(run) {
+        if slot.alter_bytes(run) {
             return Ok(answers);
         }
     }
-    let (mut body, expires_at) = grown(guard, grown_len)?;
+    let (mut body, expires_at) = grown(slot, grown_len)?;
     let answers: Vec<Option<i64>> = steps.iter().map(|step| step.run(&mut body)).collect();
     let wrote = steps.iter().zip(&answers).any(|(step, answer)| step.writes() && answer.is_some());
     if wrote || grown_len > len {
-        guard.put_bytes(&body, expires_at);
+        slot.put_bytes(&body, expires_at);
     }
     Ok(answers)
 }

@@ -11,6 +11,7 @@ mod machine;
 mod model;
 mod number;
 mod one_row;
+mod overlay;
 mod parts;
 mod recovery;
 mod regressions;

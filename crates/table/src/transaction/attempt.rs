@@ -2,11 +2,12 @@
 //!
 //! How its reads come to be of one state is told in `consistent`.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
+use mnemon_store::collection::{Bag, CollectionType};
 use mnemon_store::{
-    Cause, Check, Collection, Commit, Expiry, Op, Row, Seen, Snapshot, Store, TableId, TableOp, When,
-    collection::Bag,
+    Cause, Check, Commit, Expiry, Kind, Op, Overlay, Row, Seen, Snapshot, Store, TableId, TableOp, When,
 };
 use mnemon_term::RecordRef;
 use smallvec::SmallVec;
@@ -14,11 +15,9 @@ use smallvec::SmallVec;
 use crate::error::TableError;
 use crate::table_version::TableVersion;
 use crate::transaction::consistent::AttemptView;
-use crate::transaction::overlay::TransactionOverlay;
 use crate::transaction::partition::PartitionRead;
 use crate::transaction::retry_queues::Contested;
 use crate::view::View;
-use mnemon_store::Kind;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
@@ -50,11 +49,20 @@ pub(super) struct NotedSchema {
     is_sealed: bool,
 }
 
+/// Where an inner transaction began.
+#[derive(Clone, Copy)]
+pub(crate) struct Savepoint {
+    overlay: usize,
+    bag_ops: usize,
+}
+
 /// The state of one run.
 pub(crate) struct Attempt {
     pub(crate) phase: Phase,
     pub(super) clock: u64,
-    pub(super) buffer: TransactionOverlay,
+    pub(super) overlay: Overlay,
+    /// The writes to bags. In other tables the last row of a key says it all.
+    bag_ops: Vec<TableOp<'static>>,
     pub(super) scans: Vec<ScanRead>,
     pub(super) scanned: usize,
     /// When the first of the rows that were read expires.
@@ -80,7 +88,8 @@ impl Attempt {
             // Not the present clock, which every commit writes: what is met and is newer makes the run look at the
             // clock itself, and what is not newer was so at that clock and is so now, hence also when the run began.
             clock: store.recent_clock(),
-            buffer: TransactionOverlay::default(),
+            overlay: Overlay::default(),
+            bag_ops: Vec::new(),
             scans: Vec::new(),
             scanned: 0,
             first_expiry: None,
@@ -135,12 +144,16 @@ impl Attempt {
         TableError::Conflict
     }
 
-    pub(crate) fn savepoint(&mut self) -> usize {
-        self.buffer.savepoint()
+    pub(crate) fn savepoint(&mut self) -> Savepoint {
+        Savepoint { overlay: self.overlay.savepoint(), bag_ops: self.bag_ops.len() }
     }
 
-    pub(crate) fn leave(&mut self, savepoint: usize, undone: bool) {
-        self.buffer.leave(savepoint, undone);
+    /// Ends an inner transaction; `undone`: its writes are rolled back.
+    pub(crate) fn leave(&mut self, savepoint: Savepoint, undone: bool) {
+        self.overlay.close_savepoint(savepoint.overlay, undone);
+        if undone {
+            self.bag_ops.truncate(savepoint.bag_ops);
+        }
     }
 
     pub(crate) fn write(
@@ -152,22 +165,21 @@ impl Attempt {
     ) -> Result<(), TableError> {
         let body = record.as_bytes();
         if table.kind() != Kind::Bag {
-            self.buffer.note_write(table.id(), key, Some(Row::bytes(0, expires_at, key, body)), None);
+            self.overlay.write(table.id(), key, Some(Row::bytes(0, expires_at, key, body)));
             return Ok(());
         }
-        let mut bag = self.bag(table, key)?;
-        bag.insert(body);
-        let row = Row::collection(0, expires_at, key, std::sync::Arc::new(Collection::Bag(bag)));
-        let expiry = expires_at.map_or(Expiry::Never, Expiry::At);
-        let (key_bytes, body) = (key.to_vec().into(), body.to_vec().into());
-        let step = Op::Put { key: key_bytes, body, expiry, when: When::Always, over_bytes_only: false };
-        self.buffer.note_write(table.id(), key, Some(row), Some(step));
+        let row = self.row(table, key)?;
+        self.overlay.load(table.id(), key, row);
+        self.change_bag(table.id(), put_op(key, body, expires_at));
         Ok(())
     }
 
     pub(crate) fn delete(&mut self, table: &TableVersion, key: &[u8]) {
-        let step = (table.kind() == Kind::Bag).then(|| delete_op(key.to_vec()));
-        self.buffer.note_write(table.id(), key, None, step);
+        if table.kind() == Kind::Bag {
+            self.change_bag(table.id(), delete_op(key));
+        } else {
+            self.overlay.write(table.id(), key, None);
+        }
     }
 
     pub(crate) fn delete_object(
@@ -184,13 +196,10 @@ impl Attempt {
             }
             return Ok(());
         }
-        let expires_at = row.as_ref().and_then(Row::expires_at);
-        let mut bag = self.bag(table, key)?;
-        if bag.remove(body) {
-            let left = (!bag.is_empty())
-                .then(|| Row::collection(0, expires_at, key, std::sync::Arc::new(Collection::Bag(bag))));
-            let step = Op::DeleteObject { key: key.to_vec().into(), body: body.to_vec().into() };
-            self.buffer.note_write(table.id(), key, left, Some(step));
+        let bag = row.as_ref().and_then(|row| Bag::of(row.as_collection()?));
+        if bag.is_some_and(|bag| bag.contains(body)) {
+            self.overlay.load(table.id(), key, row);
+            self.change_bag(table.id(), Op::DeleteObject { key: key.into(), body: body.into() });
         }
         Ok(())
     }
@@ -200,38 +209,32 @@ impl Attempt {
         AttemptView { store: table.store(), attempt: self }.row(table, key)
     }
 
-    /// The objects under a bag's key; they are read, too.
-    fn bag(&mut self, table: &TableVersion, key: &[u8]) -> Result<Bag, TableError> {
-        let row = self.row(table, key)?;
-        Ok(match row.as_ref().and_then(Row::as_collection).map(|collection| &**collection) {
-            Some(Collection::Bag(bag)) => bag.clone(),
-            _ => Bag::default(),
-        })
+    fn change_bag(&mut self, table: TableId, op: Op<'_>) {
+        // At time 0 nothing expires: the attempt conflicts instead when a row that it has read does.
+        if self.overlay.apply(table, Kind::Bag, &op, 0).is_ok() {
+            self.bag_ops.push(TableOp { table, op: op.into_owned() });
+        }
     }
 
     pub(crate) fn has_writes(&self) -> bool {
-        self.buffer.has_writes()
+        self.overlay.writes().next().is_some()
     }
 
     /// The rows that the attempt writes.
     pub(super) fn written(&self) -> Vec<(TableId, Option<&[u8]>)> {
-        let entries = self.buffer.entries().iter().filter(|entry| entry.pending.is_some());
-        entries.map(|entry| (entry.table, Some(&*entry.key))).collect()
+        self.overlay.writes().map(|(entry, _)| (entry.table, Some(entry.key()))).collect()
     }
 
     /// The rows that it has read or written, and the tables that it has scanned.
     pub(super) fn touched(&self) -> Vec<Contested> {
-        let rows = self.buffer.entries().iter().map(|entry| (entry.table, Some(Box::from(&*entry.key))));
+        let rows = self.overlay.entries().iter().map(|entry| (entry.table, Some(Box::from(entry.key()))));
         rows.chain(self.scans.iter().map(|scan| (scan.table, None))).collect()
     }
 
     /// Whether there are writes to a table that was sealed when it was first used.
     pub(crate) fn writes_to_sealed(&self) -> bool {
         let mut sealed = self.schemas.iter().filter(|noted| noted.is_sealed);
-        sealed.any(|noted| {
-            let mut entries = self.buffer.entries().iter();
-            entries.any(|entry| entry.table == noted.table && entry.pending.is_some())
-        })
+        sealed.any(|noted| self.overlay.writes().any(|(entry, _)| entry.table == noted.table))
     }
 
     /// The attempt as a commit.
@@ -241,7 +244,7 @@ impl Attempt {
 
     /// What must still hold when the writes are applied.
     fn checks(&self) -> Vec<Check<'_>> {
-        let entries = self.buffer.entries();
+        let entries = self.overlay.entries();
         let mut checks = Vec::with_capacity(self.schemas.len() + entries.len() + self.scans.len());
         for NotedSchema { table, version, .. } in &self.schemas {
             checks.push(Check::Schema { table: *table, version: *version });
@@ -249,11 +252,7 @@ impl Attempt {
         for (table, clock) in &self.swapped {
             checks.push(Check::Swapped { table: *table, clock: *clock });
         }
-        for entry in entries {
-            if let Some(version) = entry.seen {
-                checks.push(Check::Key { table: entry.table, key: (&*entry.key).into(), version });
-            }
-        }
+        checks.extend(self.overlay.checks());
         let scans = self.scans.iter().map(|scan| Check::Scan {
             table: scan.table,
             index: scan.index,
@@ -267,32 +266,34 @@ impl Attempt {
 
     /// The writes, in the order their keys were first touched.
     fn ops(&self) -> Vec<TableOp<'_>> {
-        let entries = self.buffer.entries();
-        let mut ops = Vec::with_capacity(entries.len());
-        for entry in entries {
-            let Some(pending) = &entry.pending else { continue };
-            let table = entry.table;
-            if !pending.steps.is_empty() {
-                ops.extend(pending.steps.iter().map(|op| TableOp { table, op: op.clone() }));
-                continue;
-            }
-            let key = (&*entry.key).into();
-            let op = match &pending.row {
-                None => Op::Delete { key, cause: Cause::Delete, version: 0 },
-                Some(row) => Op::Put {
-                    key,
-                    body: row.body().into(),
-                    expiry: row.expires_at().map_or(Expiry::Never, Expiry::At),
-                    when: When::Always,
-                    over_bytes_only: false,
-                },
+        let mut ops = Vec::with_capacity(self.overlay.entries().len());
+        for (entry, row) in self.overlay.writes() {
+            let op = match row {
+                None => delete_op(entry.key()),
+                Some(row) => put_op(entry.key(), row.body(), row.expires_at()),
             };
-            ops.push(TableOp { table, op });
+            ops.push(TableOp { table: entry.table, op });
+        }
+        if !self.bag_ops.is_empty() {
+            self.substitute_bag_ops(&mut ops);
         }
         ops
     }
+
+    /// Replaces the writes of whole rows of bags by the operations that led to them.
+    fn substitute_bag_ops(&self, ops: &mut Vec<TableOp<'_>>) {
+        let bags: BTreeSet<TableId> = self.bag_ops.iter().map(|op| op.table).collect();
+        ops.retain(|op| !bags.contains(&op.table));
+        ops.extend_from_slice(&self.bag_ops);
+        ops.sort_by_cached_key(|TableOp { table, op }| self.overlay.position(*table, op.key()?));
+    }
 }
 
-fn delete_op(key: Vec<u8>) -> Op<'static> {
+fn put_op<'a>(key: &'a [u8], body: &'a [u8], expires_at: Option<u64>) -> Op<'a> {
+    let expiry = expires_at.map_or(Expiry::Never, Expiry::At);
+    Op::Put { key: key.into(), body: body.into(), expiry, when: When::Always, over_bytes_only: false }
+}
+
+fn delete_op(key: &[u8]) -> Op<'_> {
     Op::Delete { key: key.into(), cause: Cause::Delete, version: 0 }
 }

@@ -51,7 +51,7 @@ impl AttemptView<'_> {
                 return Ok(());
             }
         }
-        let table = self.attempt.buffer.entries().first().map(|entry| entry.table);
+        let table = self.attempt.overlay.entries().first().map(|entry| entry.table);
         let table = table.or_else(|| self.attempt.scans.first().map(|scan| scan.table));
         Err(table.map_or(TableError::Conflict, |table| self.attempt.lose(table, None)))
     }
@@ -60,15 +60,15 @@ impl AttemptView<'_> {
     /// something was removed meanwhile, so an absence may be younger than that.
     fn held_at(&mut self, clock: u64) -> Result<bool, TableError> {
         let mut held = true;
-        for entry in self.attempt.buffer.entries() {
+        for entry in self.attempt.overlay.entries() {
             let Some(seen) = entry.seen else { continue };
             let Ok(copy) = self.store.copy(entry.table) else {
                 let table = entry.table;
                 return Err(self.attempt.lose(table, None));
             };
-            let (row, last_removal) = self.store.get_versioned(&copy, &entry.key)?;
+            let (row, last_removal) = self.store.get_versioned(&copy, entry.key())?;
             if row.as_ref().map_or(0, Row::version) != seen {
-                let (table, key) = (entry.table, entry.key.clone());
+                let (table, key) = (entry.table, entry.key().to_vec());
                 return Err(self.attempt.lose(table, Some(&key)));
             }
             held &= row.is_some() || last_removal <= clock;
@@ -125,13 +125,7 @@ impl AttemptView<'_> {
 
     /// This run's own writes inside a span, in its direction.
     fn own(&self, table: &TableVersion, span: &Span) -> Vec<(Vec<u8>, Row)> {
-        let of_table = self.attempt.buffer.entries().iter().filter(|entry| entry.table == table.id());
-        let rows = of_table.filter_map(|entry| entry.pending.as_ref()?.row.as_ref());
-        positioned(table, span, rows)
-    }
-
-    fn is_overwritten(&self, table: &TableVersion, row: &Row) -> bool {
-        self.attempt.buffer.get(table.id(), row.key()).is_some_and(|entry| entry.pending.is_some())
+        positioned(table, span, self.attempt.overlay.written_rows(table.id()))
     }
 
     /// Walks the stored rows of a span page by page into the read set; `visit` may end it. Every page is of the
@@ -242,21 +236,21 @@ impl AttemptView<'_> {
 impl View for AttemptView<'_> {
     fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError> {
         if let Some(partition) = &self.attempt.partition {
-            let touched = self.attempt.buffer.get(table.id(), key);
-            if let Some(pending) = touched.and_then(|entry| entry.pending.as_ref()) {
-                return Ok(pending.row.clone());
+            let touched = self.attempt.overlay.get(table.id(), key);
+            if let Some(row) = touched.and_then(|entry| self.attempt.overlay.written(entry)) {
+                return Ok(row.cloned());
             }
             let row = partition.row(key);
-            self.attempt.buffer.note_read(table.id(), key, row.as_ref().map_or(0, Row::version));
+            self.attempt.overlay.note_read(table.id(), key, row.as_ref().map_or(0, Row::version));
             return Ok(row);
         }
         if let Some(snapshot) = &self.attempt.snapshot {
             let row = self.store.get_at(table.copy(), key, snapshot);
             return row.map_err(|cause| self.refused(table, cause));
         }
-        let touched = self.attempt.buffer.get(table.id(), key);
-        if let Some(pending) = touched.and_then(|entry| entry.pending.as_ref()) {
-            return Ok(pending.row.clone());
+        let touched = self.attempt.overlay.get(table.id(), key);
+        if let Some(row) = touched.and_then(|entry| self.attempt.overlay.written(entry)) {
+            return Ok(row.cloned());
         }
         let seen = touched.and_then(|entry| entry.seen);
         for _ in 0..CHASES_MAX {
@@ -270,7 +264,7 @@ impl View for AttemptView<'_> {
             let changed_at = row.as_ref().map_or(last_removal, Row::version).max(table.copy().swapped());
             if changed_at <= self.attempt.clock {
                 if seen.is_none() {
-                    self.attempt.buffer.note_read(table.id(), key, version);
+                    self.attempt.overlay.note_read(table.id(), key, version);
                 }
                 row.iter().for_each(|row| self.attempt.note_expiry(row));
                 self.check_time(table)?;
@@ -321,7 +315,7 @@ impl View for AttemptView<'_> {
                 }
                 last = Some(at);
             }
-            if enough == Walk::On && !view.is_overwritten(table, row) {
+            if enough == Walk::On && !view.attempt.overlay.hides(table.id(), row.key()) {
                 enough = visit(row);
             }
             enough

@@ -3,9 +3,7 @@
 //! A cursor is a place in the order of hashes and needs no memory on the server: every key that is there during the
 //! whole walk is given at least once, however the database grows or shrinks.
 
-use std::collections::HashMap;
-
-use mnemon_store::Row;
+use mnemon_store::{Overlay, Row};
 use mnemon_table::{State, Table, TableError};
 
 use crate::answer::Answer;
@@ -154,36 +152,16 @@ impl KeyWalk {
     }
 }
 
-/// Rows of a table that were written, and that no commit has yet.
-#[derive(Default)]
-pub(crate) struct Written {
-    /// All rows of before are gone.
-    pub(crate) is_cleared: bool,
-    /// The keys that were written, each with its row if there is one now.
-    pub(crate) rows: HashMap<Box<[u8]>, Option<Row>>,
-}
-
-impl Written {
-    /// Whether a row of before stands under its key still, as it was.
-    fn leaves(&self, key: &[u8]) -> bool {
-        !self.is_cleared && !self.rows.contains_key(key)
-    }
-
-    fn present(&self) -> impl Iterator<Item = &Row> {
-        self.rows.values().flatten()
-    }
-}
-
 impl KeyWalk {
-    /// Answers from the present state with rows that were written since.
-    pub(crate) fn answer_after(&self, table: &Table, written: &Written) -> Answer {
-        if !written.is_cleared && written.rows.is_empty() {
+    /// Answers from the present state with the writes of an overlay.
+    pub(crate) fn answer_after(&self, table: &Table, overlay: &Overlay) -> Answer {
+        if !overlay.is_cleared(table.id()) && overlay.writes().all(|(entry, _)| entry.table != table.id()) {
             return self.answer(table);
         }
         let found = match self {
-            Self::Scan(scan) => scan_after(scan, table, written),
-            Self::Keys(pattern) => keys_after(pattern, table, written, usize::MAX),
-            Self::Random(_) => keys_after(b"*", table, written, DRAWN_FROM).map(|keys| match keys {
+            Self::Scan(scan) => scan_after(scan, table, overlay),
+            Self::Keys(pattern) => keys_after(pattern, table, overlay, usize::MAX),
+            Self::Random(_) => keys_after(b"*", table, overlay, DRAWN_FROM).map(|keys| match keys {
                 Answer::Reply(Reply::Array(keys)) => keys.into_iter().next().unwrap_or(Reply::Null).into(),
                 other => other,
             }),
@@ -192,22 +170,26 @@ impl KeyWalk {
     }
 }
 
-fn scan_after(scan: &Scan, table: &Table, written: &Written) -> Result<Answer, TableError> {
+fn scan_after(scan: &Scan, table: &Table, overlay: &Overlay) -> Result<Answer, TableError> {
     let swept = table.hash_scan(State::Present, scan.from, scan.count)?;
-    let before = swept.rows.into_iter().filter(|row| written.leaves(row.key()));
+    let before = swept.rows.into_iter().filter(|row| !overlay.hides(table.id(), row.key()));
     // Those that were written come with the last page.
-    let since = written.present().filter(|_| swept.next.is_none()).cloned();
+    let since = overlay.written_rows(table.id()).filter(|_| swept.next.is_none()).cloned();
     let keys = before.chain(since).filter(|row| scan.wants(row)).map(Answer::Key).collect();
     let next = Reply::Bulk(swept.next.unwrap_or(0).to_string().into_bytes());
     Ok(Answer::All(vec![next.into(), Answer::All(keys)]))
 }
 
-fn keys_after(pattern: &[u8], table: &Table, written: &Written, most: usize) -> Result<Answer, TableError> {
+fn keys_after(pattern: &[u8], table: &Table, overlay: &Overlay, most: usize) -> Result<Answer, TableError> {
     let is_wanted = |key: &[u8]| pattern == b"*" || glob::matches_exactly(pattern, key);
-    let mut keys: Vec<Reply> =
-        written.present().map(Row::key).filter(|key| is_wanted(key)).map(Reply::bulk).collect();
+    let mut keys: Vec<Reply> = overlay
+        .written_rows(table.id())
+        .map(Row::key)
+        .filter(|key| is_wanted(key))
+        .map(Reply::bulk)
+        .collect();
     table.sweep_each(State::Present, 0, &mut |row| {
-        if written.leaves(row.key()) && is_wanted(row.key()) {
+        if !overlay.hides(table.id(), row.key()) && is_wanted(row.key()) {
             keys.push(Reply::bulk(row.key()));
         }
         keys.len() < most

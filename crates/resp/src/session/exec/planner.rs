@@ -6,13 +6,13 @@ use mnemon_store::{Applied, Check, CommitResult, Op, TableOp};
 use mnemon_table::{Table, TableError, epoch_checks};
 
 use super::Queue;
+use super::guarded_reads::GuardedReads;
 use crate::answer::Answer;
 use crate::command::{FinishMany, FinishOne, FinishRead, Plan, Request, Run, TableKey, Target, connection};
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::Args;
 use crate::session::guard::{self, Decider};
-use crate::session::overlay::TransactionOverlay;
 use crate::session::waiting::wait_of;
 use crate::session::watching::Watches;
 use crate::session::{Session, context};
@@ -37,9 +37,7 @@ pub(super) enum Piece {
 struct Planned<'q> {
     pieces: Vec<Piece>,
     ops: Vec<TableOp<'q>>,
-    /// What guarded commands looked at.
-    looked_at: Vec<Check<'q>>,
-    overlay: TransactionOverlay,
+    reads: GuardedReads<'q>,
 }
 
 /// A transaction that was planned and submitted.
@@ -62,32 +60,31 @@ impl Planner<'_> {
     /// Plans all commands by the present rows and submits them.
     pub(super) fn attempt(self, queue: &Queue, watches: &Watches) -> Attempt {
         let epoch = self.host.catalog.schema_epoch();
-        let Planned { pieces, ops, looked_at, .. } = self.plan_all(queue);
-        let is_guarded = !looked_at.is_empty();
-        // What has looked at rows does not wait for its turn: they would have changed by then.
-        let at_once = is_guarded || pieces.iter().any(|piece| matches!(piece, Piece::Query(..)));
-        let submitted = self.submit_all(watches, ops, looked_at, (epoch, at_once)).applied();
-        Attempt { pieces, is_guarded, submitted }
+        let Planned { pieces, ops, reads } = self.plan_all(queue);
+        let read = reads.into_checks();
+        let is_guarded = !read.is_empty();
+        let checks = watches.checks().chain(read).chain(epoch_checks(epoch, &ops)).collect();
+        let submitted = if pieces.iter().any(|piece| matches!(piece, Piece::Query(..))) {
+            self.host.catalog.submit_around(checks, ops)
+        } else if is_guarded {
+            // It does not queue: the rows that it has read would change meanwhile.
+            self.host.catalog.submit_at_once(checks, ops)
+        } else {
+            self.submit(checks, ops)
+        };
+        Attempt { pieces, is_guarded, submitted: submitted.applied() }
     }
 
-    fn submit_all(
-        self,
-        watches: &Watches,
-        ops: Vec<TableOp<'_>>,
-        looked_at: Vec<Check<'_>>,
-        (epoch, at_once): (u64, bool),
-    ) -> Submitted {
-        if ops.is_empty() && watches.is_empty() && looked_at.is_empty() && !at_once {
+    fn submit(self, checks: Vec<Check<'_>>, ops: Vec<TableOp<'_>>) -> Submitted {
+        if checks.is_empty() && ops.is_empty() {
             return CommitResult::Ready(Ok(Applied::default()));
         }
-        let checks = watches.checks().chain(looked_at).chain(epoch_checks(epoch, &ops)).collect();
-        let catalog = &self.host.catalog;
-        if at_once { catalog.submit_around(checks, ops) } else { catalog.submit(checks, ops) }
+        self.host.catalog.submit(checks, ops)
     }
 
     /// Asks whether the watched keys are as they were.
     pub(super) fn hold(self, watches: &Watches) -> Submitted {
-        self.submit_all(watches, Vec::new(), Vec::new(), (u64::MAX, false))
+        self.submit(watches.checks().collect(), Vec::new())
     }
 
     fn plan_all<'q>(self, queue: &'q Queue) -> Planned<'q> {
@@ -174,15 +171,7 @@ impl Planner<'_> {
         decider: Decider,
         args: Args<'q>,
     ) -> Piece {
-        let origins = self.origins(planned, &places);
-        let swapped = guard::swapped(&origins);
-        let rows = guard::rows_of(&origins);
-        planned.looked_at.extend(guard::checks(&origins, swapped, &rows));
-        let now_ms = database.now_ms();
-        let Some(rows) = planned.overlay.rows(&places, rows, &planned.ops, now_ms) else {
-            let text = "TOOLARGE the transaction writes and then reads the same keys too often; split it";
-            return Piece::Answered(Answer::error(text));
-        };
+        let rows = planned.reads.rows(&self.host.catalog, &places, &planned.ops, database.now_ms());
         match decider.decide(database, &places, args, &rows) {
             Err(answer) => Piece::Answered(answer),
             Ok((ops, finish)) => {
@@ -191,16 +180,6 @@ impl Planner<'_> {
                 Piece::Many(database.clone(), count, finish)
             }
         }
-    }
-
-    /// Where the rows of these places are at present, when databases have been exchanged ahead.
-    fn origins<'q>(self, planned: &mut Planned<'q>, places: &[TableKey<'q>]) -> Vec<TableKey<'q>> {
-        let origin = |(table, key): &TableKey<'q>| {
-            let home = planned.overlay.origin(table.id(), &planned.ops);
-            let moved = (home != table.id()).then(|| self.host.catalog.database_of(home)).flatten();
-            (moved.unwrap_or(table).clone(), key.clone())
-        };
-        places.iter().map(origin).collect()
     }
 }
 

@@ -197,3 +197,29 @@ fn a_transaction_sees_what_it_has_carried() {
                     $1\r\nb\r\n+OK\r\n+OK\r\n*1\r\n$1\r\nd\r\n";
     assert_eq!(client.say("EXEC"), expected);
 }
+
+#[test]
+fn twenty_thousand_lmove_in_one_transaction_all_succeed() {
+    const MOVES: usize = 20_000;
+    let mut client = Node::new().client();
+    let elements: Vec<String> = (0..MOVES).map(|number| number.to_string()).collect();
+    client.say(&format!("RPUSH from {}", elements.join(" ")));
+    client.say("MULTI");
+    for _ in 0..MOVES {
+        client.say("LMOVE from to LEFT RIGHT");
+    }
+    assert!(client.strings("EXEC") == elements);
+    assert!(client.strings("LRANGE to 0 -1") == elements);
+    assert_eq!(client.say("EXISTS from"), ":0\r\n");
+}
+
+#[test]
+fn a_move_in_a_transaction_sees_the_flushes_and_swaps_ahead_of_it() {
+    let mut client = Node::new().client();
+    let commands = "RPUSH a stored; MULTI; RPOPLPUSH a a; LPUSH a flushed; FLUSHDB; LPUSH a kept; SWAPDB 0 1; \
+                    RPUSH a other; SELECT 1; RPOPLPUSH a b; RPOPLPUSH a b; EXEC";
+    for command in commands.split(';') {
+        client.say(command);
+    }
+    assert_eq!(client.strings("LRANGE b 0 -1"), ["kept"]);
+}

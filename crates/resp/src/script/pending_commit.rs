@@ -1,0 +1,234 @@
+//! The commit that the commands of a workspace add up to. Each plan runs on an overlay, so that its reply is known at once.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use mnemon_store::{
+    Applied, Check, CommitResult, Expiry, Kind, Op, OpError, Outcome, Overlay, Row, TableId, TableOp, When,
+};
+use mnemon_table::{Catalog, Table, TableError};
+
+use super::workspace::NOT_ALLOWED;
+use crate::answer::Answer;
+use crate::command::{Decision, FinishMany, Plan, TableKey, Target};
+use crate::error_reply;
+use crate::protocol::Args;
+use crate::session::origin;
+
+const ELSEWHERE: Answer = Answer::error(
+    "CROSSSLOT a script can use keys of one partition only; keep them together with a {tag} in their names",
+);
+
+/// The reads and the operations so far.
+pub(super) struct PendingCommit {
+    overlay: Overlay,
+    ops: Vec<TableOp<'static>>,
+    /// When each database was last swapped, before its rows were read.
+    swapped: Vec<(TableId, u64)>,
+    now_ms: u64,
+}
+
+impl PendingCommit {
+    pub(super) fn new(now_ms: u64) -> Self {
+        Self { overlay: Overlay::default(), ops: Vec::new(), swapped: Vec::new(), now_ms }
+    }
+
+    pub(super) fn has_writes(&self) -> bool {
+        !self.ops.is_empty()
+    }
+
+    /// Commits if all rows are as they were read, and `further` holds.
+    pub(super) fn submit(
+        &mut self,
+        catalog: &Catalog,
+        further: Vec<Check<'_>>,
+    ) -> CommitResult<Result<Applied, TableError>> {
+        if self.ops.is_empty() && further.is_empty() && self.overlay.checks().count() < 2 {
+            // One row is of one state.
+            return CommitResult::Ready(Ok(Applied::default()));
+        }
+        self.overlay.release_rows();
+        let swapped = self.swapped.iter().map(|&(table, clock)| Check::Swapped { table, clock });
+        let checks = self.overlay.checks().chain(swapped).chain(further).collect();
+        catalog.submit(checks, std::mem::take(&mut self.ops)).applied()
+    }
+
+    /// The row under a key, which is read from `origin` unless the overlay knows it.
+    fn load(&mut self, origin: &Table, key: &[u8]) -> Result<Option<&Row>, Answer> {
+        let table = origin.id();
+        if self.overlay.row(table, key).is_none() {
+            if self.swapped.iter().all(|(known, _)| *known != table) {
+                self.swapped.push((table, origin.swapped()));
+            }
+            // Refused while the table is loading or damaged, and when other nodes have it.
+            let row = origin.row(key).map_err(|error| error_reply::of_table(&error))?;
+            self.overlay.load(table, key, row);
+        }
+        Ok(self.overlay.row(table, key).flatten())
+    }
+
+    /// How many rows a table has after the operations so far.
+    fn count(&self, origin: &Table) -> i64 {
+        let is_cleared = self.overlay.is_cleared(origin.id());
+        let mut count = if is_cleared { 0 } else { i64::try_from(origin.size()).unwrap_or(i64::MAX) };
+        for (entry, row) in self.overlay.writes().filter(|(entry, _)| entry.table == origin.id()) {
+            let was_there = match entry.seen {
+                _ if is_cleared => false,
+                Some(version) => version != 0,
+                None => origin.get(entry.key()).is_some(),
+            };
+            count += i64::from(row.is_some()) - i64::from(was_there);
+        }
+        count
+    }
+}
+
+/// Adds one command to a pending commit.
+pub(super) struct Executor<'w> {
+    pub(super) catalog: &'w Catalog,
+    /// The selected database.
+    pub(super) database: &'w Arc<Table>,
+    /// The partition to which keys are confined.
+    pub(super) partition: Option<&'w str>,
+    pub(super) commit: &'w mut PendingCommit,
+}
+
+impl Executor<'_> {
+    pub(super) fn run_plan(&mut self, plan: Plan<'_>, args: Args<'_>) -> Answer {
+        let home = self.database;
+        let table_of = |target| match target {
+            Target::Database => Cow::Borrowed(home),
+            Target::Table(table) => Cow::Owned(table),
+        };
+        match plan {
+            Plan::Answered(answer) => answer,
+            Plan::One(target, op, finish) => {
+                let table = table_of(target);
+                match self.apply(&table, op) {
+                    Ok(outcome) => finish(&table, args, outcome),
+                    Err(refusal) => refusal,
+                }
+            }
+            Plan::Many(target, ops, finish) => self.apply_all(&table_of(target), ops, args, finish),
+            Plan::Read(key, finish) => match self.row(home, key) {
+                Ok(row) => finish(row),
+                Err(refusal) => refusal,
+            },
+            Plan::Guarded(keys, decide) => {
+                let rows = keys.into_iter().map(|key| self.row(home, key)).collect::<Result<Vec<_>, _>>();
+                match rows {
+                    Ok(rows) => self.decided(decide(home, args, &rows), args),
+                    Err(refusal) => refusal,
+                }
+            }
+            Plan::Across(places, decide) => {
+                let row = |(table, key): &TableKey<'_>| self.row(table, key);
+                match places.iter().map(row).collect::<Result<Vec<_>, _>>() {
+                    Ok(rows) => self.decided(decide(&places, args, &rows), args),
+                    Err(refusal) => refusal,
+                }
+            }
+            Plan::Query(request) => {
+                let origin = origin(self.catalog, &self.commit.overlay, request.table());
+                if let Err(error) = origin.check_open() {
+                    return error_reply::of_table(&error);
+                }
+                request.answer_keys(origin, &self.commit.overlay).unwrap_or(NOT_ALLOWED)
+            }
+        }
+    }
+
+    fn decided(&mut self, decision: Decision<'_>, args: Args<'_>) -> Answer {
+        let home = self.database;
+        match decision {
+            Decision::Answered(answer) => answer,
+            Decision::Commit(ops, finish) => {
+                let table = home.id();
+                let ops = ops.into_iter().map(|op| TableOp { table, op }).collect();
+                self.apply_all(home, ops, args, finish)
+            }
+            Decision::CommitAcross(ops, finish) => self.apply_all(home, ops, args, finish),
+        }
+    }
+
+    fn apply_all(
+        &mut self,
+        home: &Arc<Table>,
+        ops: Vec<TableOp<'_>>,
+        args: Args<'_>,
+        finish: FinishMany,
+    ) -> Answer {
+        let mut outcomes = Vec::with_capacity(ops.len());
+        for TableOp { table, op } in ops {
+            let of = if table == home.id() { Some(home) } else { self.catalog.database_of(table) };
+            let Some(of) = of else { return NOT_ALLOWED };
+            match self.apply(of, op) {
+                Ok(outcome) => outcomes.push(outcome),
+                Err(refusal) => return refusal,
+            }
+        }
+        finish(home, args, &mut outcomes.into_iter())
+    }
+
+    /// Refuses a key of another partition.
+    fn check_partition(&self, key: &[u8]) -> Result<(), Answer> {
+        let Some(partition) = self.partition else { return Ok(()) };
+        let (database, _) = mnemon_table::partition_number(partition).ok_or(ELSEWHERE)?;
+        let of = self.catalog.partitioned(database).ok_or(ELSEWHERE)?;
+        let is_here = of.names().get(of.of_key(key)).is_some_and(|name| **name == *partition);
+        if is_here { Ok(()) } else { Err(ELSEWHERE) }
+    }
+
+    /// The row under a key as the commands so far have left it.
+    pub(super) fn row(&mut self, table: &Arc<Table>, key: &[u8]) -> Result<Option<Row>, Answer> {
+        self.check_partition(key)?;
+        let origin = origin(self.catalog, &self.commit.overlay, table);
+        Ok(self.commit.load(origin, key)?.cloned())
+    }
+
+    pub(super) fn apply(
+        &mut self,
+        table: &Arc<Table>,
+        op: Op<'_>,
+    ) -> Result<Result<Outcome, OpError>, Answer> {
+        let origin = origin(self.catalog, &self.commit.overlay, table);
+        let id = origin.id();
+        origin.check_open().map_err(|error| error_reply::of_table(&error))?;
+        let outcome = match &op {
+            Op::Get { key } => Ok(Outcome::Row(self.row(table, key)?)),
+            Op::Count => Ok(Outcome::Int(self.commit.count(origin))),
+            Op::Clear => {
+                let count = self.commit.count(origin);
+                self.commit.overlay.clear(id);
+                Ok(Outcome::Int(count))
+            }
+            Op::Swap { with } => {
+                self.commit.overlay.swap(table.id(), *with);
+                Ok(Outcome::Changed(true))
+            }
+            _ => {
+                let key = op.key().ok_or(NOT_ALLOWED)?;
+                self.check_partition(key)?;
+                if !replaces(&op) {
+                    self.commit.load(origin, key)?;
+                }
+                self.commit.overlay.apply(id, Kind::Set, &op, self.commit.now_ms)
+            }
+        };
+        if outcome.is_ok() && !op.is_read() {
+            self.commit.ops.push(TableOp { table: table.id(), op: op.into_owned() });
+        }
+        Ok(outcome)
+    }
+}
+
+/// Whether an operation does not care what was there.
+fn replaces(op: &Op<'_>) -> bool {
+    match op {
+        Op::Put { when, over_bytes_only, expiry, .. } => {
+            *when == When::Always && !over_bytes_only && *expiry != Expiry::Keep
+        }
+        Op::PutCollection { expiry, .. } => *expiry != Expiry::Keep,
+        _ => false,
+    }
+}

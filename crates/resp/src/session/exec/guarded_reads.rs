@@ -1,0 +1,85 @@
+//! The rows that the guarded commands of a transaction read, as the operations ahead of them leave them.
+//!
+//! An operation reaches the overlay at most once, and only when a later command reads its key. So planning takes linear time, and
+//! keys that are only written cause no conflicts.
+
+use std::collections::HashMap;
+
+use mnemon_store::{Check, Kind, Op, Overlay, Row, TableId, TableOp};
+use mnemon_table::Catalog;
+
+use crate::command::TableKey;
+use crate::session::guard;
+
+#[derive(Default)]
+pub(super) struct GuardedReads<'q> {
+    overlay: Overlay,
+    /// The positions of the operations that the overlay lacks, by origin and key.
+    deferred: HashMap<TableId, HashMap<Box<[u8]>, Vec<usize>>>,
+    /// How many operations are applied or deferred.
+    taken: usize,
+    checks: Vec<Check<'q>>,
+}
+
+impl<'q> GuardedReads<'q> {
+    /// The rows under these keys after `ops`, which are all operations of the transaction so far.
+    pub(super) fn rows(
+        &mut self,
+        catalog: &Catalog,
+        keys: &[TableKey<'q>],
+        ops: &[TableOp<'_>],
+        now_ms: u64,
+    ) -> Vec<Option<Row>> {
+        self.take_new(ops);
+        self.load(catalog, keys);
+        let row = |(table, key): &TableKey<'q>| {
+            let origin = self.overlay.origin(table.id());
+            let deferred = self.deferred.get_mut(&origin).and_then(|keys| keys.remove(&**key));
+            for TableOp { op, .. } in deferred.into_iter().flatten().filter_map(|position| ops.get(position))
+            {
+                // The reply is made from the outcome in the commit.
+                drop(self.overlay.apply(origin, Kind::Set, op, now_ms));
+            }
+            self.overlay.row(origin, key).flatten().filter(|row| !row.is_expired(now_ms)).cloned()
+        };
+        keys.iter().map(row).collect()
+    }
+
+    /// The conditions under which those rows were right.
+    pub(super) fn into_checks(self) -> Vec<Check<'q>> {
+        self.checks
+    }
+
+    fn take_new(&mut self, ops: &[TableOp<'_>]) {
+        for (position, TableOp { table, op }) in ops.iter().enumerate().skip(self.taken) {
+            let origin = self.overlay.origin(*table);
+            match (op, op.key()) {
+                (Op::Swap { with }, _) => self.overlay.swap(*table, *with),
+                (Op::Clear, _) => {
+                    self.overlay.clear(origin);
+                    self.deferred.remove(&origin);
+                }
+                (_, Some(key)) if !op.is_read() => {
+                    self.deferred.entry(origin).or_default().entry(key.into()).or_default().push(position);
+                }
+                _ => {}
+            }
+        }
+        self.taken = ops.len();
+    }
+
+    /// Reads the stored rows that the overlay lacks.
+    fn load(&mut self, catalog: &Catalog, keys: &[TableKey<'q>]) {
+        let missing = |(table, key): &TableKey<'q>| {
+            let origin = guard::origin(catalog, &self.overlay, table);
+            self.overlay.row(origin.id(), key).is_none().then(|| (origin.clone(), key.clone()))
+        };
+        let missing: Vec<_> = keys.iter().filter_map(missing).collect();
+        let swapped = guard::swapped(&missing);
+        let rows = guard::rows_of(&missing);
+        self.checks.extend(guard::checks(&missing, swapped, &rows));
+        for ((table, key), row) in missing.iter().zip(rows) {
+            self.overlay.load(table.id(), key, row);
+        }
+    }
+}

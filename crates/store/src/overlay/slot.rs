@@ -1,0 +1,72 @@
+//! A row of an overlay while an operation is applied to it: no lock, index, counter or subscriber depends on it.
+
+use std::sync::Arc;
+
+use crate::collection::Collection;
+use crate::event::{Cause, FieldChange};
+use crate::kind::Kind;
+use crate::row::Row;
+use crate::row_slot::RowSlot;
+
+pub(super) struct OverlaySlot<'k> {
+    pub(super) key: &'k [u8],
+    pub(super) kind: Kind,
+    pub(super) now_ms: u64,
+    pub(super) row: Option<Row>,
+}
+
+impl RowSlot for OverlaySlot<'_> {
+    fn key(&self) -> &[u8] {
+        self.key
+    }
+
+    fn kind(&self) -> Kind {
+        self.kind
+    }
+
+    /// Only a commit gives a row a version.
+    fn version(&self) -> u64 {
+        0
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+
+    fn row(&self) -> Option<&Row> {
+        self.row.as_ref()
+    }
+
+    /// A row that is shared with its table refuses the change by itself.
+    fn row_in_place(&mut self) -> Option<&mut Row> {
+        self.row.as_mut().filter(|row| !row.is_expired(self.now_ms))
+    }
+
+    fn put(&mut self, row: Row) -> Option<Row> {
+        self.row.replace(row)
+    }
+
+    fn remove(&mut self, _: Cause) -> Option<Row> {
+        self.row.take()
+    }
+
+    fn expire(&mut self) {
+        self.row.take_if(|row| row.is_expired(self.now_ms));
+    }
+
+    fn change_collection<R>(
+        &mut self,
+        empty: impl FnOnce() -> Collection,
+        change: impl FnOnce(&mut Collection) -> R,
+        _: impl FnOnce() -> Vec<FieldChange>,
+    ) -> R {
+        let expires_at = self.row().and_then(Row::expires_at);
+        let mut collection =
+            self.row.take().and_then(Row::into_collection).unwrap_or_else(|| Arc::new(empty()));
+        let result = change(Arc::make_mut(&mut collection));
+        if !collection.is_empty() {
+            self.row = Some(Row::collection(self.version(), expires_at, self.key, collection));
+        }
+        result
+    }
+}

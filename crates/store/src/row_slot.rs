@@ -1,0 +1,109 @@
+//! The place of one key, as an operation sees it.
+//!
+//! Operations are written once against [`RowSlot`]. They run on a locked row of a table (`row_guard.rs`) and on a private row of
+//! an overlay (`overlay/slot.rs`). The provided methods suit a row that nothing else depends on.
+
+use crate::collection::Collection;
+use crate::event::{Cause, FieldChange};
+use crate::kind::Kind;
+use crate::op::{Expiry, Op};
+use crate::row::Row;
+
+/// The row under one key, or its absence, open for changes.
+pub(crate) trait RowSlot {
+    fn key(&self) -> &[u8];
+
+    /// The kind of the table.
+    fn kind(&self) -> Kind;
+
+    /// The version that written rows get.
+    fn version(&self) -> u64;
+
+    fn now_ms(&self) -> u64;
+
+    /// The row, even if it has expired.
+    fn row(&self) -> Option<&Row>;
+
+    /// The row, if its bytes may be changed in place.
+    fn row_in_place(&mut self) -> Option<&mut Row>;
+
+    /// Writes a row and returns the one that it replaces.
+    fn put(&mut self, row: Row) -> Option<Row>;
+
+    fn remove(&mut self, cause: Cause) -> Option<Row>;
+
+    /// Deletes the row if it has expired, so that what follows sees only live rows.
+    fn expire(&mut self);
+
+    /// Changes the row's collection, or a new one made by `empty`. A collection that ends up empty takes the row
+    /// along. `fields` says what subscribers of a hash are told.
+    fn change_collection<R>(
+        &mut self,
+        empty: impl FnOnce() -> Collection,
+        change: impl FnOnce(&mut Collection) -> R,
+        fields: impl FnOnce() -> Vec<FieldChange>,
+    ) -> R;
+
+    /// Changes the row's collection without building a new row, if it `is_wanted` and that is possible; else returns `change`.
+    fn change_in_place<R, F>(
+        &mut self,
+        _is_wanted: impl FnOnce(&Collection) -> bool,
+        change: F,
+    ) -> Result<R, F>
+    where
+        F: FnOnce(&mut Collection) -> R,
+    {
+        Err(change)
+    }
+
+    /// Whether a write may replace the row without looking at it.
+    fn is_plain_set(&self) -> bool {
+        self.kind() != Kind::Bag
+    }
+
+    /// Whether changes are reported.
+    fn is_subscribed(&self) -> bool {
+        false
+    }
+
+    /// The expiry of the row to be written.
+    fn expiry(&self, wanted: Expiry) -> Option<u64> {
+        match wanted {
+            Expiry::Never => None,
+            Expiry::At(at_ms) => Some(at_ms),
+            Expiry::Keep => self.row().and_then(Row::expires_at),
+        }
+    }
+
+    /// Changes the bytes of the row's value, which stays as long as it is, where that can be done in place. `false`, and
+    /// nothing is done, where it cannot: then the caller writes the whole value.
+    fn alter_bytes(&mut self, change: impl FnOnce(&mut [u8])) -> bool {
+        let version = self.version();
+        self.row_in_place().is_some_and(|row| row.alter(version, change))
+    }
+
+    /// Writes a value of plain bytes.
+    fn put_bytes(&mut self, body: &[u8], expires_at: Option<u64>) {
+        self.replace_bytes(body, expires_at);
+    }
+
+    /// Writes a value of plain bytes and returns the row that it replaces.
+    fn replace_bytes(&mut self, body: &[u8], expires_at: Option<u64>) -> Option<Row> {
+        self.put(Row::bytes(self.version(), expires_at, self.key(), body))
+    }
+
+    /// Frees a row that was replaced.
+    fn free(&mut self, _old: Option<Row>) {}
+
+    /// Tells the eviction policy of a read.
+    fn note_use(&self, _row: &Row) {}
+
+    /// Ends the leases on the key that this operation invalidates.
+    fn end_leases(&mut self, _op: &Op<'_>) {}
+
+    /// Wakes the first client that waits for elements under the key.
+    fn wake_one(&self) {}
+
+    /// Wakes all of them.
+    fn wake_all(&self) {}
+}
