@@ -1,14 +1,10 @@
 //! Applying operations to rows. Deterministic: the same rows, operation, version and time give the same rows.
 
-mod elements;
-mod hash;
-mod list;
+pub(crate) mod elements;
 mod record;
-mod set;
-mod sorted_set;
-mod stream;
 mod string;
 
+use crate::collection::{hash, list, set, sorted_set, stream};
 use crate::event::Cause;
 use crate::op::{ExpireWhen, Op, OpError, Outcome, When};
 use crate::row::Row;
@@ -45,19 +41,19 @@ pub(crate) fn apply(slot: &mut impl RowSlot, op: &Op<'_>) -> Result<Outcome, OpE
         Op::Increment { by, .. } => string::increment(slot, *by).map(Outcome::Int),
         Op::IncrementFloat { by, .. } => string::increment_float(slot, by).map(Outcome::Text),
         Op::Append { tail, .. } => string::append(slot, tail).map(Outcome::Int),
-        Op::FieldPut { fields, when, .. } => hash::put(slot, fields, *when).map(Outcome::Int),
-        Op::FieldDelete { fields, .. } => hash::delete(slot, fields).map(Outcome::Int),
-        Op::FieldIncrement { field, by, .. } => hash::increment(slot, field, *by).map(Outcome::Int),
+        Op::FieldPut { fields, when, .. } => hash::apply::put(slot, fields, *when).map(Outcome::Int),
+        Op::FieldDelete { fields, .. } => hash::apply::delete(slot, fields).map(Outcome::Int),
+        Op::FieldIncrement { field, by, .. } => hash::apply::increment(slot, field, *by).map(Outcome::Int),
         Op::FieldIncrementFloat { field, by, .. } => {
-            hash::increment_float(slot, field, by).map(Outcome::Text)
+            hash::apply::increment_float(slot, field, by).map(Outcome::Text)
         }
         Op::SetRange { offset, part, .. } => string::set_range(slot, *offset, part).map(Outcome::Int),
         Op::Bits { steps, .. } => string::bits(slot, steps).map(Outcome::Integers),
         Op::PutCollection { collection, expiry, .. } => Ok(record::put_collection(slot, collection, *expiry)),
-        Op::ChangeList { step, .. } => list::change(slot, step),
-        Op::ChangeSet { step, .. } => set::change(slot, step),
-        Op::ChangeSortedSet { step, .. } => sorted_set::change(slot, step),
-        Op::ChangeStream { step, .. } => stream::change(slot, step),
+        Op::ChangeList { step, .. } => list::apply::change(slot, step),
+        Op::ChangeSet { step, .. } => set::apply::change(slot, step),
+        Op::ChangeSortedSet { step, .. } => sorted_set::apply::change(slot, step),
+        Op::ChangeStream { step, .. } => stream::apply::change(slot, step),
         // Answered above, and by the commit itself.
         Op::Get { .. } | Op::Clear | Op::Count | Op::Swap { .. } => Ok(Outcome::Int(0)),
     }

@@ -229,13 +229,8 @@ fn strictest(known: Option<Durability>, own: Durability) -> Durability {
 pub(crate) fn purpose_of<'o, 'a: 'o>(ops: impl IntoIterator<Item = &'o Op<'a>>) -> Purpose {
     let purpose = |op: &Op<'_>| match op {
         Op::Clear => Purpose::Clear,
-        Op::Delete { cause: Cause::Delete, .. } | Op::DeleteObject { .. } | Op::FieldDelete { .. } => {
-            Purpose::Delete
-        }
-        Op::ChangeList { step, .. } if step.only_removes() => Purpose::Delete,
-        Op::ChangeSet { step, .. } if step.only_removes() => Purpose::Delete,
-        Op::ChangeSortedSet { step, .. } if step.only_removes() => Purpose::Delete,
-        Op::ChangeStream { step, .. } if step.only_removes() => Purpose::Delete,
+        Op::Delete { cause: Cause::Delete, .. } => Purpose::Delete,
+        _ if op.only_removes() => Purpose::Delete,
         _ => Purpose::Write,
     };
     ops.into_iter().map(purpose).min().unwrap_or_default()

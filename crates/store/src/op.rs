@@ -5,8 +5,6 @@
 //! is computed before and written down here.
 
 mod owned;
-mod step;
-mod stream;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -19,8 +17,11 @@ use crate::encoding;
 use crate::event::{Cause, TableId};
 use crate::row::Row;
 
-pub use step::{ListStep, ScoreWhen, Scores, SetStep, SortedSetStep};
-pub use stream::{GroupStep, NewId, StreamStep};
+pub use crate::collection::list::step::ListStep;
+pub use crate::collection::set::step::SetStep;
+pub use crate::collection::sorted_set::step::{ScoreWhen, Scores, SortedSetStep};
+pub use crate::collection::stream::step::{GroupStep, NewId, StreamStep};
+pub(crate) use owned::{own, own_all};
 
 /// Bytes that an operation carries: borrowed from a request, or owned when they had to be computed.
 pub type Bytes<'a> = Cow<'a, [u8]>;
@@ -65,7 +66,7 @@ pub enum ExpireWhen {
 /// Fields of a hash with their values.
 pub type Fields<'a> = Vec<(Bytes<'a>, Bytes<'a>)>;
 
-/// One step of a commit.
+/// One step of a commit. The position of a variant is its tag in the log, so new ones go last.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Op<'a> {
@@ -232,7 +233,7 @@ pub enum Op<'a> {
         #[serde(borrow, with = "serde_bytes")]
         key: Bytes<'a>,
         /// The collection.
-        #[serde(with = "crate::collection::image")]
+        #[serde(with = "crate::collection::formats")]
         collection: Arc<Collection>,
         /// The row's expiry from now on.
         expiry: Expiry,
@@ -333,6 +334,18 @@ impl Op<'_> {
     #[must_use]
     pub fn other_table(&self) -> Option<TableId> {
         if let Self::Swap { with } = self { Some(*with) } else { None }
+    }
+
+    /// Whether the operation can only remove elements from a value.
+    pub(crate) fn only_removes(&self) -> bool {
+        match self {
+            Self::DeleteObject { .. } | Self::FieldDelete { .. } => true,
+            Self::ChangeList { step, .. } => step.only_removes(),
+            Self::ChangeSet { step, .. } => step.only_removes(),
+            Self::ChangeSortedSet { step, .. } => step.only_removes(),
+            Self::ChangeStream { step, .. } => step.only_removes(),
+            _ => false,
+        }
     }
 
     /// Whether the operation changes nothing.

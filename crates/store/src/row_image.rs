@@ -23,7 +23,7 @@ struct RowImage<'a> {
 #[derive(Serialize, Deserialize)]
 enum ValueImage<'a> {
     Bytes(#[serde(borrow, with = "serde_bytes")] &'a [u8]),
-    Collection(#[serde(with = "crate::collection::image")] Arc<Collection>),
+    Collection(#[serde(with = "crate::collection::formats")] Arc<Collection>),
 }
 
 /// Appends a row's bytes to a buffer.

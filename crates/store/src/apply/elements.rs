@@ -7,7 +7,7 @@ use crate::row::{Row, Value};
 use crate::row_slot::RowSlot;
 
 /// The collection, if there is one.
-pub(super) fn present<T: CollectionType>(slot: &impl RowSlot) -> Result<Option<&T>, OpError> {
+pub(crate) fn present<T: CollectionType>(slot: &impl RowSlot) -> Result<Option<&T>, OpError> {
     match slot.row().map(Row::value) {
         None => Ok(None),
         Some(Value::Collection(collection)) => T::of(collection).ok_or(OpError::WrongType).map(Some),
@@ -16,12 +16,12 @@ pub(super) fn present<T: CollectionType>(slot: &impl RowSlot) -> Result<Option<&
 }
 
 /// How many elements there are, or were changed.
-pub(super) fn number(count: usize) -> Outcome {
+pub(crate) fn number(count: usize) -> Outcome {
     Outcome::Int(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
 /// Changes the collection, or a new one; call it only when `present` is no error.
-pub(super) fn change<T: CollectionType, R: Default>(
+pub(crate) fn change<T: CollectionType, R: Default>(
     slot: &mut impl RowSlot,
     change: impl FnOnce(&mut T) -> R,
 ) -> R {
@@ -29,7 +29,7 @@ pub(super) fn change<T: CollectionType, R: Default>(
 }
 
 /// The same where subscribers are told of fields.
-pub(super) fn change_told<T: CollectionType, R: Default>(
+pub(crate) fn change_told<T: CollectionType, R: Default>(
     slot: &mut impl RowSlot,
     change: impl FnOnce(&mut T) -> R,
     fields: impl FnOnce() -> Vec<FieldChange>,

@@ -1,5 +1,7 @@
 //! The objects under one key of a `bag`: records that are not equal, in order of their insertion, as ETS keeps them.
 
+mod formats;
+
 use imbl::OrdMap;
 use smallvec::SmallVec;
 use triomphe::ThinArc;

@@ -3,6 +3,8 @@
 //! Up to [`SMALL_FIELDS`] fields stand in one page in order of insertion, as Redis's listpacks do; a larger hash
 //! becomes a persistent trie of pages, ordered by the fields' hashes.
 
+pub(crate) mod apply;
+mod formats;
 mod walk;
 
 use crate::collection::pages::page::Page;

@@ -1,5 +1,9 @@
 //! A list: elements in the order in which they were put, as Redis's lists.
 
+pub(crate) mod apply;
+mod formats;
+pub(crate) mod step;
+
 use std::fmt;
 use std::ops::Range;
 

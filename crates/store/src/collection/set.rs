@@ -1,5 +1,9 @@
 //! A set: members without order, each once, as Redis's sets.
 
+pub(crate) mod apply;
+mod formats;
+pub(crate) mod step;
+
 use super::Hash;
 
 /// Members without order. Kept as the fields of a hash that have no values.

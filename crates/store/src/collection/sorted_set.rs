@@ -3,6 +3,10 @@
 //! The members stand in a [`Sequence`], each behind its score in a form whose bytes sort as scores do; so a rank is a position.
 //! With more than a few there is also a hash that knows each member's score.
 
+pub(crate) mod apply;
+mod formats;
+pub(crate) mod step;
+
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};

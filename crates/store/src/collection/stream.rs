@@ -1,6 +1,9 @@
 //! A stream: entries by the time at which they were added, and groups of consumers that share them, as Redis's streams.
 
+pub(crate) mod apply;
+mod formats;
 mod group;
+pub(crate) mod step;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

@@ -6,6 +6,7 @@ mod clock;
 mod concurrency;
 mod elements;
 mod exchange;
+mod formats;
 mod large;
 mod machine;
 mod model;

@@ -1,6 +1,6 @@
-//! Sorted sets of `db0`…`db15`.
+//! What operations do to sorted sets of `db0`…`db15`.
 
-use super::elements::{change as change_elements, number, present};
+use crate::apply::elements::{change as change_elements, number, present};
 use crate::apply::holds;
 use crate::collection::{End, SortedSet};
 use crate::op::{OpError, Outcome, ScoreWhen, Scores, SortedSetStep, When};
@@ -16,7 +16,7 @@ fn is_wanted(new: f64, old: Option<f64>, when: When, score: ScoreWhen) -> bool {
     holds(when, old.is_some()) && old.is_none_or(is_better)
 }
 
-pub(super) fn change(slot: &mut impl RowSlot, step: &SortedSetStep<'_>) -> Result<Outcome, OpError> {
+pub(crate) fn change(slot: &mut impl RowSlot, step: &SortedSetStep<'_>) -> Result<Outcome, OpError> {
     let set: Option<&SortedSet> = present(slot)?;
     match step {
         SortedSetStep::Add { members, when, score } => Ok(add(slot, members, *when, *score)),

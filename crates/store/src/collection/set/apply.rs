@@ -1,11 +1,11 @@
-//! Sets of `db0`…`db15`.
+//! What operations do to sets of `db0`…`db15`.
 
-use super::elements::{change as change_elements, present};
+use crate::apply::elements::{change as change_elements, present};
 use crate::collection::Set;
 use crate::op::{OpError, Outcome, SetStep};
 use crate::row_slot::RowSlot;
 
-pub(super) fn change(slot: &mut impl RowSlot, step: &SetStep<'_>) -> Result<Outcome, OpError> {
+pub(crate) fn change(slot: &mut impl RowSlot, step: &SetStep<'_>) -> Result<Outcome, OpError> {
     let set: Option<&Set> = present(slot)?;
     let has = |member: &[u8]| set.is_some_and(|set| set.contains(member));
     match step {

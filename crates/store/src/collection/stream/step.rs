@@ -1,10 +1,10 @@
-//! Changes of streams, as operations carry them.
+//! Changes of streams, as operations carry them. The position of a variant is its tag in the log.
 
 use serde::{Deserialize, Serialize};
 
-use super::{Bytes, When};
-use crate::collection::{Claim, StreamFacts, StreamId, StreamTrim};
+use super::{Claim, StreamFacts, StreamId, StreamTrim};
 use crate::encoding;
+use crate::op::{Bytes, When, own, own_all};
 
 /// The name of a new entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,6 +118,40 @@ impl StreamStep<'_> {
                 matches!(step, GroupStep::Destroy | GroupStep::RemoveConsumer(_) | GroupStep::Acknowledge(_))
             }
             _ => false,
+        }
+    }
+
+    pub(crate) fn into_owned(self) -> StreamStep<'static> {
+        match self {
+            Self::Add { id, fields, trim, when } => {
+                StreamStep::Add { id, fields: own_all(fields), trim, when }
+            }
+            Self::Delete(ids) => StreamStep::Delete(ids),
+            Self::Trim(trim) => StreamStep::Trim(trim),
+            Self::SetFacts(facts) => StreamStep::SetFacts(facts),
+            Self::Group { name, step } => StreamStep::Group { name: own(name), step: step.into_owned() },
+        }
+    }
+}
+
+impl GroupStep<'_> {
+    fn into_owned(self) -> GroupStep<'static> {
+        match self {
+            Self::Create { last, with_stream } => GroupStep::Create { last, with_stream },
+            Self::SetLast(last) => GroupStep::SetLast(last),
+            Self::Destroy => GroupStep::Destroy,
+            Self::AddConsumer(consumer) => GroupStep::AddConsumer(own(consumer)),
+            Self::RemoveConsumer(consumer) => GroupStep::RemoveConsumer(own(consumer)),
+            Self::Read { consumer, behind, count, acknowledged } => {
+                GroupStep::Read { consumer: own(consumer), behind, count, acknowledged }
+            }
+            Self::Acknowledge(ids) => GroupStep::Acknowledge(ids),
+            Self::Claim { consumer, ids, claim, last } => {
+                GroupStep::Claim { consumer: own(consumer), ids, claim, last }
+            }
+            Self::ClaimAny { consumer, from, count, claim } => {
+                GroupStep::ClaimAny { consumer: own(consumer), from, count, claim }
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Hashes of `db0`…`db15`, field by field.
+//! What operations do to hashes of `db0`…`db15`, field by field.
 
 use crate::apply::{elements, holds};
 use crate::collection::{Collection, Hash};
@@ -20,7 +20,7 @@ fn change<R: Default>(
     elements::change_told(slot, change, fields)
 }
 
-pub(super) fn put(
+pub(crate) fn put(
     slot: &mut impl RowSlot,
     fields: &[(Bytes<'_>, Bytes<'_>)],
     when: When,
@@ -58,7 +58,7 @@ fn put_in_place(slot: &mut impl RowSlot, fields: &[(Bytes<'_>, Bytes<'_>)]) -> O
     slot.change_in_place(|collection| matches!(collection, Collection::Hash(_)), put).ok()
 }
 
-pub(super) fn delete(slot: &mut impl RowSlot, fields: &[Bytes<'_>]) -> Result<i64, OpError> {
+pub(crate) fn delete(slot: &mut impl RowSlot, fields: &[Bytes<'_>]) -> Result<i64, OpError> {
     let Some(present) = hash(slot)? else { return Ok(0) };
     if fields.iter().all(|field| present.get(field).is_none()) {
         return Ok(0);
@@ -80,7 +80,7 @@ fn set(slot: &mut impl RowSlot, field: &[u8], value: &str) {
     );
 }
 
-pub(super) fn increment(slot: &mut impl RowSlot, field: &[u8], by: i64) -> Result<i64, OpError> {
+pub(crate) fn increment(slot: &mut impl RowSlot, field: &[u8], by: i64) -> Result<i64, OpError> {
     let present = match hash(slot)?.and_then(|hash| hash.get(field)) {
         None => 0,
         Some(value) => decimal::parse_integer(value).ok_or(OpError::NotAnInteger)?,
@@ -90,7 +90,7 @@ pub(super) fn increment(slot: &mut impl RowSlot, field: &[u8], by: i64) -> Resul
     Ok(sum)
 }
 
-pub(super) fn increment_float(slot: &mut impl RowSlot, field: &[u8], by: &[u8]) -> Result<String, OpError> {
+pub(crate) fn increment_float(slot: &mut impl RowSlot, field: &[u8], by: &[u8]) -> Result<String, OpError> {
     let present = hash(slot)?.and_then(|hash| hash.get(field)).unwrap_or(b"0");
     let sum = decimal::add(present, by)?;
     set(slot, field, &sum);

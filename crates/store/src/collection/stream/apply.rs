@@ -1,8 +1,8 @@
-//! Streams of `db0`…`db15`.
+//! What operations do to streams of `db0`…`db15`.
 
 use std::sync::Arc;
 
-use super::elements::{change as change_elements, number, present};
+use crate::apply::elements::{change as change_elements, number, present};
 use crate::apply::holds;
 use crate::collection::{Claim, Group, Stream, StreamId};
 use crate::op::{Entries, Entry, GroupStep, NewId, OpError, Outcome, StreamStep};
@@ -24,7 +24,7 @@ fn named(id: NewId, last: StreamId, now_ms: u64) -> Result<StreamId, OpError> {
     if id > last { Ok(id) } else { Err(OpError::IdTooLow) }
 }
 
-pub(super) fn change(slot: &mut impl RowSlot, step: &StreamStep<'_>) -> Result<Outcome, OpError> {
+pub(crate) fn change(slot: &mut impl RowSlot, step: &StreamStep<'_>) -> Result<Outcome, OpError> {
     let now_ms = slot.now_ms();
     let stream: Option<&Stream> = present(slot)?;
     Ok(match step {

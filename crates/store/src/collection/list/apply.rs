@@ -1,12 +1,12 @@
-//! Lists of `db0`…`db15`.
+//! What operations do to lists of `db0`…`db15`.
 
-use super::elements::{change as change_elements, number, present};
+use crate::apply::elements::{change as change_elements, number, present};
 use crate::apply::holds;
 use crate::collection::List;
 use crate::op::{ListStep, OpError, Outcome};
 use crate::row_slot::RowSlot;
 
-pub(super) fn change(slot: &mut impl RowSlot, step: &ListStep<'_>) -> Result<Outcome, OpError> {
+pub(crate) fn change(slot: &mut impl RowSlot, step: &ListStep<'_>) -> Result<Outcome, OpError> {
     let list: Option<&List> = present(slot)?;
     Ok(match step {
         ListStep::Push { end, elements, when } => {

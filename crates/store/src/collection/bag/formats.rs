@@ -1,0 +1,41 @@
+//! A bag in files. It has no text form of its own: an export writes each object as a record.
+
+use mnemon_term::Term;
+use serde::{Deserialize, Serialize};
+
+use super::Bag;
+use crate::collection::formats::Formats;
+use crate::encoding;
+use crate::op::Bytes;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Image<'a> {
+    #[serde(borrow, serialize_with = "encoding::list")]
+    objects: Vec<Bytes<'a>>,
+}
+
+impl Formats for Bag {
+    const NAME: &'static str = "bag";
+
+    type Image<'a> = Image<'a>;
+
+    fn to_image(&self) -> Image<'_> {
+        Image { objects: self.iter().map(Bytes::Borrowed).collect() }
+    }
+
+    fn from_image(image: Image<'_>) -> Self {
+        let mut bag = Self::default();
+        for object in &image.objects {
+            bag.insert(object);
+        }
+        bag
+    }
+
+    fn to_term(&self) -> Term {
+        Term::nil()
+    }
+
+    fn from_term(_: &Term) -> Option<Self> {
+        None
+    }
+}

@@ -1,0 +1,70 @@
+//! The forms in which a collection leaves the engine: an image for logs, checkpoints and backups, and a term for exports as text.
+//!
+//! An image says whether the structure is in its large form: that decides the order in which readers meet the elements, and every
+//! copy must give the same.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use mnemon_term::Term;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::{Collection, Image};
+
+/// The forms of one type.
+pub(super) trait Formats: Sized {
+    /// The name in the reply to `TYPE`, and in exports.
+    const NAME: &'static str;
+
+    /// The order of its fields is part of the file formats.
+    type Image<'a>;
+
+    fn to_image(&self) -> Self::Image<'_>;
+
+    fn from_image(image: Self::Image<'_>) -> Self;
+
+    fn to_term(&self) -> Term;
+
+    /// `None` if the term is malformed or of another type.
+    fn from_term(term: &Term) -> Option<Self>;
+}
+
+pub(crate) fn serialize<S: Serializer>(collection: &Arc<Collection>, to: S) -> Result<S::Ok, S::Error> {
+    collection.to_image().serialize(to)
+}
+
+pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<Collection>, D::Error> {
+    Image::deserialize(from).map(Collection::from_image).map(Arc::new)
+}
+
+/// The bytes of a key, string or element in an import. An integer stands for its digits, as in Redis.
+#[must_use]
+pub fn bytes_of_term(term: &Term) -> Option<Cow<'_, [u8]>> {
+    match term {
+        Term::Binary(bytes) => Some(bytes.into()),
+        Term::Int(number) => Some(number.to_string().into_bytes().into()),
+        _ => None,
+    }
+}
+
+pub(super) fn bytes_of_terms(terms: &[Term]) -> Option<Vec<Cow<'_, [u8]>>> {
+    terms.iter().map(bytes_of_term).collect()
+}
+
+pub(super) fn binary(bytes: &[u8]) -> Term {
+    Term::Binary(bytes.to_vec())
+}
+
+/// The tuple `{name, [element, …]}`.
+pub(super) fn tagged(name: &'static str, elements: impl Iterator<Item = Term>) -> Term {
+    Term::tuple([Term::atom(name), Term::list(elements)])
+}
+
+/// The elements of such a tuple.
+pub(super) fn untagged<'t>(name: &str, term: &'t Term) -> Option<&'t [Term]> {
+    let Term::Tuple(parts) = term else { return None };
+    match &**parts {
+        [Term::Atom(tag), Term::List(elements)] if tag.as_str() == name => Some(elements),
+        _ => None,
+    }
+}

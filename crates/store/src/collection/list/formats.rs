@@ -1,0 +1,39 @@
+//! A list in files. As text it is `{list, [element, …]}`; an import also takes a plain array.
+
+use mnemon_term::Term;
+use serde::{Deserialize, Serialize};
+
+use super::List;
+use crate::collection::formats::{Formats, binary, bytes_of_terms, tagged, untagged};
+use crate::encoding;
+use crate::op::Bytes;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Image<'a> {
+    #[serde(borrow, serialize_with = "encoding::list")]
+    elements: Vec<Bytes<'a>>,
+}
+
+impl Formats for List {
+    const NAME: &'static str = "list";
+
+    type Image<'a> = Image<'a>;
+
+    fn to_image(&self) -> Image<'_> {
+        Image { elements: self.iter().map(Bytes::Borrowed).collect() }
+    }
+
+    fn from_image(image: Image<'_>) -> Self {
+        image.elements.iter().map(|element| &**element).collect()
+    }
+
+    fn to_term(&self) -> Term {
+        tagged(Self::NAME, self.iter().map(binary))
+    }
+
+    fn from_term(term: &Term) -> Option<Self> {
+        let elements =
+            if let Term::List(elements) = term { &**elements } else { untagged(Self::NAME, term)? };
+        Some(Self::from_image(Image { elements: bytes_of_terms(elements)? }))
+    }
+}

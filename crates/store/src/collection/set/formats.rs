@@ -1,0 +1,45 @@
+//! A set in files. As text it is `{set, [member, …]}`.
+
+use mnemon_term::Term;
+use serde::{Deserialize, Serialize};
+
+use super::Set;
+use crate::collection::formats::{Formats, binary, bytes_of_terms, tagged, untagged};
+use crate::encoding;
+use crate::op::Bytes;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Image<'a> {
+    large: bool,
+    #[serde(borrow, serialize_with = "encoding::list")]
+    members: Vec<Bytes<'a>>,
+}
+
+impl Formats for Set {
+    const NAME: &'static str = "set";
+
+    type Image<'a> = Image<'a>;
+
+    fn to_image(&self) -> Image<'_> {
+        Image { large: self.as_fields().is_large(), members: self.iter().map(Bytes::Borrowed).collect() }
+    }
+
+    fn from_image(image: Image<'_>) -> Self {
+        let mut set = Self::default();
+        if image.large {
+            set.enlarge();
+        }
+        for member in &image.members {
+            set.insert(member);
+        }
+        set
+    }
+
+    fn to_term(&self) -> Term {
+        tagged(Self::NAME, self.iter().map(binary))
+    }
+
+    fn from_term(term: &Term) -> Option<Self> {
+        Some(bytes_of_terms(untagged(Self::NAME, term)?)?.iter().map(|member| &**member).collect())
+    }
+}

@@ -1,0 +1,68 @@
+//! A sorted set in files. As text it is `{zset, [[member, score], …]}`.
+
+use mnemon_term::Term;
+use serde::{Deserialize, Serialize};
+
+use super::SortedSet;
+use crate::collection::formats::{Formats, binary, bytes_of_term, tagged, untagged};
+use crate::encoding;
+use crate::op::Scores;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Image<'a> {
+    large: bool,
+    #[serde(borrow, serialize_with = "encoding::scores")]
+    members: Scores<'a>,
+}
+
+impl Formats for SortedSet {
+    const NAME: &'static str = "zset";
+
+    type Image<'a> = Image<'a>;
+
+    fn to_image(&self) -> Image<'_> {
+        let members = self.iter().map(|(member, score)| (score, member.into()));
+        Image { large: self.is_large(), members: members.collect() }
+    }
+
+    fn from_image(image: Image<'_>) -> Self {
+        let mut set = Self::default();
+        if image.large {
+            set.enlarge();
+        }
+        for (score, member) in image.members.iter().filter(|(score, _)| !score.is_nan()) {
+            set.insert(member, *score);
+        }
+        set
+    }
+
+    fn to_term(&self) -> Term {
+        tagged(Self::NAME, self.iter().map(|(member, score)| Term::list([binary(member), score_term(score)])))
+    }
+
+    fn from_term(term: &Term) -> Option<Self> {
+        let mut set = Self::default();
+        for pair in untagged(Self::NAME, term)? {
+            let Term::List(pair) = pair else { return None };
+            let [member, score] = &**pair else { return None };
+            set.insert(&bytes_of_term(member)?, score_of(score)?);
+        }
+        Some(set)
+    }
+}
+
+/// A score as a number; the infinities, which are none here, as text.
+fn score_term(score: f64) -> Term {
+    Term::float(score).unwrap_or_else(|_| if score > 0.0 { "inf".into() } else { "-inf".into() })
+}
+
+fn score_of(term: &Term) -> Option<f64> {
+    match term {
+        Term::Int(number) => Some(*number as f64),
+        Term::Float(number) => Some(number.get()),
+        Term::Binary(text) => {
+            std::str::from_utf8(text).ok()?.parse().ok().filter(|score: &f64| !score.is_nan())
+        }
+        _ => None,
+    }
+}
