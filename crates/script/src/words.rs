@@ -34,7 +34,7 @@ impl Words {
     }
 
     /// All words.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> + Clone {
         (0..self.len()).map(|place| self.get(place))
     }
 

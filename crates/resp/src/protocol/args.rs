@@ -88,7 +88,9 @@ impl<'a> Args<'a> {
     /// A copy that owns its bytes: two allocations, O(bytes).
     #[must_use]
     pub fn to_buf(&self) -> ArgsBuf {
-        self.iter().collect()
+        let mut buf = ArgsBuf::default();
+        buf.assign(self.iter());
+        buf
     }
 }
 
@@ -166,6 +168,20 @@ pub struct ArgsBuf {
 }
 
 impl ArgsBuf {
+    /// Replaces the arguments. Each buffer grows once at most.
+    pub(crate) fn assign<'a>(&mut self, args: impl ExactSizeIterator<Item = &'a [u8]> + Clone) {
+        self.bytes.clear();
+        self.spans.clear();
+        self.bytes.reserve(args.clone().map(<[u8]>::len).sum());
+        self.spans.reserve(args.len());
+        args.for_each(|arg| self.push(arg));
+    }
+
+    fn push(&mut self, arg: &[u8]) {
+        self.spans.push(Span { offset: self.bytes.len(), len: arg.len() });
+        self.bytes.extend_from_slice(arg);
+    }
+
     /// The arguments, borrowed. Free.
     #[must_use]
     pub fn as_args(&self) -> Args<'_> {
@@ -176,11 +192,7 @@ impl ArgsBuf {
 impl<T: AsRef<[u8]>> FromIterator<T> for ArgsBuf {
     fn from_iter<I: IntoIterator<Item = T>>(args: I) -> Self {
         let mut buf = Self::default();
-        for arg in args {
-            let arg = arg.as_ref();
-            buf.spans.push(Span { offset: buf.bytes.len(), len: arg.len() });
-            buf.bytes.extend_from_slice(arg);
-        }
+        args.into_iter().for_each(|arg| buf.push(arg.as_ref()));
         buf
     }
 }

@@ -40,8 +40,6 @@ pub(crate) struct Run {
     pub(crate) host: Arc<Host>,
     pub(crate) base: Base,
     pub(crate) work: Work,
-    /// The command.
-    pub(crate) request: ArgsBuf,
 }
 
 /// What has become of an attempt.
@@ -118,13 +116,13 @@ async fn settled(
 
 impl Run {
     /// Runs it once. `lost`: how often others were in its way before.
-    fn attempt(&self, within: Duration, lost: usize) -> Attempt {
+    fn attempt(&self, request: Args<'_>, within: Duration, lost: usize) -> Attempt {
         let mut workspace = Workspace::new(&self.host, &self.base);
         let ScriptCall { known, keys, may_write } = match &self.work {
             Work::Script(call) => call,
             Work::Steps(steps) => {
                 workspace.is_hurried = within <= SHORT;
-                let answer = steps(&mut workspace, self.request.as_args());
+                let answer = steps(&mut workspace, request);
                 if workspace.wants_time {
                     return Attempt::TooLong;
                 }
@@ -138,7 +136,7 @@ impl Run {
         };
         workspace.is_script = true;
         workspace.may_write = *may_write && known.script.writes();
-        let words: Vec<&[u8]> = self.request.as_args().skip(3).iter().collect();
+        let words: Vec<&[u8]> = request.skip(3).iter().collect();
         let words = words.split_at((*keys).min(words.len()));
         let (answer, workspace) = run_in(&self.host.scripts, known, words, within, workspace);
         let answer = match answer {
@@ -158,7 +156,7 @@ impl Run {
     }
 
     /// Runs the script here if it is quick, else aside.
-    pub(crate) fn start(self) -> Result<Answer, Answering> {
+    pub(crate) fn start(self, request: Args<'_>) -> Result<Answer, Answering> {
         let scripts = &self.host.scripts;
         let mut first = None;
         if !self.is_long() {
@@ -166,7 +164,7 @@ impl Run {
                 if scripts.waiting.load(Ordering::SeqCst) > 0 {
                     break;
                 }
-                match self.attempt(SHORT, lost) {
+                match self.attempt(request, SHORT, lost) {
                     Attempt::Answered(answer) => return Ok(answer),
                     Attempt::Submitted(CommitResult::Ready(Ok(_)), answer, messages) => {
                         messages.publish();
@@ -184,21 +182,22 @@ impl Run {
                 }
             }
         }
-        Err(Box::pin(self.finish(first)))
+        Err(Box::pin(self.finish(request.to_buf(), first)))
     }
 
     /// Runs the script on threads of its own until it is done. `first`: an attempt that is under way.
-    async fn finish(self, first: Option<Attempt>) -> Answer {
+    async fn finish(self, request: ArgsBuf, first: Option<Attempt>) -> Answer {
         if let Some(Attempt::Submitted(submitted, answer, messages)) = first
             && let Some(answer) = settled(submitted, answer, messages).await
         {
             return answer;
         }
-        let run = Arc::new(self);
+        let (run, request) = (Arc::new(self), Arc::new(request));
         let mut turn = None;
         for lost in 0..ATTEMPTS {
-            let own = run.clone();
-            let attempt = tokio::task::spawn_blocking(move || own.attempt(LONGEST, lost)).await;
+            let (own, request) = (run.clone(), request.clone());
+            let attempt =
+                tokio::task::spawn_blocking(move || own.attempt(request.as_args(), LONGEST, lost)).await;
             match attempt {
                 Ok(Attempt::Answered(answer)) => return answer,
                 Ok(Attempt::Submitted(submitted, answer, messages)) => {

@@ -36,6 +36,8 @@ pub(crate) struct Workspace {
     /// For commands that need one, and for the rights of users who have not all.
     session: Option<Box<Session>>,
     commit: PendingCommit,
+    /// The buffer for each call of a script.
+    args: ArgsBuf,
     /// To be published once the commit stands.
     messages: Vec<(Kind, Vec<u8>, Vec<u8>)>,
     /// Of all commands that write.
@@ -58,6 +60,7 @@ impl Workspace {
             base: base.clone(),
             database,
             session: None,
+            args: ArgsBuf::default(),
             messages: Vec::new(),
             bytes: 0,
             is_script: false,
@@ -205,9 +208,12 @@ impl Messages {
 
 impl mnemon_script::Calls for Workspace {
     fn call(&mut self, words: &mnemon_script::Words, version: u8) -> mnemon_script::Value {
-        let args: ArgsBuf = words.iter().collect();
+        let mut args = std::mem::take(&mut self.args);
+        args.assign(words.iter());
         let version = if version == 3 { Version::Resp3 } else { Version::Resp2 };
-        reply::value_of(self.run(args.as_args()), version)
+        let answer = self.run(args.as_args());
+        self.args = args;
+        reply::value_of(answer, version)
     }
 
     fn log(&mut self, level: u8, text: &str) {

@@ -1,6 +1,6 @@
 //! Looks ahead in a pipeline: which keys, or fields of one hash, its commands are about.
 //!
-//! A guess, made without the parser: the first two arguments behind each name. Nothing but speed depends on it.
+//! A guess, made without the parser: the first two arguments behind each name, or the first key of a script. Nothing but speed depends on it.
 
 use super::Session;
 use crate::protocol::integer::parse_short_line;
@@ -62,12 +62,17 @@ fn subjects(mut pipeline: &[u8]) -> impl Iterator<Item = Subject<'_>> {
 fn command(bytes: &[u8]) -> Option<(Subject<'_>, &[u8])> {
     let (count, head) = parse_short_line(bytes, b'*').filter(|(count, _)| (1..=ARGS_MAX).contains(count))?;
     let (mut rest, mut subject) = (bytes.get(head..)?, Subject::default());
+    let mut name: &[u8] = &[];
     for at in 0..count {
         let (len, head) = parse_short_line(rest, b'$')?;
         let argument = rest.get(head..head + len)?;
         match at {
+            0 => name = argument,
             1 => subject.key = Some(argument),
             2 => subject.field = Some(argument),
+            3 if name.eq_ignore_ascii_case(b"EVALSHA") => {
+                subject = Subject { key: Some(argument), field: None }
+            }
             _ => {}
         }
         rest = rest.get(head + len + 2..)?;
@@ -91,6 +96,13 @@ mod tests {
         let bytes = pipeline(&[&["GET", "one"], &["PING"], &["SET", "two", "a value"], &["INCR", "one"]]);
         assert!(keys(&bytes).eq([&b"one"[..], b"two", b"one"]));
         assert!(keys(&bytes[..bytes.len() - 1]).eq([&b"one"[..], b"two"]), "the last one is not whole");
+        assert_eq!(common_key(&bytes), None);
+    }
+
+    #[test]
+    fn the_digest_of_a_script_is_not_taken_for_its_key() {
+        let bytes = pipeline(&[&["EVALSHA", "digest", "1", "one", "x"], &["evalsha", "digest", "1", "two"]]);
+        assert!(keys(&bytes).eq([b"one", b"two"]));
         assert_eq!(common_key(&bytes), None);
     }
 

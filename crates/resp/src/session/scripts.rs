@@ -108,8 +108,8 @@ impl Session {
             return behind;
         }
         self.touched = true;
-        let run = Run { host: self.host.clone(), base: self.base(), work, request: args.to_buf() };
-        match run.start() {
+        let run = Run { host: self.host.clone(), base: self.base(), work };
+        match run.start(args) {
             Ok(answer) => Execution::Done(answer),
             Err(answering) => Execution::Later(answering),
         }
