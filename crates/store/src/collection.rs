@@ -140,3 +140,11 @@ impl Collection {
         self.len() == 0 && !matches!(self, Self::Stream(_))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_collection_with_its_reference_counts_fits_the_112_byte_size_class() {
+        assert!(size_of::<super::Collection>() + 16 <= 112);
+    }
+}

@@ -25,6 +25,8 @@ enum Node {
 #[derive(Clone)]
 struct Child {
     count: usize,
+    /// Of its first element. A search compares it without visiting the node, which is rarely in the cache.
+    prefix: u64,
     node: Node,
 }
 
@@ -55,7 +57,7 @@ pub struct Sequence {
 
 impl Default for Sequence {
     fn default() -> Self {
-        Self { root: Child { count: 0, node: Node::Page(Arc::default()) }, bytes: 0 }
+        Self { root: Child::page(Arc::default()), bytes: 0 }
     }
 }
 
@@ -158,14 +160,27 @@ impl Sequence {
     }
 
     /// The first position whose element does not fulfil a condition that all before it fulfil. O(log n).
-    pub fn partition_point(&self, mut holds: impl FnMut(&[u8]) -> bool) -> usize {
+    pub fn partition_point(&self, holds: impl FnMut(&[u8]) -> bool) -> usize {
+        self.search(|_| None, holds)
+    }
+
+    /// The same in a sorted sequence, where the condition holds for the elements whose first eight bytes are below `prefix` and
+    /// fails for those above. `holds` decides on the rest.
+    pub fn partition_point_at(&self, prefix: [u8; 8], holds: impl FnMut(&[u8]) -> bool) -> usize {
+        let sought = u64::from_be_bytes(prefix);
+        self.search(|prefix| (prefix != sought).then_some(prefix < sought), holds)
+    }
+
+    fn search(&self, by_prefix: impl Fn(u64) -> Option<bool>, mut holds: impl FnMut(&[u8]) -> bool) -> usize {
         let (mut node, mut before) = (&self.root.node, 0);
         loop {
             match node {
                 Node::Page(page) => return before + page.partition_point(holds),
                 Node::Branch(children) => {
                     // The child before the first whose first element does not fulfil it.
-                    let behind = children.partition_point(|child| child.first().is_some_and(&mut holds));
+                    let behind = children.partition_point(|child| {
+                        by_prefix(child.prefix).unwrap_or_else(|| child.first().is_some_and(&mut holds))
+                    });
                     let place = behind.saturating_sub(1);
                     before += children.iter().take(place).map(|child| child.count).sum::<usize>();
                     let Some(child) = children.get(place) else { return before };
@@ -190,13 +205,32 @@ impl Sequence {
     }
 }
 
+/// The first eight bytes as a number, padded with zeros. Elements whose prefixes differ sort as their prefixes do.
+fn prefix_of(element: &[u8]) -> u64 {
+    let padded = || std::array::from_fn(|at| element.get(at).copied().unwrap_or(0));
+    u64::from_be_bytes(element.first_chunk().copied().unwrap_or_else(padded))
+}
+
+impl Node {
+    fn prefix(&self) -> u64 {
+        match self {
+            Self::Page(page) => page.get(0).map_or(0, prefix_of),
+            Self::Branch(children) => children.first().map_or(0, |child| child.prefix),
+        }
+    }
+}
+
 impl Child {
+    fn new(count: usize, node: Node) -> Self {
+        Self { count, prefix: node.prefix(), node }
+    }
+
     fn page(page: Arc<Page>) -> Self {
-        Self { count: page.len(), node: Node::Page(page) }
+        Self::new(page.len(), Node::Page(page))
     }
 
     fn over(children: Vec<Self>) -> Self {
-        Self { count: children.iter().map(|child| child.count).sum(), node: Node::Branch(Arc::new(children)) }
+        Self::new(children.iter().map(|child| child.count).sum(), Node::Branch(Arc::new(children)))
     }
 
     fn first(&self) -> Option<&[u8]> {
@@ -221,25 +255,32 @@ impl Child {
                 if let Some(sibling) = sibling {
                     children.insert(place + 1, sibling);
                 }
-                if children.len() <= FAN {
-                    return None;
-                }
                 let middle = match edge {
                     Edge::First => 1,
                     Edge::Last => children.len() - 1,
                     Edge::Inside => children.len() / 2,
                 };
-                Some(Self::over(children.split_off(middle)))
+                (children.len() > FAN).then(|| Self::over(children.split_off(middle)))
             }
         };
         if let Some(sibling) = &sibling {
             self.count -= sibling.count;
+        }
+        if position == 0 {
+            self.prefix = self.node.prefix();
         }
         sibling
     }
 
     fn remove(&mut self, position: usize) {
         self.count -= 1;
+        self.remove_below(position);
+        if position == 0 {
+            self.prefix = self.node.prefix();
+        }
+    }
+
+    fn remove_below(&mut self, position: usize) {
         match &mut self.node {
             Node::Page(page) => Arc::make_mut(page).remove(position),
             Node::Branch(children) => {
@@ -340,116 +381,4 @@ impl<'s> Iterator for Iter<'s> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn check(node: &Child) -> usize {
-        match &node.node {
-            Node::Page(page) => assert_eq!(page.len(), node.count),
-            Node::Branch(children) => {
-                assert!(!children.is_empty() && children.len() <= FAN, "{}", children.len());
-                let depths: Vec<usize> = children.iter().map(check).collect();
-                assert!(depths.windows(2).all(|pair| pair[0] == pair[1]), "all pages are equally deep");
-                assert_eq!(children.iter().map(|child| child.count).sum::<usize>(), node.count);
-                return depths[0] + 1;
-            }
-        }
-        0
-    }
-
-    fn pages(node: &Child) -> usize {
-        match &node.node {
-            Node::Page(_) => 1,
-            Node::Branch(children) => children.iter().map(pages).sum(),
-        }
-    }
-
-    #[test]
-    fn random_changes_do_what_they_do_to_a_vector() {
-        for seed in 0..20_u64 {
-            let mut random = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
-            let mut next = |below: usize| {
-                random ^= random << 13;
-                random ^= random >> 7;
-                random ^= random << 17;
-                (random % below.max(1) as u64) as usize
-            };
-            let (mut sequence, mut model): (Sequence, Vec<Vec<u8>>) = Default::default();
-            let mut kept = Vec::new();
-            for step in 0..4_000 {
-                let len = model.len();
-                // It grows first and shrinks then.
-                match next(20) {
-                    0..2 => sequence.insert(0, &[&[1], b"first"]),
-                    2..5 => sequence.insert(len, &[&vec![2; next(40)]]),
-                    5..9 => sequence
-                        .insert(next(len + 1), &[&vec![3; next(if seed % 5 == 0 { 3_000 } else { 30 })]]),
-                    9 if step % 7 == 0 => {
-                        let (from, to) = (next(len), next(len));
-                        sequence.remove_range(from, to);
-                        if from < to {
-                            model.drain(from..to);
-                        }
-                        assert_eq!(sequence.len(), model.len());
-                        continue;
-                    }
-                    _ if step > 2_000 || next(3) == 0 => {
-                        let at = next(len);
-                        assert_eq!(sequence.remove(at), at < len);
-                        if at < len {
-                            model.remove(at);
-                        }
-                        continue;
-                    }
-                    _ => continue,
-                }
-                // What was inserted, and where, shows by comparing.
-                let at = (0..len).find(|at| sequence.get(*at) != Some(&model[*at])).unwrap_or(len);
-                model.insert(at, sequence.get(at).unwrap().to_vec());
-                if step % 500 == 0 {
-                    kept.push((sequence.clone(), model.clone()));
-                }
-            }
-            kept.push((sequence, model));
-            for (sequence, model) in kept {
-                check(&sequence.root);
-                assert!(sequence.iter().eq(model.iter().map(Vec::as_slice)), "seed {seed}");
-                let from = model.len() / 3;
-                assert!(sequence.iter_from(from).eq(model[from..].iter().map(Vec::as_slice)));
-                assert_eq!(sequence.bytes, model.iter().map(Vec::len).sum::<usize>());
-            }
-        }
-    }
-
-    #[test]
-    fn pages_stay_filled_whatever_is_removed_and_however_short_elements_are() {
-        let mut thinned = Sequence::default();
-        (0..20_000_u32).for_each(|at| thinned.insert(thinned.len(), &[&at.to_be_bytes(), &[0; 12]]));
-        for place in (0..20_000).rev().filter(|place| place % 90 != 0) {
-            thinned.remove(place);
-        }
-        assert!(pages(&thinned.root) < 20, "{}", pages(&thinned.root));
-        let mut empty = Sequence::default();
-        (0..5_000).for_each(|at| empty.insert(at / 2, &[b""]));
-        check(&empty.root);
-        assert!((20..100).contains(&pages(&empty.root)), "{}", pages(&empty.root));
-    }
-
-    #[test]
-    fn pages_are_full_where_a_list_grows_at_its_ends() {
-        let (mut queue, mut stack) = (Sequence::default(), Sequence::default());
-        for at in 0..50_000_u32 {
-            queue.insert(queue.len(), &[&at.to_be_bytes(), &[0; 12]]);
-            stack.insert(0, &[&at.to_be_bytes(), &[0; 12]]);
-        }
-        for sequence in [&queue, &stack] {
-            check(&sequence.root);
-            assert!(pages(&sequence.root) <= 50_000 * 16 / page::BYTES + 10, "{}", pages(&sequence.root));
-        }
-        assert_eq!(queue.partition_point(|element| element < &777_u32.to_be_bytes()[..]), 777);
-        assert_eq!(queue.partition_point(|_| true), 50_000);
-        assert_eq!(queue.partition_point(|_| false), 0);
-        while queue.remove(queue.len() / 2) {}
-        assert_eq!((queue.len(), queue.bytes, pages(&queue.root)), (0, 0, 1));
-    }
-}
+mod tests;

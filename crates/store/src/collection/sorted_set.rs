@@ -155,8 +155,8 @@ impl SortedSet {
 
     /// How many members stand before a member with this score.
     fn place(&self, member: &[u8], score: f64) -> usize {
-        let sought = (&ordered(score)[..], member);
-        self.in_order.partition_point(|element| element.split_at(SCORE) < sought)
+        let score = ordered(score);
+        self.in_order.partition_point_at(score, |element| element.split_at(SCORE) < (&score[..], member))
     }
 
     /// How many members have a lower score than a member. O(log n).
@@ -210,7 +210,7 @@ impl SortedSet {
     /// How many members have a lower score than this one, or the same where those count too.
     fn before_score(&self, bound: ScoreBound, with_equal: bool) -> usize {
         let bound = ordered(bound.score);
-        self.in_order.partition_point(|element| {
+        self.in_order.partition_point_at(bound, |element| {
             let score = element.get(..SCORE).unwrap_or_default();
             score < &bound[..] || with_equal && score == bound
         })

@@ -130,7 +130,8 @@ pub struct Stream {
     last: StreamId,
     last_deleted: StreamId,
     added: u64,
-    groups: OrdMap<Box<[u8]>, Arc<Group>>,
+    /// Boxed: a stream is the largest type, and every collection takes as much room as that.
+    groups: Box<OrdMap<Box<[u8]>, Arc<Group>>>,
 }
 
 /// What a stream knows beside its entries and groups.
