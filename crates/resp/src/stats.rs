@@ -4,6 +4,7 @@
 mod commands;
 mod errors;
 mod latency;
+mod percentiles;
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
@@ -145,6 +146,11 @@ impl Stats {
     #[must_use]
     pub fn commands(&self) -> Vec<CommandTotals> {
         CommandCounters::sum(self.threads.iter().map(|thread| &thread.per_command))
+    }
+
+    /// The 50th, 99th and 99.9th percentile of each command that was timed. O(threads × commands).
+    pub(crate) fn percentiles_ns(&self) -> Vec<(&'static str, [u64; 3])> {
+        CommandCounters::percentiles_ns(self.threads.iter().map(|thread| &thread.per_command))
     }
 
     /// How long commands took, by family, since the start. O(threads × families).

@@ -17,7 +17,7 @@ use crate::session::Session;
 /// A section: its name, whether `INFO` shows it unasked, and what writes its lines.
 type Section = (&'static str, bool, fn(&Host, &mut Lines));
 
-const SECTIONS: [Section; 13] = [
+const SECTIONS: [Section; 14] = [
     ("Server", true, server),
     ("Clients", true, clients),
     ("Memory", true, memory),
@@ -28,6 +28,7 @@ const SECTIONS: [Section; 13] = [
     ("Modules", true, |_, _| {}),
     ("Commandstats", false, commandstats),
     ("Errorstats", true, errorstats),
+    ("Latencystats", false, latencystats),
     ("Cluster", true, cluster),
     ("Keyspace", true, keyspace),
     ("Tables", true, tables),
@@ -192,6 +193,14 @@ fn commandstats(host: &Host, lines: &mut Lines) {
 fn errorstats(host: &Host, lines: &mut Lines) {
     for (word, count) in host.stats.errors.all() {
         lines.put(&format!("errorstat_{word}"), format_args!("count={count}"));
+    }
+}
+
+fn latencystats(host: &Host, lines: &mut Lines) {
+    for (command, percentiles_ns) in host.stats.percentiles_ns() {
+        let [p50, p99, p999] = percentiles_ns.map(|ns| ns as f64 / 1e3);
+        let name = format!("latency_percentiles_usec_{command}");
+        lines.put(&name, format_args!("p50={p50:.3},p99={p99:.3},p99.9={p999:.3}"));
     }
 }
 

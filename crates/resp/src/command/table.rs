@@ -309,7 +309,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     entry("cluster", -2, LOADING | STALE, NO_KEYS, Connection, Run::Session(cluster::cluster), "The cluster as its clients see it").with(cluster::SUBCOMMANDS).cost("O(n) in the number of partitions").differs("Answers at the address of `--resp-cluster` only."),
     entry("readonly", 1, FAST | LOADING | STALE, NO_KEYS, Connection, Run::Session(cluster::read_only), "Read what this node has, without asking the others").cost("O(1)").differs("Allowed everywhere; concerns tables and databases of all nodes."),
     entry("readwrite", 1, FAST | LOADING | STALE, NO_KEYS, Connection, Run::Session(cluster::read_write), "Take READONLY back").cost("O(1)"),
-    entry("latency", -2, 0, NO_KEYS, Server, Run::Host(server::latency), "Events that took long").with(server::LATENCY_SUBCOMMANDS).cost("O(1)").differs("HISTORY, LATEST, RESET and HELP only, and there are no events: INFO commandstats, SLOWLOG and the metrics tell how long commands take."),
+    entry("latency", -2, 0, NO_KEYS, Server, Run::Host(server::latency), "Events that took long").with(server::LATENCY_SUBCOMMANDS).cost("O(1)").differs("HISTORY, LATEST, RESET and HELP only, and there are no events: INFO commandstats, INFO latencystats, SLOWLOG and the metrics tell how long commands take."),
     entry("module", -2, 0, NO_KEYS, Server, Run::Host(server::module), "The modules").with(server::MODULE_SUBCOMMANDS).cost("O(1)").differs("LIST only: there are none."),
     entry("lolwut", -1, READONLY | FAST, NO_KEYS, Server, Run::Host(server::lolwut), "The version").cost("O(1)"),
     entry("multi", 1, CONTROL, NO_KEYS, Transactions, Run::Control(transaction::multi), "Begin a transaction").cost("O(1)"),

@@ -128,7 +128,7 @@ fn note(
         stats.latencies.record(command.family, took, timing.weight);
     }
     let took_ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-    stats.per_command.add_time(place, took_ns.saturating_mul(timing.weight));
+    stats.per_command.add_time(place, took_ns, timing.weight);
     let took_us = took_ns / 1_000;
     let Ok(limit_us) = u64::try_from(bounds.slowlog_slower_than_us) else { return };
     let skipped = COMMANDS.get(place).is_some_and(|command| command.has(flag::SKIP_SLOWLOG));

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use super::percentiles::Durations;
 use crate::command::COMMANDS;
 
 /// The counters of one command.
@@ -11,6 +12,7 @@ struct Row {
     failed: AtomicU64,
     rejected: AtomicU64,
     time_ns: AtomicU64,
+    durations: Durations,
 }
 
 /// The counters of all commands. Only the thread they belong to counts, so a load and a store are enough.
@@ -57,10 +59,11 @@ impl CommandCounters {
         }
     }
 
-    /// Adds to the time of the command at `place`.
-    pub(crate) fn add_time(&self, place: usize, time_ns: u64) {
+    /// Records the time of a call of the command at `place`, which stands for `weight` calls.
+    pub(crate) fn add_time(&self, place: usize, time_ns: u64, weight: u64) {
         if let Some(row) = self.0.get(place) {
-            add(&row.time_ns, time_ns);
+            add(&row.time_ns, time_ns.saturating_mul(weight));
+            row.durations.record(time_ns, weight);
         }
     }
 
@@ -68,7 +71,19 @@ impl CommandCounters {
     pub(crate) fn reset(&self) {
         for row in &self.0 {
             [&row.calls, &row.failed, &row.rejected, &row.time_ns].iter().for_each(|it| it.store(0, Relaxed));
+            row.durations.reset();
         }
+    }
+
+    /// The 50th, 99th and 99.9th percentile over several threads, of commands that were timed.
+    pub(crate) fn percentiles_ns<'a>(
+        sets: impl Iterator<Item = &'a Self> + Clone,
+    ) -> Vec<(&'static str, [u64; 3])> {
+        let timed = COMMANDS.iter().enumerate().filter_map(|(place, command)| {
+            let durations = sets.clone().filter_map(|set| Some(&set.0.get(place)?.durations));
+            Some((command.name, Durations::percentiles_ns(durations)?))
+        });
+        timed.collect()
     }
 
     /// The sums over several threads, of commands that were called.
@@ -97,7 +112,7 @@ mod tests {
         one.count(0, false, false);
         other.count(0, true, false);
         other.count(0, true, true);
-        other.add_time(0, 7);
+        other.add_time(0, 7, 1);
         other.count(usize::MAX, false, false);
         let name = COMMANDS[0].name;
         let expected = CommandTotals { name, calls: 2, failed: 1, rejected: 1, time_ns: 7 };

@@ -80,6 +80,8 @@ pub(super) const PARAMETERS: &[Parameter] = &[
     immutable("daemonize", no),
     immutable("databases", |_, _| mnemon_table::DATABASES.to_string()),
     immutable("io-threads", |host, _| host.threads.to_string()),
+    constant("latency-tracking", |_, _| "yes".to_owned()),
+    constant("latency-tracking-info-percentiles", |_, _| "50 99 99.9".to_owned()),
     constant("lazyfree-lazy-user-del", no),
     bound(
         "maxclients",

@@ -177,3 +177,21 @@ fn the_memory_bound_holds_while_clients_write() {
     assert_eq!(client.say("FLUSHALL"), Reply::OK);
     while client.call(&[b"SET", &b"k"[..], b"v"]).is_error() {}
 }
+
+#[test]
+fn latencystats_has_the_percentiles_of_each_timed_command() {
+    let server = serve(|_| {});
+    let mut client = Client::connect(server.local_addr());
+    (0..200).for_each(|_| drop(client.say("GET k")));
+    let info = text(client.say("INFO latencystats"));
+    let line = info.strip_prefix("# Latencystats\r\nlatency_percentiles_usec_get:").expect(&info);
+    let pairs = line.trim_end().split(',').map(|pair| pair.split_once('=').unwrap());
+    let (names, values): (Vec<_>, Vec<_>) =
+        pairs.map(|(name, us)| (name, us.parse::<f64>().unwrap())).unzip();
+    assert_eq!(names, ["p50", "p99", "p99.9"]);
+    assert!(values[0] > 0.0 && values.is_sorted(), "{info}");
+    assert!(text(client.say("INFO all")).contains("# Latencystats"));
+    assert!(!text(client.say("INFO")).contains("# Latencystats"));
+    assert_eq!(client.say("CONFIG RESETSTAT"), Reply::OK);
+    assert!(!text(client.say("INFO latencystats")).contains("usec_get:"));
+}
