@@ -122,7 +122,7 @@ impl OldVersions {
         for (position, old_versions) in
             self.rows.range_mut::<Position, _>((start, Bound::Unbounded)).take(PAGE_ROWS)
         {
-            for old_version in old_versions.extract_unneeded(needed) {
+            for old_version in extract_unneeded(old_versions, needed) {
                 self.bytes = self.bytes.saturating_sub(old_version.row.memory() + OLD_VERSION_OVERHEAD);
                 dropped.old_versions.push(old_version);
             }
@@ -148,18 +148,14 @@ impl OldVersions {
     }
 }
 
-trait ExtractUnneeded {
-    fn extract_unneeded(&mut self, needed: impl Fn(u64, u64) -> bool) -> Vec<OldVersion>;
-}
-
-impl ExtractUnneeded for SmallVec<[OldVersion; 1]> {
-    fn extract_unneeded(&mut self, needed: impl Fn(u64, u64) -> bool) -> Vec<OldVersion> {
-        let all = std::mem::take(self);
-        let (keep, drop): (Vec<OldVersion>, Vec<OldVersion>) =
-            all.into_iter().partition(|old_version| needed(old_version.row.version(), old_version.until));
-        self.extend(keep);
-        drop
-    }
+fn extract_unneeded(
+    all: &mut SmallVec<[OldVersion; 1]>,
+    needed: impl Fn(u64, u64) -> bool,
+) -> Vec<OldVersion> {
+    let (keep, unneeded): (Vec<_>, Vec<_>) =
+        std::mem::take(all).into_iter().partition(|old| needed(old.row.version(), old.until));
+    all.extend(keep);
+    unneeded
 }
 
 /// Old versions that nobody needs any more, to be dropped without a lock held.

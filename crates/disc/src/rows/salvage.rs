@@ -45,7 +45,7 @@ pub(super) fn salvage(path: &Path, name: &str, visit: &mut dyn FnMut(&[u8], &[u8
     while let Some(Reverse((key, first))) = heads.pop() {
         // All that the runs have of this key; the newest counts.
         let mut places = vec![first];
-        while let Some(Reverse((_, place))) = heads.pop_if_same(&key) {
+        while let Some(place) = pop_if_same(&mut heads, &key) {
             places.push(place);
         }
         let is_known = runs.iter().all(|run| run.is_sure_of(&key));
@@ -68,15 +68,9 @@ pub(super) fn salvage(path: &Path, name: &str, visit: &mut dyn FnMut(&[u8], &[u8
     Ok(())
 }
 
-trait PopIfSame {
-    fn pop_if_same(&mut self, key: &[u8]) -> Option<Reverse<(Vec<u8>, usize)>>;
-}
-
-impl PopIfSame for BinaryHeap<Reverse<(Vec<u8>, usize)>> {
-    fn pop_if_same(&mut self, key: &[u8]) -> Option<Reverse<(Vec<u8>, usize)>> {
-        let is_same = self.peek().is_some_and(|Reverse((next, _))| next == key);
-        if is_same { self.pop() } else { None }
-    }
+fn pop_if_same(heads: &mut BinaryHeap<Reverse<(Vec<u8>, usize)>>, key: &[u8]) -> Option<usize> {
+    heads.peek().filter(|Reverse((next, _))| next == key)?;
+    heads.pop().map(|Reverse((_, place))| place)
 }
 
 /// The runs that count, from a list whose checksum is right.
