@@ -43,13 +43,13 @@ impl Shared {
         let cause: Arc<str> = cause.to_string().into();
         let mut state = self.state.lock();
         let cause = state.failure.get_or_insert(cause).clone();
-        let overseers = state.overseers();
+        let monitors = state.monitors();
         drop(state);
         self.durable.fail(&cause);
         self.room.notify_all();
         self.work.notify_all();
         self.prepare.notify_all();
-        overseers.for_each(Waker::wake);
+        monitors.for_each(Waker::wake);
     }
 
     /// Whether this worker was called off its thread.
@@ -69,9 +69,9 @@ impl Shared {
         let mut state = self.state.lock();
         let watch = state.watch(worker_kind);
         watch.crashed = true;
-        let overseer = watch.overseer.take();
+        let monitor = watch.monitor.take();
         drop(state);
-        overseer.into_iter().for_each(Waker::wake);
+        monitor.into_iter().for_each(Waker::wake);
     }
 
     /// Has the committer sync now what was appended up to this sequence number.
@@ -93,11 +93,11 @@ impl Shared {
     pub(crate) fn close(&self) {
         let mut state = self.state.lock();
         state.closing = true;
-        let overseers = state.overseers();
+        let monitors = state.monitors();
         drop(state);
         self.work.notify_all();
         self.prepare.notify_all();
         self.room.notify_all();
-        overseers.for_each(Waker::wake);
+        monitors.for_each(Waker::wake);
     }
 }

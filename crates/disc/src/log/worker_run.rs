@@ -22,10 +22,10 @@ pub(crate) struct WorkerWatch {
     pub(crate) recalled: bool,
     /// Whether it has panicked.
     pub(crate) crashed: bool,
-    /// Shifts that are held.
-    shifts: usize,
+    /// Runs that are held.
+    runs: usize,
     /// Who watches over it.
-    pub(crate) overseer: Option<Waker>,
+    pub(crate) monitor: Option<Waker>,
 }
 
 impl LogState {
@@ -37,12 +37,12 @@ impl LogState {
     }
 
     /// Whoever watches over a worker, to be woken without the lock.
-    pub(crate) fn overseers(&mut self) -> impl Iterator<Item = Waker> + use<> {
-        [self.committer.overseer.take(), self.preparer.overseer.take()].into_iter().flatten()
+    pub(crate) fn monitors(&mut self) -> impl Iterator<Item = Waker> + use<> {
+        [self.committer.monitor.take(), self.preparer.monitor.take()].into_iter().flatten()
     }
 }
 
-/// How a worker's last shift has ended.
+/// How a worker's last run has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WorkerExit {
@@ -50,24 +50,24 @@ pub enum WorkerExit {
     Closed,
     /// The log has failed, with the cause. A committer that panics fails it.
     Failed(Arc<str>),
-    /// The preparer has panicked. The log goes on with the segments that are ready; whoever takes the next shift puts
+    /// The preparer has panicked. The log goes on with the segments that are ready; whoever takes the next run puts
     /// another preparer to work.
     Crashed,
 }
 
-/// A shift of the committer or of the preparer: see [`Workers::take_committer`](super::Workers::take_committer). As a future it waits
+/// A run of the committer or of the preparer: see [`Workers::take_committer`](super::Workers::take_committer). As a future it waits
 /// for the worker's last one. Dropping the last one there is calls the worker off its thread.
 #[derive(Debug)]
-#[must_use = "a worker leaves its thread when its shift is dropped"]
+#[must_use = "a worker leaves its thread when its run is dropped"]
 pub struct WorkerRun {
     shared: Arc<Shared>,
     worker_kind: WorkerKind,
 }
 
 impl WorkerRun {
-    /// From now on the end of an older shift calls nobody off.
+    /// From now on the end of an older run calls nobody off.
     pub(crate) fn new(shared: Arc<Shared>, worker_kind: WorkerKind) -> Self {
-        shared.state.lock().watch(worker_kind).shifts += 1;
+        shared.state.lock().watch(worker_kind).runs += 1;
         Self { shared, worker_kind }
     }
 }
@@ -87,7 +87,7 @@ impl Future for WorkerRun {
         if watch.crashed {
             return Poll::Ready(WorkerExit::Crashed);
         }
-        watch.overseer = Some(cx.waker().clone());
+        watch.monitor = Some(cx.waker().clone());
         Poll::Pending
     }
 }
@@ -96,8 +96,8 @@ impl Drop for WorkerRun {
     fn drop(&mut self) {
         let mut state = self.shared.state.lock();
         let watch = state.watch(self.worker_kind);
-        watch.shifts -= 1;
-        if watch.shifts == 0 {
+        watch.runs -= 1;
+        if watch.runs == 0 {
             watch.recalled = true;
             drop(state);
             match self.worker_kind {

@@ -56,8 +56,8 @@ impl Workers {
         self.end()
     }
 
-    /// The committer's present time at work, to be watched over: as long as a shift is held, it works; when the last one is
-    /// dropped, it leaves its thread after the batch at hand. Whoever takes the next shift puts it on a new thread. What was
+    /// The committer's present time at work, to be watched over: as long as a run is held, it works; when the last one is
+    /// dropped, it leaves its thread after the batch at hand. Whoever takes the next run puts it on a new thread. What was
     /// appended meanwhile waits, and nothing is lost. Waits for the batch at hand.
     ///
     /// # Errors
@@ -131,7 +131,7 @@ impl Workers {
         let slot = std::mem::replace(self.committer.get_mut(), CommitterThread::Ended(Ok(())));
         let committed = match join(slot) {
             End::Done(outcome) => outcome,
-            // Nobody has taken the next shift: the rest is done here.
+            // Nobody has taken the next run: the rest is done here.
             End::Recalled(committer) => {
                 self.shared.end_recall(WorkerKind::Committer);
                 match committer.run() {
