@@ -8,6 +8,9 @@ mod redis;
 mod server_commands;
 
 use mnemon_resp::protocol::Reply;
+use mnemon_resp::{Server, ServerConfig};
+use mnemon_sim::Late;
+use mnemon_store::SystemClock;
 
 use crate::client::{Client, serve};
 use commands::Random;
@@ -155,11 +158,21 @@ fn from_env<T: std::str::FromStr>(name: &str) -> Option<T> {
 
 #[test]
 fn random_commands_get_the_replies_of_redis() {
+    compare_with_redis(&serve(|_| {}), COMMANDS);
+}
+
+#[test]
+fn random_commands_get_the_replies_of_redis_where_commits_are_answered_later() {
+    let config = ServerConfig { addr: ([127, 0, 0, 1], 0).into(), ..ServerConfig::default() };
+    let (catalog, _) = Late::catalog(Box::new(SystemClock));
+    compare_with_redis(&Server::bind(config, catalog).unwrap(), COMMANDS / 2);
+}
+
+fn compare_with_redis(server: &Server, commands: usize) {
     let Some(redis) = Redis::start() else { return };
     let seed = from_env("MNEMON_SEED").unwrap_or_else(Random::seed);
-    let commands: usize = from_env("MNEMON_COMMANDS").unwrap_or(COMMANDS);
+    let commands: usize = from_env("MNEMON_COMMANDS").unwrap_or(commands);
     println!("MNEMON_SEED={seed}");
-    let server = serve(|_| {});
     let mut random = Random::new(seed);
     for version in ["2", "3"] {
         let connect = || Pair {
