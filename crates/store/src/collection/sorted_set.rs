@@ -3,6 +3,10 @@
 //! The members stand in a [`Sequence`], each behind its score in a form whose bytes sort as scores do; so a rank is a position.
 //! With more than a few there is also a hash that knows each member's score.
 
+pub(crate) mod apply;
+mod formats;
+pub(crate) mod step;
+
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
@@ -151,8 +155,8 @@ impl SortedSet {
 
     /// How many members stand before a member with this score.
     fn place(&self, member: &[u8], score: f64) -> usize {
-        let sought = (&ordered(score)[..], member);
-        self.in_order.partition_point(|element| element.split_at(SCORE) < sought)
+        let score = ordered(score);
+        self.in_order.partition_point_at(score, |element| element.split_at(SCORE) < (&score[..], member))
     }
 
     /// How many members have a lower score than a member. O(log n).
@@ -206,7 +210,7 @@ impl SortedSet {
     /// How many members have a lower score than this one, or the same where those count too.
     fn before_score(&self, bound: ScoreBound, with_equal: bool) -> usize {
         let bound = ordered(bound.score);
-        self.in_order.partition_point(|element| {
+        self.in_order.partition_point_at(bound, |element| {
             let score = element.get(..SCORE).unwrap_or_default();
             score < &bound[..] || with_equal && score == bound
         })

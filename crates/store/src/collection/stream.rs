@@ -1,6 +1,9 @@
 //! A stream: entries by the time at which they were added, and groups of consumers that share them, as Redis's streams.
 
+pub(crate) mod apply;
+mod formats;
 mod group;
+pub(crate) mod step;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -127,7 +130,8 @@ pub struct Stream {
     last: StreamId,
     last_deleted: StreamId,
     added: u64,
-    groups: OrdMap<Box<[u8]>, Arc<Group>>,
+    /// Boxed: a stream is the largest type, and every collection takes as much room as that.
+    groups: Box<OrdMap<Box<[u8]>, Arc<Group>>>,
 }
 
 /// What a stream knows beside its entries and groups.
