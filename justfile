@@ -8,10 +8,7 @@ verify *STEPS:
     bash .ci/run {{ STEPS }}
 
 # What CI runs, and what takes too long for it.
-all: verify (crash "200") (nemesis "200")
-    MNEMON_BINARY="${CARGO_TARGET_DIR:-$PWD/target}/release/mnemon" \
-    MNEMON_KUBERNETES="${CARGO_TARGET_DIR:-$PWD/target}/clients/kubernetes/bin" \
-        cargo test -p mnemon-cli --test it -- --ignored
+all: verify (verify "release") (crash "200") (nemesis "200")
 
 # Format, and apply the lints' own suggestions.
 fix:
