@@ -8,7 +8,7 @@ use std::sync::Arc;
 use mnemon_table::{TableError, database_number, partition_number};
 
 use crate::answer::Answer;
-use crate::command::{Command, Family};
+use crate::command::{Command, Family, find, flag};
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Limits, Parser, Progress, Reply, Version, writer};
@@ -90,6 +90,10 @@ impl Session {
         }
         let refuse = |error: TableError| Some(Execution::Done(error_reply::of_table(&error)));
         let is_lasting = command.family == Family::Transactions || command.name == "t.subscribe";
+        if self.is_on_partition() {
+            // It has just left this node. The node that has sent the command asks again.
+            return refuse(TableError::Transforming(first.clone()));
+        }
         let is_divided = || match database_number(first) {
             Some(number) => catalog.partitioned(number).is_some(),
             None => catalog.partitioned_table(first).is_some(),
@@ -122,7 +126,7 @@ impl Session {
 
     /// Clears the databases that are here, and has other nodes clear theirs.
     fn flush_all(&mut self, args: Args<'_>, databases: &[(String, Option<u32>)]) -> Option<Execution> {
-        let here = self.run_here(crate::command::find("flushall".as_bytes())?, args);
+        let here = self.run_here(find("flushall".as_bytes())?, args);
         if matches!(&here, Execution::Done(refused) if refused.is_error()) {
             return Some(here);
         }
@@ -168,11 +172,18 @@ impl Host {
                 .is_ok_and(|table| self.catalog.placed_here(table) == Some(command.group))
         };
         for args in std::iter::once(args).chain(behind.iter().map(ArgsBuf::as_args)) {
-            if !session.touched(crate::command::find(args.name())?, args).iter().all(is_here) {
+            if !session.touched(find(args.name())?, args).iter().all(is_here) {
                 return None;
             }
         }
         let mut answer = session.answer(args).await;
+        if session.is_on_partition()
+            && session.database().is_remote()
+            && find(args.name())?.has(flag::READONLY)
+        {
+            // It has left this node while it was read.
+            return None;
+        }
         for args in &behind {
             if answer.is_error() {
                 // It says more than `EXECABORT` would, as that the partition has just moved.

@@ -113,10 +113,10 @@ fn a_divided_database_is_used_from_all_nodes_and_goes_with_them() {
         assert_eq!(ask::<usize>(client, &["DBSIZE"]).unwrap(), KEYS + 2);
     }
     ask::<()>(&mut clients[0], &["FLUSHALL"]).unwrap();
-    // A partition has been seen to show its keys once more, just after another node had taken it over.
+    // Also on a node that has not heard yet of the last move of a partition.
     for client in &mut clients {
-        wait_until(|| ask::<usize>(client, &["DBSIZE"]).unwrap() == 0);
-        wait_until(|| ask::<Value>(client, &["RANDOMKEY"]).unwrap() == Value::Nil);
+        assert_eq!(ask::<usize>(client, &["DBSIZE"]).unwrap(), 0);
+        assert_eq!(ask::<Value>(client, &["RANDOMKEY"]).unwrap(), Value::Nil);
     }
 }
 

@@ -209,7 +209,9 @@ impl Session {
                 _ => Execution::Later(self.ask(name, args)),
             };
         };
-        match self.with_table(table, |session| session.run_here(command, args)) {
+        match self.with_table(table.clone(), |session| session.run_here(command, args)) {
+            // It has left this node while it was read.
+            _ if table.is_remote() && command.has(flag::READONLY) => Execution::Later(self.ask(name, args)),
             // An error of a script may read like a refusal, and what it has done stands.
             done if matches!(command.run, Run::Script(_)) => done,
             Execution::Done(answer) if is_passing(&answer) => Execution::Later(self.ask(name, args)),

@@ -21,16 +21,19 @@ use crate::protocol::Args;
 /// Comes when this node has caught up.
 pub type CatchingUp = Pin<Box<dyn Future<Output = Result<(), TableError>> + Send>>;
 
+/// The number of a table's group, and whether the group of all nodes has to say as well that the table is still there.
+type Source = (Option<u32>, bool);
+
 /// What is known of this node's copies since the commands at hand have arrived.
 #[derive(Debug, Default)]
 pub(super) enum Freshness {
     /// Nothing.
     #[default]
     Unknown,
-    /// The group of this number is asked.
-    Asked(Option<u32>),
+    /// The group is asked.
+    Asked(Source),
     /// The copy of this group has all that was agreed on before.
-    Fresh(Option<u32>),
+    Fresh(Source),
     /// The group could not be asked.
     Failed(TableError),
 }
@@ -134,7 +137,7 @@ impl Session {
 
     /// What a command has to wait for before it reads a table whose copies agree; `None`: it can read.
     pub(super) fn catch_up(&mut self, table: &Table) -> Option<Execution> {
-        let group = table.id().group();
+        let group = (table.id().group(), table.may_have_moved());
         match std::mem::take(&mut self.freshness) {
             _ if self.reads_here => {}
             Freshness::Fresh(fresh) if fresh == group => {}

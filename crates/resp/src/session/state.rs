@@ -30,6 +30,11 @@ impl Session {
         session
     }
 
+    /// Whether the commands were sent to one partition of a database.
+    pub(crate) fn is_on_partition(&self) -> bool {
+        self.partition.is_some()
+    }
+
     /// The commands are those of another node, or of this one to itself.
     pub(crate) fn serve_node(&mut self) {
         self.serves_node = true;

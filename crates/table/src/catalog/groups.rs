@@ -14,6 +14,7 @@ use mnemon_store::{
 };
 
 use super::Catalog;
+use super::placeholders::MAIN;
 use crate::error::TableError;
 use crate::schema::Schema;
 use crate::table::Table;
@@ -246,7 +247,20 @@ impl TableVersion {
             // Others may write to it elsewhere already.
             self.moves.agreed().await?;
         }
-        self.replica().read().await.map_err(|refused| self.explain(refused))
+        self.replica().read().await.map_err(|refused| self.explain(refused))?;
+        if self.may_have_moved() {
+            self.moves.agreed().await?;
+        }
+        Ok(())
+    }
+
+    /// Whether the rows may have been copied to another group, and be written there. Only the group of all nodes knows: this one has no
+    /// more than the write lock that such a move begins with.
+    #[must_use]
+    pub fn may_have_moved(&self) -> bool {
+        self.copy().is_sealed()
+            && !self.is_read_only()
+            && self.id().group().is_some_and(|group| group != MAIN)
     }
 
     /// As `caught_up`, for who goes on at once if nobody has to be asked.
@@ -254,6 +268,10 @@ impl TableVersion {
     /// # Errors
     /// As `caught_up`.
     pub fn catch_up(&self) -> CommitResult<Result<(), TableError>> {
+        if self.may_have_moved() {
+            let current = self.kept();
+            return CommitResult::Later(Box::pin(async move { current.ask_group().await }));
+        }
         match self.replica().read() {
             CommitResult::Later(answer) => {
                 let current = self.kept();
