@@ -138,8 +138,8 @@ pub struct Session {
     /// Commands must be looked at before they run: see [`Self::intercept`].
     special: bool,
     queue: Option<Box<Queue>>,
-    /// The database to go back to if the last transaction was refused, and whether it was.
-    return_to: Option<(usize, Arc<AtomicBool>)>,
+    /// The database and the client name to go back to if the last transaction was refused, and whether it was.
+    return_to: Option<(usize, Arc<[u8]>, Arc<AtomicBool>)>,
     watches: Watches,
     follows: Vec<Follow>,
     listening: Listening,

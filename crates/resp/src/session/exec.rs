@@ -205,21 +205,22 @@ impl Session {
         }))
     }
 
-    /// Notes which database to go back to if a transaction that selects others is refused; that is to be told through the flag.
+    /// Notes which database and client name to go back to if a transaction is refused; that is to be told through the flag.
     pub(super) fn expect_refusal(&mut self, queue: &Queue) -> Arc<AtomicBool> {
         let is_refused = Arc::new(AtomicBool::new(false));
-        if queue.database.is_some() {
-            self.return_to = Some((self.number, is_refused.clone()));
+        if queue.has_own() {
+            self.return_to = Some((self.number, self.client_handle.name(), is_refused.clone()));
             self.look_again();
         }
         is_refused
     }
 
-    /// Goes back to the database of before a transaction that was refused. Its answer has come, as the next command runs.
+    /// Goes back to the database and name of before a transaction that was refused. Its answer has come, as the next command runs.
     pub(super) fn return_if_refused(&mut self) {
-        if let Some((number, is_refused)) = self.return_to.take() {
+        if let Some((number, name, is_refused)) = self.return_to.take() {
             if is_refused.load(Ordering::SeqCst) {
                 self.select(number);
+                self.set_name(&name);
             }
             self.look_again();
         }

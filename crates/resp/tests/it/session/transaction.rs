@@ -309,3 +309,14 @@ fn a_long_transaction_leaves_the_thread_to_others() {
     let expected: String = (1..=COMMANDS).map(|sum| format!(":{sum}\r\n")).collect();
     assert_eq!(String::from_utf8(answers).unwrap(), format!("*{COMMANDS}\r\n{expected}"));
 }
+
+#[test]
+fn an_aborted_transaction_leaves_the_name_of_the_client() {
+    let node = Node::new();
+    let mut client = node.client();
+    client.set_up(&["SET k 1", "CLIENT SETNAME ada", "WATCH k", "MULTI"]);
+    node.client().set_up(&["SET k 2"]);
+    client.say("CLIENT SETNAME grace");
+    client.say("SET k 3");
+    check(&mut client, &[("EXEC", "*-1\r\n"), ("CLIENT GETNAME", "$3\r\nada\r\n")]);
+}
