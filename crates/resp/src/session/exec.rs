@@ -219,7 +219,9 @@ impl Session {
     pub(super) fn return_if_refused(&mut self) {
         if let Some((number, name, is_refused)) = self.return_to.take() {
             if is_refused.load(Ordering::SeqCst) {
-                self.select(number);
+                if number != self.number {
+                    self.select(number);
+                }
                 self.set_name(&name);
             }
             self.look_again();
