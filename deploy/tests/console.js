@@ -1,99 +1,16 @@
 // What `deploy/tests/console` does in the browser. Each step waits for what a user would see, for a minute at most.
 
 const assert = require("node:assert/strict");
-const { spawn } = require("node:child_process");
-const { createInterface } = require("node:readline");
-const { on, once } = require("node:events");
-const { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } = require("node:fs");
+const { rmSync, writeFileSync } = require("node:fs");
 const { connect } = require("node:net");
-const { tmpdir } = require("node:os");
-const { basename, join } = require("node:path");
+const { join } = require("node:path");
 const { gzipSync } = require("node:zlib");
 const { chromium } = require("playwright-core");
+const { wholeCluster } = require("./console-cluster.js");
+const { DESK, PAGES, PHONE, PICTURES, agree, alarm, api, button, command, inLab, lab, newPage, open, picture, redrawn, row, step, withNode } = require("./console-driver.js");
 
-const { PROGRAM, PICTURES, ASSETS, CHROMIUM = "/usr/bin/chromium" } = process.env;
-const WITHIN = 60_000;
-const PICTURE_MAX = 100_000;
-const PAGES = {
-  "": "Ready", alarms: "Alarms", tables: "Tables", metrics: "Metrics", clients: "Clients", processes: "Processes", backups: "Backups",
-  commands: "Commands", logs: "Logs", audit: "Audit", restart: "Rolling restart", recovery: "Recovery of a lost majority",
-};
-const DESK = { viewport: { width: 1100, height: 800 } };
-const PHONE = { viewport: { width: 390, height: 800 }, colorScheme: "dark", isMobile: true, hasTouch: true };
+const { CHROMIUM = "/usr/bin/chromium" } = process.env;
 const PASSWORD = "correct-horse";
-
-const environment = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(MNEMON_|DISPLAY$|WAYLAND_DISPLAY$)/.test(name)));
-const step = (text) => console.log(`- ${text}`);
-
-/** A lab of three nodes: where its console is, and its command line. */
-async function lab() {
-  const child = spawn(PROGRAM, ["lab", "3", "--console"], { stdio: ["pipe", "pipe", "inherit"], env: environment });
-  const lines = createInterface({ input: child.stdout });
-  const url = await new Promise((found, failed) => {
-    lines.on("line", (line) => { if (line.startsWith("console  ")) found(line.slice(9)); });
-    child.once("exit", (status) => failed(new Error(`the lab has ended with status ${status}`)));
-  });
-  const ended = new Promise((gone) => child.once("exit", gone));
-  // The lab echoes a command when the one before it is done.
-  const run = async (line) => {
-    child.stdin.write(`${line}\nhelp\n`);
-    for await (const [said] of on(lines, "line", { signal: AbortSignal.timeout(WITHIN) })) if (said === "> help") return;
-  };
-  return { url, run, end: () => { child.stdin.end(); return ended; } };
-}
-
-/** Runs `work` with a node of its own, whose data is on a disc of 256 MiB that no other process has mounted. */
-async function withNode(flags, work) {
-  const disc = mkdtempSync(join(tmpdir(), "mnemon-console-"));
-  const serve = [PROGRAM, "serve", "--data", join(disc, "data"), "--resp", "127.0.0.1:0", "--http", "127.0.0.1:0", "--log", "error", ...flags];
-  const mount = ["--map-root-user", "--mount", "sh", "-c", 'mount -t tmpfs -o size=256m tmpfs "$0" && exec "$@"', disc];
-  const child = spawn("unshare", [...mount, ...serve], { stdio: ["ignore", "pipe", "inherit"], env: environment });
-  const ended = once(child, "exit");
-  try {
-    const banner = {};
-    for await (const line of createInterface({ input: child.stdout })) {
-      const [name, value] = line.trim().split(/\s+/);
-      banner[name.toLowerCase()] = value;
-      if (name === "stop") break;
-    }
-    assert.ok(banner.stop, "the node has not started");
-    await work({ url: new URL("/", banner.http).href, line: banner.line, disc: `/proc/${child.pid}/root${disc}` });
-  } finally {
-    child.kill();
-    await ended;
-    rmSync(disc, { recursive: true });
-  }
-}
-
-/** A page with cookies of its own. */
-async function newPage(browser, device = DESK) {
-  const page = await browser.newPage({ ...device, locale: "en-GB", timezoneId: "UTC" });
-  page.setDefaultTimeout(WITHIN);
-  if (ASSETS) await page.route("**/console/*.{js,css}", (route) => route.fulfill({ path: join(ASSETS, basename(route.request().url())) }));
-  return page;
-}
-
-const button = (place, name) => place.getByRole("button", { name, exact: true });
-const alarm = (page, hasText) => page.locator(".alarms li", { hasText });
-const row = (page, hasText) => page.locator("tbody tr", { hasText }).first();
-const inLab = (page, node, verb) => button(page.locator("#lab .row", { hasText: node }), verb);
-const redrawn = async (part) => part.page().waitForFunction((before) => !before.isConnected, await part.elementHandle());
-
-/** Presses a button that asks first, and agrees. */
-async function agree(pressed, comment) {
-  await Promise.all([pressed.page().waitForEvent("dialog").then((dialog) => dialog.accept(comment)), pressed.click()]);
-}
-
-/** Something of the API, as a page would ask for it. */
-async function api(url, path, body) {
-  const headers = { "x-mnemon-console": "1", "content-type": "application/json", origin: url.replace(/\/$/, "") };
-  const response = await fetch(`${url}api/v1/${path}`, body === undefined ? { headers } : { method: "POST", headers, body: JSON.stringify(body) });
-  const answer = await response.json();
-  assert.ok(response.ok, `${path}: ${JSON.stringify(answer)}`);
-  return answer;
-}
-
-const command = (url, ...words) => api(url, "command", { words });
 
 /** Tables with text that a careless page would take for markup. */
 async function fill(url) {
@@ -102,11 +19,6 @@ async function fill(url) {
     const customer = id % 7 ? ["Ada", "Grace", "Edsger"][id % 3] : "<img src=x onerror=alert(1)>";
     await command(url, "T.WRITE", "orders", JSON.stringify({ id, customer, total: id * 13 }));
   }
-}
-
-async function open(page, url, name) {
-  await page.goto(`${url}#/${name}`);
-  await page.locator("h1", { hasText: PAGES[name] }).waitFor();
 }
 
 async function everyPage(browser, url) {
@@ -160,8 +72,8 @@ async function records(page, url) {
 
   step("A record is found and edited, and a backup brings it back.");
   await open(page, url, "backups");
-  await button(page, "Take a backup").click();
-  await button(page, "Verify").click();
+  await agree(button(page, "Take a backup"));
+  await agree(button(page, "Verify"));
   await page.getByText(/Done: verif/).waitFor();
   await page.goto(`${url}#/tables/orders`);
   await row(page, "Ada").waitFor();
@@ -234,6 +146,7 @@ async function split(page, cluster) {
   await open(page, cluster.url, "");
   await cluster.run("cut 3 | 1,2");
   await alarm(page, "nothing is heard of").first().waitFor();
+  await row(page, "cannot reach n3").waitFor();
   await cluster.run("heal");
   await alarm(page, "nothing is heard of").first().waitFor({ state: "detached" });
 }
@@ -339,7 +252,7 @@ async function roles(page, { url }) {
       }
       const refused = [
         ...operates ? [] : ["backups", "alarms/clear", "processes/1/end", "rolling-restart/mnemon", "tables/orders/cancel-change"],
-        ...administers ? [] : ["backups/first/restore", "tables/orders/import", "leave", "recover", "nodes/n2/forget"],
+        ...administers ? [] : ["backups/first/restore", "tables/orders/import", "leave", "recover", "nodes/n2/forget", "nodes/n2/drain", "tables/orders/copies"],
       ];
       for (const path of refused) assert.equal(await statusOf(page, path, {}), 403, path);
       assert.match(await typeCommand(page, url, "T.READ salaries 1"), /NOPERM/);
@@ -386,8 +299,6 @@ async function restart(page, url) {
   step("The guide leads through a rolling restart.");
   await open(page, url, "restart");
   await page.getByRole("button", { name: "Begin" }).click();
-  // Uptimes are whole seconds, so the guide cannot tell a restart in its first second from one before it.
-  await page.waitForFunction(() => Date.now() - Number(location.hash.split("/")[2]) > 1_000);
   for (let restarted = 0; restarted < 3; restarted++) {
     await page.getByText("It is safe now").waitFor();
     const next = page.getByRole("button", { name: /^Restart n\d$/ });
@@ -396,14 +307,6 @@ async function restart(page, url) {
     await page.locator("tr", { hasText: name }).getByText("was restarted").waitFor();
   }
   await page.getByText("All nodes were restarted, and are back.").waitFor();
-}
-
-async function picture(page, name) {
-  if (!PICTURES) return;
-  mkdirSync(PICTURES, { recursive: true });
-  const path = join(PICTURES, `${name}.png`);
-  await page.screenshot({ path });
-  assert.ok(statSync(path).size < PICTURE_MAX, `${path} has ${statSync(path).size} bytes`);
 }
 
 async function metrics(page, cluster) {
@@ -415,6 +318,21 @@ async function metrics(page, cluster) {
     await page.waitForFunction((least) => [...document.querySelectorAll("main svg path")].some((line) => line.getAttribute("d")?.split("L").length >= least), points);
   }
   await picture(page, "metrics");
+
+  step("A drag across a chart zooms in, the address keeps that, and a button zooms out.");
+  const chart = page.getByRole("slider").first();
+  const shows = (minutes) => page.waitForFunction((wanted) => {
+    const shown = document.querySelector(".chart");
+    return shown && Math.round((shown.ariaValueMax - shown.ariaValueMin) / 60_000) === wanted;
+  }, minutes);
+  await page.getByLabel("Time", { exact: true }).selectOption("10m");
+  await shows(10);
+  await chart.dragTo(chart, { sourcePosition: { x: 600, y: 100 }, targetPosition: { x: 880, y: 100 } });
+  await shows(3);
+  await page.reload();
+  await shows(3);
+  await button(page, "Zoom out").click();
+  await shows(6);
 }
 
 async function recovery(page, url) {
@@ -456,6 +374,9 @@ async function main() {
     await processes(page, cluster.url);
     await restart(page, cluster.url);
     await recovery(page, cluster.url);
+    await cluster.end();
+    cluster = await lab();
+    await wholeCluster(page, cluster.url);
     await withNode([], (node) => fullDisc(page, node));
     await withNode(["--line", "127.0.0.1:0", "--alarm", "queue=10:off"], (node) => fullMailbox(page, node));
     await withNode(USERS, (node) => roles(page, node));

@@ -6,6 +6,7 @@ mod alarm;
 mod audit;
 mod backup;
 mod change;
+mod cluster;
 mod history;
 mod logs;
 mod process;
@@ -15,6 +16,10 @@ pub use alarm::{Acknowledgement, Alarm, AlarmAction, AlarmEntry, AlarmHistory, A
 pub use audit::{Audit, AuditEntry, Session};
 pub use backup::{Backup, BackupList, BackupStatus, Imported, NewBackup, Restore};
 pub use change::{Cancelled, Change, Changes};
+pub use cluster::{
+    ActionState, ClusterReport, ClusterTable, ClusterTableSummary, ClusterTables, NewCopy, NodeReport,
+    Replica, ReplicaSet,
+};
 pub use history::{MetricsHistory, MetricsSeries, SeriesName, SeriesValues};
 pub use logs::{LogLine, Logs, MissingNode};
 pub use process::{
@@ -41,6 +46,15 @@ pub struct Status {
     pub failures: Vec<String>,
     /// Since the node started.
     pub uptime_s: u64,
+    /// The same in milliseconds; absent in older versions.
+    #[serde(default)]
+    pub uptime_ms: Option<u64>,
+    /// The members of its cluster that it cannot reach; absent in older versions.
+    #[serde(default)]
+    pub unreachable: Option<Vec<String>>,
+    /// The long changes of tables that it runs.
+    #[serde(default)]
+    pub changes: Vec<Change>,
     /// Whether a password is asked for.
     #[serde(default)]
     pub protected: bool,
@@ -113,7 +127,7 @@ pub struct Tables {
 }
 
 /// A table in a list.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TableSummary {
     /// Its name.
     pub name: String,
@@ -148,6 +162,12 @@ pub struct Table {
     pub access: String,
     /// `ram`, `disc` or `disc_only`.
     pub storage: String,
+    /// `local`, `all`, a number of nodes, or their names.
+    #[serde(default)]
+    pub copies: String,
+    /// Whether each copy takes writes by itself, without a leader.
+    #[serde(default)]
+    pub eventual: bool,
     /// How long a row lives unless its write says otherwise.
     pub ttl_ms: Option<u64>,
     /// The most rows it may hold.

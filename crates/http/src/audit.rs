@@ -3,8 +3,11 @@
 //! The latest entries are in memory, and in a file of one JSON object a line where the node has a data directory. No entry has a password or what a
 //! record holds. What must stay true: a change has its entry before it is answered, also when the client does not wait for the answer.
 
-use std::collections::VecDeque;
+mod copies;
+
+use std::collections::{HashMap, VecDeque};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -18,8 +21,10 @@ use tokio::time::Instant;
 use crate::api::{self, AuditEntry};
 use crate::draft;
 use crate::journal::{Journal, line_of};
-use crate::route::{Shared, json};
+use crate::route::{Shared, aside, json};
 use crate::show::limit_of;
+use copies::Copies;
+pub(crate) use copies::receive;
 
 /// Entries that are kept.
 const KEPT: usize = 1_000;
@@ -30,20 +35,33 @@ const TEXT_MAX: usize = 256;
 /// How long the end of work is waited for at a time. Meanwhile the backups of a node that has ended stay in memory.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
-/// The changes of late.
+/// The latest changes made over HTTP, on this node and on the others of its cluster.
 #[derive(Default)]
-pub(crate) struct Audit {
+pub struct AuditLog {
     recent: Mutex<VecDeque<AuditEntry>>,
     /// Held while an entry is written, so that the file has them in order.
     file: Mutex<Option<Journal>>,
+    /// How often `recent` was written since the start. Changes under its lock.
+    written: AtomicUsize,
+    /// How many of those writes each other node has got, by its id.
+    sent: Mutex<HashMap<String, usize>>,
+    copies: Mutex<Copies>,
 }
 
-impl Audit {
+impl std::fmt::Debug for AuditLog {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("AuditLog").field("written", &self.written).finish_non_exhaustive()
+    }
+}
+
+impl AuditLog {
     /// With the entries of this file, which need not be there yet. One that cannot be read is left as it is.
-    pub(crate) fn open(path: Option<PathBuf>) -> Self {
+    #[must_use]
+    pub fn open(path: Option<PathBuf>) -> Self {
         let Some(path) = path else { return Self::default() };
+        let copies = Mutex::new(Copies::open(&path));
         let opened = Journal::open(path, "the audit", FILE_MAX, draft::COMMON);
-        let Some((journal, text)) = opened else { return Self::default() };
+        let Some((journal, text)) = opened else { return Self { copies, ..Self::default() } };
         let mut recent: VecDeque<AuditEntry> = VecDeque::new();
         // What is no entry was cut off, or is of a newer version.
         for entry in text.lines().filter_map(|line| serde_json::from_str::<AuditEntry>(line).ok()) {
@@ -54,7 +72,7 @@ impl Audit {
             recent.push_back(entry);
         }
         recent.drain(..recent.len().saturating_sub(KEPT));
-        Self { recent: Mutex::new(recent), file: Mutex::new(Some(journal)) }
+        Self { recent: Mutex::new(recent), file: Mutex::new(Some(journal)), copies, ..Self::default() }
     }
 
     /// Adds an entry. Writes to the disc.
@@ -74,6 +92,7 @@ impl Audit {
             }
             let line = line_of(&entry);
             recent.push_back(entry);
+            self.written.fetch_add(1, Relaxed);
             let surplus = recent.len().saturating_sub(KEPT);
             recent.drain(..surplus);
             line
@@ -83,10 +102,24 @@ impl Audit {
         }
     }
 
-    /// The latest entries, the last one last.
-    fn latest(&self, count: usize) -> Vec<AuditEntry> {
+    /// The number of writes so far, and the entries written since an earlier such number. `None`: all entries, copies included. `own`: this
+    /// node's name.
+    fn written_since(&self, own: &str, since: Option<usize>) -> (usize, Vec<AuditEntry>) {
+        let mut entries = if since.is_none() { self.copies.lock().entries.clone() } else { Vec::new() };
         let recent = self.recent.lock();
-        recent.iter().skip(recent.len().saturating_sub(count)).cloned().collect()
+        let written = self.written.load(Relaxed);
+        let known = since.map_or(0, |since| recent.len().saturating_sub(written - since));
+        entries.extend(
+            recent.iter().skip(known).map(|entry| AuditEntry { node: own.to_owned(), ..entry.clone() }),
+        );
+        (written, entries)
+    }
+
+    /// The latest entries of all nodes, the last one last.
+    fn latest(&self, own: &str, count: usize) -> Vec<AuditEntry> {
+        let (_, mut entries) = self.written_since(own, None);
+        entries.sort_by_key(|entry| entry.time_ms);
+        entries.split_off(entries.len().saturating_sub(count.min(KEPT)))
     }
 
     /// Adds an entry without holding up others.
@@ -134,13 +167,13 @@ impl AuditedAction {
 
 /// A change that is being made. It has its entry in any case, also when nobody waits for its end.
 pub(crate) struct Pending {
-    audit: Arc<Audit>,
+    audit: Arc<AuditLog>,
     entry: Option<AuditEntry>,
     audited: AuditedAction,
 }
 
 impl Pending {
-    pub(crate) fn new(audit: Arc<Audit>, entry: AuditEntry, audited: AuditedAction) -> Self {
+    pub(crate) fn new(audit: Arc<AuditLog>, entry: AuditEntry, audited: AuditedAction) -> Self {
         Self { audit, entry: Some(entry), audited }
     }
 
@@ -175,7 +208,12 @@ impl Drop for Pending {
 /// `GET /api/v1/audit?limit=N`
 pub(crate) async fn list(State(shared): State<Shared>, RawQuery(query): RawQuery) -> Response {
     match limit_of(&query.unwrap_or_default()) {
-        Ok(limit) => json(StatusCode::OK, &api::Audit { entries: shared.audit.latest(limit) }),
+        Ok(limit) => {
+            aside(shared.node, move |node| {
+                json(StatusCode::OK, &api::Audit { entries: shared.audit.latest(node.name(), limit) })
+            })
+            .await
+        }
         Err(refused) => refused.into_response(),
     }
 }
@@ -201,62 +239,62 @@ mod tests {
     #[test]
     fn the_latest_entries_outlive_the_process_and_the_file_stays_short() {
         let path = place("kept");
-        let audit = Audit::open(Some(path.clone()));
+        let audit = AuditLog::open(Some(path.clone()));
         for number in 0..FILE_MAX + 10 {
             audit.note(entry(number));
         }
-        let latest = audit.latest(KEPT);
+        let latest = audit.latest("", KEPT);
         assert_eq!((latest.len(), latest.last()), (KEPT, Some(&entry(FILE_MAX + 9))));
         assert_eq!(read(&path).unwrap().lines().count(), KEPT + 9);
-        assert_eq!(Audit::open(Some(path.clone())).latest(KEPT), latest);
-        assert_eq!(Audit::open(Some(path)).latest(2), latest[KEPT - 2..]);
+        assert_eq!(AuditLog::open(Some(path.clone())).latest("", KEPT), latest);
+        assert_eq!(AuditLog::open(Some(path)).latest("", 2), latest[KEPT - 2..]);
     }
 
     #[test]
     fn what_is_done_again_and_again_takes_one_entry() {
         let path = place("again");
-        let audit = Audit::open(Some(path.clone()));
+        let audit = AuditLog::open(Some(path.clone()));
         let at = |time_ms| AuditEntry { time_ms, ..entry(1) };
         for time_ms in [1_000, 2_000, 50_000, 100_000, 160_000] {
             audit.note(at(time_ms));
         }
         audit.note(AuditEntry { user: "otto".to_owned(), ..at(160_001) });
-        let all = audit.latest(KEPT);
+        let all = audit.latest("", KEPT);
         let times: Vec<_> = all.iter().map(|entry| (entry.time_ms, entry.repeats, entry.last_ms)).collect();
         assert_eq!(times, [(1_000, 3, 100_000), (160_000, 0, 0), (160_001, 0, 0)]);
-        assert_eq!(Audit::open(Some(path)).latest(KEPT), all);
+        assert_eq!(AuditLog::open(Some(path)).latest("", KEPT), all);
     }
 
     #[test]
     fn an_entry_that_was_cut_off_takes_no_other_with_it() {
         let path = place("cut");
         fs::write(&path, line_of(&entry(1)) + "nonsense\n" + &line_of(&entry(2))[..20]).unwrap();
-        Audit::open(Some(path.clone())).note(entry(3));
-        assert_eq!(Audit::open(Some(path)).latest(KEPT), [entry(1), entry(3)]);
+        AuditLog::open(Some(path.clone())).note(entry(3));
+        assert_eq!(AuditLog::open(Some(path)).latest("", KEPT), [entry(1), entry(3)]);
     }
 
     #[test]
     fn long_texts_are_cut_and_what_cannot_be_written_is_written_later() {
         let path = place("later");
         fs::remove_dir_all(path.parent().unwrap()).unwrap();
-        let audit = Audit::open(Some(path.clone()));
+        let audit = AuditLog::open(Some(path.clone()));
         audit.note(AuditEntry { what: "é".repeat(10_000), ..entry(1) });
-        assert_eq!(audit.latest(1)[0].what.chars().count(), TEXT_MAX + 1);
+        assert_eq!(audit.latest("", 1)[0].what.chars().count(), TEXT_MAX + 1);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         audit.note(entry(2));
-        assert_eq!(Audit::open(Some(path)).latest(KEPT), audit.latest(KEPT));
+        assert_eq!(AuditLog::open(Some(path)).latest("", KEPT), audit.latest("", KEPT));
     }
 
     #[test]
     fn a_change_whose_client_has_gone_has_its_entry_and_what_changes_nothing_has_none() {
-        let audit = Arc::new(Audit::default());
+        let audit = Arc::new(AuditLog::default());
         let audited = AuditedAction::default();
         drop(Pending::new(audit.clone(), entry(1), audited.clone()));
-        assert_eq!(audit.latest(KEPT), []);
+        assert_eq!(audit.latest("", KEPT), []);
         let pending = Pending::new(audit.clone(), entry(1), audited.clone());
         audited.is("SET db0".to_owned());
         drop(pending);
-        let [noted] = &audit.latest(KEPT)[..] else { panic!("one entry is expected") };
+        let [noted] = &audit.latest("", KEPT)[..] else { panic!("one entry is expected") };
         assert_eq!((noted.what.as_str(), noted.result.as_str()), ("SET db0", "unknown"));
     }
 }

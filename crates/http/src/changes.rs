@@ -1,13 +1,13 @@
 //! Long changes of tables over HTTP: listed, and cancelled.
 
-use std::sync::Arc;
-
-use axum::extract::{Path, State};
+use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use mnemon_table::{Catalog, TableChange, TableError};
 
 use crate::api::{self, Failure};
+use crate::monitored_node::MonitoredNode;
+use crate::peers;
 use crate::route::{Shared, json};
 
 /// `GET /api/v1/changes`
@@ -15,24 +15,35 @@ pub(crate) async fn list(State(shared): State<Shared>) -> Response {
     json(StatusCode::OK, &api::Changes { changes: shown(shared.node.catalog()) })
 }
 
-/// `POST /api/v1/tables/NAME/cancel-change`. What takes longer to take back than an answer may is 202, and goes on.
-pub(crate) async fn cancel(State(shared): State<Shared>, Path(name): Path<String>) -> Response {
-    let catalog: Arc<Catalog> = shared.node.catalog().clone();
-    let cancelling = tokio::spawn(async move { catalog.cancel_change(&name).await });
+/// `POST /api/v1/tables/NAME/cancel-change?node=NAME`. What takes longer to take back than an answer may is 202, and goes on.
+pub(crate) async fn cancel(
+    State(shared): State<Shared>,
+    Path(table): Path<String>,
+    RawQuery(query): RawQuery,
+) -> Response {
+    let cancelling = tokio::spawn(async move {
+        let (name, _) = peers::take_node(&query.unwrap_or_default())?;
+        let name = name.unwrap_or_else(|| shared.node.name().to_owned());
+        let answer = peers::ask(shared.node, &name, format!("cancel-change?{table}")).await;
+        answer.map_err(|failure| peers::explain(&name, failure))
+    });
     match tokio::time::timeout(shared.answer_within / 2, cancelling).await {
-        Ok(Ok(Ok(cancelled))) => json(StatusCode::OK, &api::Cancelled { cancelled, ended: true }),
-        Ok(Ok(Err(cause))) => refused(&cause),
-        Ok(Err(stopped)) => refused(&TableError::Aborted(stopped.to_string())),
+        Ok(Ok(answer)) => peers::respond(answer),
+        Ok(Err(stopped)) => peers::respond(Err(refused(&TableError::Aborted(stopped.to_string())))),
         Err(_) => json(StatusCode::ACCEPTED, &api::Cancelled { cancelled: true, ended: false }),
     }
 }
 
-fn refused(cause: &TableError) -> Response {
-    let (status, error) = match cause {
-        TableError::NoChange(_) => (StatusCode::NOT_FOUND, "NOCHANGE"),
-        _ => (StatusCode::INTERNAL_SERVER_ERROR, "ERR"),
-    };
-    json(status, &Failure { error: error.to_owned(), message: cause.to_string() })
+/// Answers `cancel-change?TABLE`.
+pub(crate) async fn answer_cancel(node: &dyn MonitoredNode, table: &str) -> Result<String, Failure> {
+    let cancelled = node.catalog().cancel_change(table).await.map_err(|cause| refused(&cause))?;
+    // Two flags: this cannot fail.
+    Ok(serde_json::to_string(&api::Cancelled { cancelled, ended: true }).unwrap_or_default())
+}
+
+fn refused(cause: &TableError) -> Failure {
+    let error = if matches!(cause, TableError::NoChange(_)) { "NOCHANGE" } else { "ERR" };
+    Failure { error: error.to_owned(), message: cause.to_string() }
 }
 
 /// Those under way or waiting for their turn.

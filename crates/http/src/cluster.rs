@@ -5,13 +5,25 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 
-use crate::api;
 use crate::backups::{bad_body, parsed};
 use crate::route::{Shared, json};
+use crate::{api, peers};
 
 /// `GET /api/v1/nodes`
 pub(crate) async fn nodes(State(shared): State<Shared>) -> Response {
     json(StatusCode::OK, &api::Nodes { nodes: shared.node.nodes() })
+}
+
+/// `GET /api/v1/cluster`
+pub(crate) async fn report(State(shared): State<Shared>) -> Response {
+    let answers = peers::ask_reachable(&shared.node, "status?").await.into_iter();
+    let nodes = answers.map(|(name, api::Status { version, unreachable, changes, .. })| api::NodeReport {
+        name,
+        version,
+        unreachable,
+        changes,
+    });
+    json(StatusCode::OK, &api::ClusterReport { nodes: nodes.collect() })
 }
 
 /// `GET /api/v1/splits`

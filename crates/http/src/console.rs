@@ -64,7 +64,7 @@ fn page(kind: &'static str, text: impl Into<Body>) -> Response {
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// What the page is made of, by name.
-const FILES: [(&str, &str, &str); 18] = [
+const FILES: [(&str, &str, &str); 19] = [
     ("console.css", "text/css; charset=utf-8", include_str!("console/console.css")),
     ("console.js", SCRIPT, include_str!("console/console.js")),
     ("page.js", SCRIPT, include_str!("console/page.js")),
@@ -72,6 +72,7 @@ const FILES: [(&str, &str, &str); 18] = [
     ("alarms.js", SCRIPT, include_str!("console/alarms.js")),
     ("lab.js", SCRIPT, include_str!("console/lab.js")),
     ("tables.js", SCRIPT, include_str!("console/tables.js")),
+    ("placement.js", SCRIPT, include_str!("console/placement.js")),
     ("database.js", SCRIPT, include_str!("console/database.js")),
     ("metrics.css", "text/css; charset=utf-8", include_str!("console/metrics.css")),
     ("metrics.js", SCRIPT, include_str!("console/metrics.js")),

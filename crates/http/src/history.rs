@@ -26,14 +26,14 @@ pub(crate) use machine::Machine;
 use question::Question;
 pub(crate) use routes::{history, names};
 use sample::{Removed, Sample};
-use series::{BYTES, COUNT, SERIES};
+use series::{BYTES, COUNT, NODE_SERIES};
 use tables::{OF_EACH, Slots, TABLES_MAX};
 use tiers::{Row, Tiers};
 
 /// Values of a row: those of the node, and of each table that has a slot.
-const WIDTH: usize = SERIES.len() + (TABLES_MAX + 1) * OF_EACH;
+const WIDTH: usize = NODE_SERIES + (TABLES_MAX + 1) * OF_EACH;
 
-/// The most memory that the values take: 1,140 rows of 101 values, 4 bytes each, and what belongs to each row.
+/// The most memory that the values take: 1,140 rows of 156 values, 4 bytes each, and what belongs to each row.
 pub const HISTORY_BYTES_MAX: usize = tiers::ROWS_MAX * (WIDTH * 4 + size_of::<Row>());
 
 /// Rates of a shorter time would say little.
@@ -191,7 +191,7 @@ impl State {
     }
 
     fn push_minute(&mut self, row: Row) -> bool {
-        self.tiers.push_minute(row, &|at| SERIES.get(at).is_some_and(series::Series::is_highest_kept))
+        self.tiers.push_minute(row, &|at| series::all().nth(at).is_some_and(series::Series::is_highest_kept))
     }
 
     /// Somebody looks: the last seconds are noted, too.
@@ -209,14 +209,14 @@ impl State {
     fn read(&mut self, node: &dyn MonitoredNode, before: Option<&Sample>) -> (Arc<Sample>, Box<[f32]>) {
         let (sample, mut sizes) = Sample::read(node, &mut self.removed);
         let tiers = &mut self.tiers;
-        let of_tables = self.slots.values(&mut sizes, |slot| tiers.clear(tables::range(SERIES.len(), slot)));
-        let values = SERIES.iter().map(|series| series.value(&sample, before)).chain(of_tables).collect();
+        let of_tables = self.slots.values(&mut sizes, |slot| tiers.clear(tables::range(NODE_SERIES, slot)));
+        let values = series::all().map(|series| series.value(&sample, before)).chain(of_tables).collect();
         (Arc::new(sample), values)
     }
 
     fn free_slots(&mut self) {
         let tiers = &self.tiers;
-        self.slots.free(|slot| tiers.has_any(&tables::range(SERIES.len(), slot)));
+        self.slots.free(|slot| tiers.has_any(&tables::range(NODE_SERIES, slot)));
     }
 
     fn columns(&self) -> Vec<Column> {
@@ -224,12 +224,12 @@ impl State {
             at,
             name: SeriesName { name, group: group.to_owned(), unit: unit.to_owned(), help: help.to_owned() },
         };
-        let of_node = SERIES.iter().enumerate();
+        let of_node = series::all().enumerate();
         let mut columns: Vec<Column> =
             of_node.map(|(at, of)| column(at, of.name.to_owned(), of.group, of.unit, of.help)).collect();
         for (slot, name) in self.slots.names().enumerate() {
             let Some(name) = name else { continue };
-            let slots = tables::range(SERIES.len(), slot).zip(OF_TABLE);
+            let slots = tables::range(NODE_SERIES, slot).zip(OF_TABLE);
             columns.extend(
                 slots.map(|(at, (kind, unit, help))| {
                     column(at, format!("{kind}{name}"), "Tables", unit, help)
@@ -279,12 +279,12 @@ impl State {
     fn fill(&mut self, saved: Saved) {
         let slots = &mut self.slots;
         let mut slot_of = |name: &String| {
-            SERIES.iter().position(|series| series.name == name).or_else(|| {
+            series::all().position(|series| series.name == name).or_else(|| {
                 let (offset, table) = OF_TABLE
                     .iter()
                     .enumerate()
                     .find_map(|(offset, (kind, ..))| Some((offset, name.strip_prefix(kind)?)))?;
-                Some(tables::range(SERIES.len(), slots.take(table)?).start + offset)
+                Some(tables::range(NODE_SERIES, slots.take(table)?).start + offset)
             })
         };
         let at: Vec<Option<usize>> = saved.names.iter().map(&mut slot_of).collect();

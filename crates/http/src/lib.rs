@@ -7,6 +7,7 @@
 //! | `/healthz` | both; each of the three lists its checks with `?verbose` |
 //! | `/metrics` | counters and gauges in Prometheus's text format |
 //! | `/api/v1/metrics/history`, `/api/v1/metrics/series` | metrics with their past; which there are |
+//! | `/api/v1/cluster`, `cluster/tables`, `cluster/tables/NAME` | the versions, links, jobs and tables of all nodes |
 //! | `/api/v1/logs` | the last log lines of all nodes |
 //! | `/api/v1/status`, `tables`, `tables/NAME`, `clients`, `backups` | the types of [`api`] as JSON |
 //! | `POST /api/v1/backups`, `backups/NAME/verify`, `backups/NAME/restore`; `jobs/ID` | work that is begun; how it stands |
@@ -23,7 +24,7 @@
 //! a password is set; what is shown never holds a lock for longer than a sum over one table.
 //!
 //! What a node is, and how its parts are counted, is told by an [`MonitoredNode`]. This crate changes nothing but what [`mnemon_backup`] does for it, and
-//! writes two files: the audit, and the history of metrics.
+//! writes the files of the audit, the alarms and the history of metrics.
 
 mod acceptor;
 mod access;
@@ -34,6 +35,7 @@ mod audit;
 mod backups;
 mod changes;
 mod cluster;
+mod cluster_tables;
 mod connection;
 mod console;
 mod draft;
@@ -48,6 +50,7 @@ mod live;
 mod logs;
 mod metrics;
 mod monitored_node;
+mod moves;
 mod openapi;
 mod paths;
 pub mod peers;
@@ -65,6 +68,7 @@ mod upload;
 
 pub use access::Caller;
 pub use alarms::{AlarmLimit, AlarmLimits, AlarmLog, AlarmRecord};
+pub use audit::AuditLog;
 pub use error::HttpError;
 pub use fetch::{Fetched, Fetcher, Fetching, NotFetched};
 pub use history::{HISTORY_BYTES_MAX, History};

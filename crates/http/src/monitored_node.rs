@@ -14,6 +14,7 @@ use mnemon_table::Catalog;
 use crate::access::{Caller, DEFAULT};
 use crate::alarms::AlarmLog;
 use crate::api::{Alarm, Client, CutOff, Failure, GlobalName, Group, Node, ProcessGroup, Recovery, Split};
+use crate::audit::AuditLog;
 use crate::fetch::Fetcher;
 use crate::history::History;
 use crate::logs::LogBuffer;
@@ -188,6 +189,11 @@ pub trait MonitoredNode: Send + Sync + 'static {
 
     /// The alarms that it has raised, and those of other nodes; `None` where nobody notes them.
     fn alarm_log(&self) -> Option<&Arc<AlarmLog>> {
+        None
+    }
+
+    /// The audit log that it shares with its cluster; `None`: the server keeps one for itself.
+    fn audit_log(&self) -> Option<&Arc<AuditLog>> {
         None
     }
 

@@ -1,5 +1,5 @@
-//! What the nodes of a cluster ask each other for their operators: metrics with their past, log lines, processes, how
-//! it is doing.
+//! What the nodes of a cluster ask each other for their operators: metrics with their past, log lines, processes, tables,
+//! status, and the actions that must run on a certain node.
 //!
 //! A question is a word, `?` and what the word wants; its answer is JSON. A node that is asked for itself answers in the same way, so every page shows
 //! any node.
@@ -10,6 +10,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
+use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
 use crate::api::Failure;
@@ -17,10 +18,10 @@ use crate::history::History;
 use crate::monitored_node::MonitoredNode;
 use crate::route::{Shared, json};
 use crate::show::decoded;
-use crate::{logs, processes, show};
+use crate::{audit, changes, cluster_tables, logs, moves, processes, show};
 
 /// How long one of several nodes may take. What is shown comes without it then, and says so.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// Answers a question of another node.
 ///
@@ -33,12 +34,16 @@ pub async fn answer(node: Arc<dyn MonitoredNode>, question: String) -> Result<St
             return processes::answer_one(&*node, about, word == "process-state").await;
         }
         "end-process" => return processes::answer_end(&*node, about).await,
+        "leave" => return moves::answer_leave(node).await,
+        "cancel-change" => return changes::answer_cancel(&*node, about).await,
         _ => {}
     }
     let answered = tokio::task::spawn_blocking(move || match question.split_once('?') {
         Some(("logs", filter)) => logs::answer(&*node, filter),
         // Texts, numbers and lists: this cannot fail.
         Some(("status", _)) => Ok(serde_json::to_string(&show::status(&*node)).unwrap_or_default()),
+        Some(("audit", entries)) => audit::receive(&*node, entries),
+        Some(("tables", name)) => Ok(cluster_tables::answer(&*node, name)),
         Some(("tree", query)) => processes::answer_tree(&*node, query),
         Some(("processes", query)) => processes::answer_top(&*node, query),
         _ => History::ask(&*node, &question),
@@ -101,7 +106,7 @@ pub(crate) fn respond(answer: Result<String, Failure>) -> Response {
         Err(failure) => {
             let status = match failure.error.as_str() {
                 "BADQUERY" => StatusCode::BAD_REQUEST,
-                "NOSERIES" | "NOHISTORY" | "NONODE" | "NOPROCESS" => StatusCode::NOT_FOUND,
+                "NOSERIES" | "NOHISTORY" | "NONODE" | "NOPROCESS" | "NOCHANGE" => StatusCode::NOT_FOUND,
                 "ERR" => StatusCode::INTERNAL_SERVER_ERROR,
                 _ => StatusCode::CONFLICT,
             };
@@ -150,6 +155,34 @@ pub(crate) async fn ask_all(
     let mut all = asked.join_all().await;
     all.sort_by(|one, other| one.node.cmp(&other.node));
     all
+}
+
+/// Asks the nodes that are up, so that none that is down is waited for. Returns those that have answered, by name.
+pub(crate) async fn ask_reachable<T: DeserializeOwned>(
+    node: &Arc<dyn MonitoredNode>,
+    question: &str,
+) -> Vec<(String, T)> {
+    let others = node.nodes().into_iter().filter(|of| !of.is_this && of.state == "up").map(|of| of.name);
+    let asked =
+        ask_all(node, others.chain([node.name().to_owned()]).collect(), |_| question.to_owned()).await;
+    asked.into_iter().filter_map(|asked| Some((asked.node, parse(&asked.answer.ok()?).ok()?))).collect()
+}
+
+/// Reads what another node has sent.
+pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Failure> {
+    serde_json::from_str(text).map_err(|cause| Failure {
+        error: "UNSUPPORTED".to_owned(),
+        message: format!("another node's message cannot be read ({cause}); upgrade the older node"),
+    })
+}
+
+/// Rewords the failure of a node whose version does not know an action.
+pub(crate) fn explain(name: &str, failure: Failure) -> Failure {
+    if failure.error != "BADQUERY" {
+        return failure;
+    }
+    let message = format!("{name} runs an older version; connect to it with `mnemon ctl`, or upgrade it");
+    Failure { error: "UNSUPPORTED".to_owned(), message }
 }
 
 #[cfg(test)]

@@ -63,8 +63,9 @@ async fn plan(shared: &Shared, since_ms: Option<u64>) -> RollingRestart {
     let node = &shared.node;
     let members = members(&**node);
     let names = members.iter().map(|member| member.name.clone()).collect();
-    let answers = peers::ask_all(node, names, |_| "status?".to_owned()).await;
+    // Read first, so that a slow answer cannot make an earlier start look like a restart.
     let now_ms = node.catalog().now_ms();
+    let answers = peers::ask_all(node, names, |_| "status?".to_owned()).await;
     // Without a beginning none was restarted.
     let passed_ms = since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms));
     let mut nodes: Vec<NodeToRestart> = members
@@ -105,8 +106,8 @@ fn describe(member: Node, asked: Option<&Asked>, passed_ms: u64) -> NodeToRestar
         Ok(status) => NodeToRestart {
             version: Some(status.version),
             uptime_s: Some(status.uptime_s),
-            // Its uptime has lost the part of a second.
-            is_restarted: (status.uptime_s + 1).saturating_mul(1_000) <= passed_ms,
+            // An older version reports whole seconds.
+            is_restarted: status.uptime_ms.unwrap_or((status.uptime_s + 1).saturating_mul(1_000)) < passed_ms,
             problem: (!status.ready).then(|| format!("it is not ready: {}", status.failures.join("; "))),
             ..of
         },

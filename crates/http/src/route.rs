@@ -15,7 +15,8 @@ use tokio::sync::watch;
 
 use crate::access::Caller;
 use crate::api::Failure;
-use crate::audit::Audit;
+use crate::audit::AuditLog;
+use crate::cluster_tables::Reports;
 use crate::guard::{self, Refused};
 use crate::health::{Probe, judge};
 use crate::metrics::{HttpStats, expose};
@@ -35,7 +36,7 @@ pub(crate) struct Shared {
     pub(crate) body_within: Duration,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) throttle: Arc<Throttle>,
-    pub(crate) audit: Arc<Audit>,
+    pub(crate) audit: Arc<AuditLog>,
     /// Whether the server stops.
     pub(crate) stopped: watch::Receiver<bool>,
 }
@@ -90,20 +91,31 @@ pub(crate) async fn table(
     if let Err(refused) = caller.check_read(&*shared.node, &name) {
         return refused.into_response();
     }
+    let is_partitioned = show::partitions(shared.node.catalog(), &name).is_some();
+    let reports = if is_partitioned { Some(Reports::gather(&shared.node, &name).await) } else { None };
     aside(shared.node, move |node| match show::table(node, &caller, &name) {
-        Some(table) => json(StatusCode::OK, &table),
+        Some(mut table) => {
+            if let Some(reports) = reports {
+                table.summary = reports.sum(node.catalog(), &name).summary;
+            }
+            json(StatusCode::OK, &table)
+        }
         None => {
             if let cause @ TableError::NoCopy { .. } = node.catalog().absence(&name) {
                 let failure = Failure { error: "NOCOPY".to_owned(), message: cause.to_string() };
                 return json(StatusCode::NOT_FOUND, &failure);
             }
-            let message = format!(
-                "there is no table {name:?}; `mnemon ctl tables` and GET /api/v1/tables list those there are"
-            );
-            json(StatusCode::NOT_FOUND, &Failure { error: "NOTABLE".to_owned(), message })
+            no_table(&name)
         }
     })
     .await
+}
+
+pub(crate) fn no_table(name: &str) -> Response {
+    let message = format!(
+        "there is no table {name:?}; `mnemon ctl tables` and GET /api/v1/tables list those there are"
+    );
+    json(StatusCode::NOT_FOUND, &Failure { error: "NOTABLE".to_owned(), message })
 }
 
 pub(crate) async fn clients(State(shared): State<Shared>, RawQuery(query): RawQuery) -> Response {

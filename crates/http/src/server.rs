@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
 use crate::acceptor::{Listeners, Plan};
-use crate::audit::Audit;
+use crate::audit::AuditLog;
 use crate::connection::ConnectionServer;
 use crate::error::HttpError;
 use crate::metrics::HttpStats;
@@ -30,6 +30,7 @@ pub struct HttpConfig {
     /// Names by which requests may call this machine while no password is set, beside `localhost` and IP addresses. Default none.
     pub hosts: Vec<String>,
     /// The file in which the latest changes are noted, so that they outlive the process. Default none: they are in memory only.
+    /// Ignored for a node that has an [audit log](MonitoredNode::audit_log) of its own.
     pub audit: Option<PathBuf>,
     /// Connections at the same time; others are closed at once. Each takes about 20 KB. Default 256.
     pub max_connections: usize,
@@ -100,6 +101,7 @@ impl HttpServer {
         let (answer_within, body_within) = (config.answer_within, config.head_within);
         let hosts = config.hosts.into();
         let (stop, stopped) = watch::channel(false);
+        let audit = node.audit_log().cloned().unwrap_or_else(|| Arc::new(AuditLog::open(config.audit)));
         let shared = Shared {
             node,
             hosts,
@@ -108,7 +110,7 @@ impl HttpServer {
             body_within,
             sessions: Arc::default(),
             throttle: Arc::default(),
-            audit: Arc::new(Audit::open(config.audit)),
+            audit,
             stopped,
         };
         let connection_server = ConnectionServer {

@@ -1,11 +1,12 @@
 //! What the API shows: the node's state as the types of [`crate::api`].
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use axum::http::StatusCode;
 use mnemon_backup::Backups;
-use mnemon_table::schema::AccessMode;
-use mnemon_table::{Table, TableInfo, database_number};
+use mnemon_table::schema::{AccessMode, Consistency};
+use mnemon_table::{Catalog, Partitioned, Table, TableInfo, database_number};
 
 use crate::access::Caller;
 use crate::api;
@@ -14,7 +15,7 @@ use crate::monitored_node::{DiscStatistics, MonitoredNode, Weight};
 use crate::role::Role;
 
 /// Entries of a list unless the request says otherwise.
-const PAGE: usize = 1_000;
+pub(crate) const PAGE: usize = 1_000;
 /// The most entries of a list.
 const PAGE_MAX: usize = 10_000;
 
@@ -29,12 +30,17 @@ pub(crate) fn status(node: &dyn MonitoredNode) -> api::Status {
         .filter_map(|check| check.failure.map(|cause| format!("{}: {cause}", check.name)))
         .collect();
     let counts = node.counts().unwrap_or_default();
+    let uptime_ms = catalog.monotonic_ms().saturating_sub(node.started_ms());
+    let unreachable = node.nodes().into_iter().filter(|of| of.state != "up").map(|of| of.name);
     api::Status {
         name: node.name().to_owned(),
         version: node.version().to_owned(),
         ready,
         failures,
-        uptime_s: catalog.monotonic_ms().saturating_sub(node.started_ms()) / 1000,
+        uptime_s: uptime_ms / 1000,
+        uptime_ms: Some(uptime_ms),
+        unreachable: Some(unreachable.collect()),
+        changes: crate::changes::shown(catalog),
         protected: node.is_protected(),
         resp: node.resp_address(),
         clients: counts.connected as u64,
@@ -102,38 +108,48 @@ pub(crate) fn tables(node: &dyn MonitoredNode, caller: &Caller, query: &str) -> 
 
 /// `/api/v1/tables/NAME`. A database that was never used is not made by looking at it.
 pub(crate) fn table(node: &dyn MonitoredNode, caller: &Caller, name: &str) -> Option<api::Table> {
-    let partitioned = || {
-        // Asked for by name, an unused database would come into being.
-        let is_there =
-            database_number(name).is_none_or(|number| node.catalog().partitioned(number).is_some());
-        let table = is_there.then(|| node.catalog().table_as_whole(name).ok()).flatten();
-        table.filter(|table| table.partitions().is_some())
-    };
-    let here = node.catalog().tables_here().into_iter().find(|table| table.name() == name);
-    let table = here.or_else(partitioned)?;
+    let catalog = node.catalog();
+    let here = catalog.tables_here().into_iter().find(|table| table.name() == name);
+    let table = here.or_else(|| partitions(catalog, name).and_then(|_| catalog.table_as_whole(name).ok()))?;
+    Some(api::Table { writable: is_writable(node, caller, name), ..details(catalog, &table) })
+}
+
+/// How a table or database is partitioned, if it is.
+pub(crate) fn partitions(catalog: &Catalog, name: &str) -> Option<Arc<Partitioned>> {
+    database_number(name)
+        .map_or_else(|| catalog.partitioned_table(name), |number| catalog.partitioned(number))
+}
+
+pub(crate) fn is_writable(node: &dyn MonitoredNode, caller: &Caller, name: &str) -> bool {
+    caller.role == Role::Admin && node.may_write(&caller.user, name)
+}
+
+/// A table's schema and sizes, as shown to a user who may not write it.
+pub(crate) fn details(catalog: &Catalog, table: &Table) -> api::Table {
+    let name = table.name();
+    let layout = partitions(catalog, &name).map(|of| of.partition_layout);
     let schema = table.schema();
     let attributes = schema.attributes().iter().zip(0..).map(|(attribute, place): (_, u16)| api::Attribute {
         name: attribute.to_string(),
         indexed: schema.indexes().contains(&place),
     });
-    Some(api::Table {
-        summary: summary(&table),
+    api::Table {
+        summary: summary(table),
         attributes: attributes.collect(),
         access: if schema.access() == AccessMode::ReadOnly { "ro" } else { "rw" }.to_owned(),
         storage: schema.storage().to_string(),
+        copies: layout.map_or_else(|| schema.placement().to_string(), |layout| layout.copies.to_string()),
+        eventual: layout.map_or(schema.consistency(), |layout| layout.consistency) == Consistency::Eventual,
         ttl_ms: schema.ttl_ms(),
         max_entries: schema.max_entries(),
         max_bytes: schema.max_bytes(),
         schema_version: schema.version(),
-        changes: crate::changes::shown(node.catalog())
-            .into_iter()
-            .filter(|change| change.table == name)
-            .collect(),
-        writable: caller.role == Role::Admin && node.may_write(&caller.user, name),
-    })
+        changes: crate::changes::shown(catalog).into_iter().filter(|change| change.table == name).collect(),
+        writable: false,
+    }
 }
 
-fn summary(table: &Table) -> api::TableSummary {
+pub(crate) fn summary(table: &Table) -> api::TableSummary {
     let info = table.info();
     api::TableSummary {
         name: table.name(),
@@ -168,9 +184,9 @@ pub(crate) fn clients(node: &dyn MonitoredNode, query: &str) -> Result<api::Clie
 }
 
 /// Which part of a list is asked for.
-struct Page {
-    after: Option<String>,
-    limit: usize,
+pub(crate) struct Page {
+    pub(crate) after: Option<String>,
+    pub(crate) limit: usize,
 }
 
 const BAD_PAGE: Refused = Refused {
@@ -182,7 +198,7 @@ const BAD_PAGE: Refused = Refused {
 };
 
 impl Page {
-    fn read(query: &str) -> Result<Self, Refused> {
+    pub(crate) fn read(query: &str) -> Result<Self, Refused> {
         let mut page = Self { after: None, limit: PAGE };
         for word in query.split('&').filter(|word| !word.is_empty()) {
             match word.split_once('=') {

@@ -9,8 +9,9 @@ use mnemon_backup::Backups;
 use mnemon_distribution::Cluster as Processes;
 use mnemon_http::api::{Alarm, Client, CutOff, Failure, GlobalName, Group, ProcessGroup, Recovery, Split};
 use mnemon_http::{
-    AlarmLog, Bucket, Caller, Check, ClusterAnswer, Counts, DiscStatistics, Fetcher, History, HttpConfig,
-    HttpServer, Latency, LettingGo, Load, LogBuffer, MonitoredNode, Role, RoleSpec, Weight, no_cluster,
+    AlarmLog, AuditLog, Bucket, Caller, Check, ClusterAnswer, Counts, DiscStatistics, Fetcher, History,
+    HttpConfig, HttpServer, Latency, LettingGo, Load, LogBuffer, MonitoredNode, Role, RoleSpec, Weight,
+    no_cluster,
 };
 use mnemon_otp::{ProcessTree, System};
 use mnemon_resp::{ClientInfo, FamilyLatency, Server, TlsSettings};
@@ -59,6 +60,8 @@ pub(crate) struct NodeMonitor {
     pub(crate) logs: Option<LogBuffer>,
     /// Alarms that were raised.
     pub(crate) alarms: Arc<AlarmLog>,
+    /// What was changed over HTTP, here and on other nodes.
+    audit: Arc<AuditLog>,
     /// For RESP and for HTTP.
     pub(crate) certificates: Vec<TlsSettings>,
 }
@@ -94,6 +97,7 @@ impl NodeMonitor {
             logs: settings.logs.clone(),
             history: metrics::open(base.data.clone()).await?,
             alarms: alarms::open(base.data.clone(), &settings.alarms, base.backup_every).await?,
+            audit: Arc::new(AuditLog::open(base.data.as_ref().map(|data| data.join(AUDIT_FILE)))),
             certificates,
         })
     }
@@ -320,6 +324,10 @@ impl MonitoredNode for NodeMonitor {
 
     fn alarm_log(&self) -> Option<&Arc<AlarmLog>> {
         Some(&self.alarms)
+    }
+
+    fn audit_log(&self) -> Option<&Arc<AuditLog>> {
+        Some(&self.audit)
     }
 
     fn alarms(&self) -> Vec<Alarm> {

@@ -9,11 +9,11 @@ pub(super) fn list(entries: &[AuditEntry]) -> String {
         return "nothing was changed over HTTP\n".to_owned();
     }
     let rows = entries.iter().map(|entry| {
-        let AuditEntry { time_ms, user, address, mut what, result, repeats, .. } = entry.clone();
+        let AuditEntry { time_ms, node, user, address, mut what, result, repeats, .. } = entry.clone();
         if repeats > 0 {
             what = format!("{what}, {} times", repeats + 1);
         }
-        vec![mnemon_backup::moment_text(time_ms), user, address, what, result]
+        vec![mnemon_backup::moment_text(time_ms), user, address, what, result, node]
     });
-    table(&["time (UTC)", "user", "from", "what", "result"], rows)
+    table(&["time (UTC)", "user", "from", "what", "result", "node"], rows)
 }

@@ -204,3 +204,40 @@ fn a_webhook_is_told_of_alarms_that_are_raised_and_cleared() {
     ctl(&node, &["ctl", "alarm", "clear", "many_processes"]);
     assert_eq!(next()["cleared_by"], "default");
 }
+
+#[test]
+fn refused_clients_and_a_long_log_are_alarms() {
+    let data = place("alarms-overload");
+    let flags = ["--http", "127.0.0.1:0", "--max-clients", "1", "--alarm", "log_long=24:off"];
+    let node = Running::start(binary_on(&data).args(flags));
+    let is_raised =
+        |name: &str| request(&node, "GET /api/v1/alarms", &[], "").contains(&format!("\"{name}\""));
+    assert!(!is_raised("overload") && !is_raised("log_long"));
+    let mut client = node.connect();
+    // The log grows by segments of 16 MiB.
+    for key in 0..640 {
+        client.ask(&format!("SET {key} {}", "x".repeat(32_000)), "+OK\r\n");
+    }
+    node.connect().expect("-ERR");
+    wait_until(|| is_raised("overload") && is_raised("log_long"));
+    wait_until(|| !is_raised("overload"));
+}
+
+#[test]
+fn each_alarm_has_a_section_under_the_name_that_the_console_shows() {
+    let read = |path: &str| std::fs::read_to_string(crate::tidy::workspace().join(path)).expect(path);
+    let page = read("docs/alarms.md").to_lowercase();
+    for (source, before) in [
+        ("crates/http/src/alarms/limits.rs", "\n    (\""),
+        ("crates/http/src/alarms/measured.rs", "name: \""),
+        ("crates/node/src/cluster/conditions.rs", "name: \""),
+        ("crates/node/src/node_monitor.rs", "check(\""),
+    ] {
+        let text = read(source);
+        assert!(text.contains(before), "{source} names no alarms");
+        let names = text.split(before).skip(1).filter_map(|rest| rest.split('"').next());
+        for name in names.filter(|name| !["ping", "stopping"].contains(name)) {
+            assert!(page.contains(&format!("\n### {}\n\n`{name}`", name.replace(['_', '-'], " "))), "{name}");
+        }
+    }
+}

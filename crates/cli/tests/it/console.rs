@@ -1,8 +1,8 @@
 //! The console as a browser asks for it: its files, who may log in, and what its pages may do.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, ask};
 use crate::data::place;
 use crate::http::{raw_request, request};
 use crate::process::{Running, binary, binary_on, finished, wait_until};
@@ -24,7 +24,7 @@ fn a_browser_logs_in_and_no_other_page_acts_for_it() {
     let refused = request(&node, "GET /api/v1/status", &asking, "");
     assert!(refused.starts_with("HTTP/1.1 401") && !refused.contains("www-authenticate"), "{refused}");
     let login = |password: &str| {
-        let body = serde_json::json!({ "user": "default", "password": password }).to_string();
+        let body = json!({ "user": "default", "password": password }).to_string();
         request(&node, "POST /api/v1/login", &asking, &body)
     };
     assert!(login("wrong").starts_with("HTTP/1.1 401"));
@@ -71,7 +71,7 @@ fn the_page_has_all_that_it_names_and_nothing_from_elsewhere() {
             }
         }
     }
-    assert_eq!(files.len(), 18, "{files:?}");
+    assert_eq!(files.len(), 19, "{files:?}");
     assert!(request(&node, "GET /console/index.html", &[], "").starts_with("HTTP/1.1 404"));
 }
 
@@ -160,7 +160,7 @@ fn users_do_what_their_role_and_their_rights_allow_and_the_audit_outlives_a_rest
     };
     let node = start();
     let login = |user: &str, password: &str| {
-        let body = serde_json::json!({ "user": user, "password": password }).to_string();
+        let body = json!({ "user": user, "password": password }).to_string();
         let answer = request(&node, "POST /api/v1/login", &[], &body);
         let cookie = answer.lines().find_map(|line| line.strip_prefix("set-cookie: "))?;
         Some(format!("cookie: {}", cookie.split(';').next()?))
@@ -170,7 +170,7 @@ fn users_do_what_their_role_and_their_rights_allow_and_the_audit_outlives_a_rest
         .map(|(user, password)| login(user, password).expect("a session"));
     let run = |who: &String, words: &[&str]| {
         let lines = [who.clone(), format!("origin: {}", node.http())];
-        let body = serde_json::json!({ "words": words }).to_string();
+        let body = json!({ "words": words }).to_string();
         let answer = request(&node, "POST /api/v1/command", &lines, &body);
         let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
         (head[9..12].to_owned(), body.to_owned())
@@ -225,4 +225,139 @@ fn any_node_shows_the_log_lines_of_all_and_names_those_it_cannot_ask() {
         lines.lines().count() == 1 && missing.contains("the lines of n2 are missing"),
         "{lines}{missing}"
     );
+}
+
+/// The JSON that the API answers, whatever its status.
+fn api(node: &Running, method: &str, path: &str, body: &str) -> Value {
+    let answer = request(node, &format!("{method} /api/v1/{path}"), &[], body);
+    serde_json::from_str(answer.split_once("\r\n\r\n").expect("a head and a body").1).expect("JSON")
+}
+
+fn list(node: &Running, path: &str, field: &str) -> Vec<Value> {
+    api(node, "GET", path, "")[field].as_array().cloned().unwrap_or_default()
+}
+
+fn is_audited(node: &Running, what: &str, result: &str) -> bool {
+    list(node, "audit", "entries").iter().any(|entry| entry["what"] == what && entry["result"] == result)
+}
+
+/// Three nodes that have run these commands.
+fn three_nodes(name: &str, commands: &[&str]) -> Cluster {
+    let mut cluster = Cluster::found(name, &[]);
+    cluster.join();
+    cluster.join();
+    wait_until(|| list(cluster.node(0), "nodes", "nodes").iter().all(|node| node["role"] != "follower"));
+    for command in commands {
+        ask::<()>(&mut cluster.client(0), &command.split(' ').collect::<Vec<_>>()).expect(command);
+    }
+    cluster
+}
+
+#[test]
+fn the_audit_of_a_node_is_read_on_the_others_while_it_is_down() {
+    let mut cluster = three_nodes("console-audit", &[]);
+    let entries = |node: &Running| list(node, "audit", "entries");
+    for repeats in 0..2 {
+        api(cluster.node(2), "POST", "command", r#"{"words":["SET","k","v"]}"#);
+        for at in [0, 1] {
+            wait_until(|| entries(cluster.node(at)).iter().any(|entry| entry["repeats"] == repeats));
+        }
+    }
+    let written = entries(cluster.node(2));
+    assert!(written.len() == 1 && written[0]["node"] == "n3", "{written:?}");
+    (0..3).for_each(|at| cluster.kill(at));
+    cluster.restart_all(&[0, 1]);
+    assert_eq!(entries(cluster.node(0)), written);
+    let late = cluster.join();
+    wait_until(|| entries(cluster.node(late)) == written);
+}
+
+#[test]
+fn any_node_shows_the_tables_versions_and_links_of_the_whole_cluster() {
+    let commands = [
+        "T.CREATE far COPIES n2",
+        "T.CREATE all COPIES all",
+        "T.CREATE part PARTITIONS 4 COPIES 2",
+        "T.PLACE db1 PARTITIONS 4 COPIES 2 CONSISTENCY eventual",
+    ];
+    let mut cluster = three_nodes("console-tables", &commands);
+    let mut client = cluster.client(0);
+    ask::<()>(&mut client, &["SELECT", "1"]).unwrap();
+    for key in 0..20 {
+        ask::<()>(&mut client, &["SET", &key.to_string(), "v"]).unwrap();
+        for table in ["far", "all", "part"] {
+            ask::<()>(&mut client, &["T.WRITE", table, &json!({ "key": key, "val": 1 }).to_string()])
+                .unwrap();
+        }
+    }
+    ask::<()>(&mut cluster.client(2), &["SET", "k", "v"]).unwrap();
+    let node = cluster.node(0);
+    let expected = json!([
+        ["all", 20, false],
+        ["db0", 1, true],
+        ["db1", 20, false],
+        ["far", 20, false],
+        ["part", 20, false]
+    ]);
+    wait_until(|| {
+        let filled = list(node, "cluster/tables", "tables").into_iter().filter(|of| of["rows"] != 0);
+        filled.map(|of| json!([of["name"], of["rows"], of["is_foreign"]])).collect::<Value>() == expected
+    });
+    assert_eq!(api(node, "GET", "tables/part", "")["rows"], 20);
+    let far = json!({ "name": "far", "leader": "n2", "replicas": [{ "node": "n2", "rows": 20 }] });
+    assert_eq!(list(node, "cluster/tables/far", "placement"), [far]);
+    for table in ["part", "db1"] {
+        assert_eq!(list(node, &format!("cluster/tables/{table}"), "placement").len(), 4, "{table}");
+    }
+
+    cluster.kill(1);
+    let node = cluster.node(0);
+    let report = |name: &str| json!({ "name": name, "version": env!("CARGO_PKG_VERSION"), "unreachable": ["n2"], "changes": [] });
+    wait_until(|| list(node, "cluster", "nodes") == [report("n1"), report("n3")]);
+    let tables = list(node, "cluster/tables", "tables");
+    assert!(tables.iter().any(|of| of["name"] == "far" && of["is_complete"] == false), "{tables:?}");
+    assert_eq!(
+        list(node, "cluster/tables/far", "placement")[0]["replicas"],
+        json!([{ "node": "n2", "rows": null }])
+    );
+}
+
+#[test]
+fn any_node_moves_copies_and_drains_nodes_and_the_audit_has_the_results() {
+    let cluster =
+        three_nodes("console-moves", &["T.CREATE far COPIES n2", r#"T.WRITE far {"key":1,"val":1}"#]);
+    let node = cluster.node(0);
+    for (path, body, what, result) in [
+        ("nodes/n9/drain", "{}", "drain n9", "NONODE"),
+        ("nodes/n2/drain", "{}", "drain n2", "LASTCOPY"),
+        ("tables/far/cancel-change?node=n2", "{}", "cancel the change of far", "NOCHANGE"),
+        ("tables/far/copies", r#"{"from":"n2","to":"n3"}"#, "move the copy of far from n2 to n3", "ok"),
+        ("tables/far/copies", r#"{"to":"n1"}"#, "add a copy of far on n1", "ok"),
+        ("nodes/n2/drain", "{}", "drain n2", "ok"),
+    ] {
+        let answer = api(node, "POST", path, body);
+        assert!(answer["ended"].is_boolean() || answer["error"] == result, "{what}: {answer}");
+        wait_until(|| is_audited(node, what, result));
+    }
+    api(node, "POST", "nodes/n1/drain", "{}");
+    let last = cluster.node(2);
+    wait_until(|| list(last, "nodes", "nodes").len() == 1);
+    assert!(is_audited(last, "drain n1", "started"));
+    assert_eq!(api(last, "GET", "cluster/tables/far", "")["rows"], 1);
+}
+
+#[test]
+fn each_family_of_commands_and_each_limit_has_series() {
+    let node = start("console-families", None);
+    let mut client = node.connect();
+    wait_until(|| {
+        client.ask("HGET h f", "$-1\r\n");
+        values(&history(&node, "commands:hash")).iter().any(|rate| rate.as_f64() > Some(0.0))
+    });
+    assert!(values(&history(&node, "latency_p99:hash")).iter().any(Value::is_number));
+    let series = list(&node, "metrics/series", "series");
+    let names = series.iter().filter_map(|of| of["name"].as_str());
+    for name in names.filter(|name| name.starts_with("commands:") || name.starts_with("refused:")) {
+        assert!(values(&history(&node, name)).iter().any(Value::is_number), "{name}");
+    }
 }

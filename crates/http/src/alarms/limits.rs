@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// What is measured: the name of the alarm, from where it is a warning, from where critical, and the unit.
-const DEFAULTS: [(&str, Option<f64>, Option<f64>, &str); 12] = [
+const DEFAULTS: [(&str, Option<f64>, Option<f64>, &str); 14] = [
     ("disc_full", Some(85.0), Some(95.0), "percent"),
     ("memory", Some(85.0), Some(95.0), "percent"),
     ("descriptors", Some(80.0), Some(95.0), "percent"),
@@ -14,6 +14,8 @@ const DEFAULTS: [(&str, Option<f64>, Option<f64>, &str); 12] = [
     ("many_processes", Some(200_000.0), Some(1_000_000.0), "processes"),
     ("slow_syncs", Some(100.0), Some(1_000.0), "milliseconds"),
     ("out_of_memory", Some(1.0), Some(100.0), "refusals in 10 seconds"),
+    ("overload", Some(1.0), Some(100.0), "clients in 10 seconds"),
+    ("log_long", Some(1_024.0), Some(4_096.0), "MiB"),
     ("evictions", None, None, "rows a second"),
     ("replication", Some(10_000.0), Some(100_000.0), "entries"),
     ("certificate", Some(14.0), Some(3.0), "days left"),

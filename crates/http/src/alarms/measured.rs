@@ -44,6 +44,8 @@ struct Totals {
     syncs: u64,
     sync_seconds: f64,
     refused: u64,
+    /// Clients refused or cut off at the limits on connections and on waiting replies.
+    shed: u64,
     evicted: u64,
 }
 
@@ -133,8 +135,10 @@ fn severity(
 impl Totals {
     fn read(node: &dyn MonitoredNode, limits: &AlarmLimits, clock_ms: u64, machine: &Machine) -> Self {
         let disc = node.disc().unwrap_or_default();
-        let refused = node.counts().unwrap_or_default().refused.into_iter();
-        let of_memory = refused.filter(|(limit, _)| ["memory", "client_memory"].contains(limit));
+        let refused = node.counts().unwrap_or_default().refused;
+        let refused_at = |names: [&str; 2]| -> u64 {
+            refused.iter().filter(|(limit, _)| names.contains(limit)).map(|(_, count)| count).sum()
+        };
         // A sum over all tables, which most nodes need not make.
         let is_counted = !limits.of("evictions").is_off();
         let tables = if is_counted { node.catalog().tables_here() } else { Vec::new() };
@@ -144,7 +148,8 @@ impl Totals {
             own_seconds: process::cpu_seconds().unwrap_or_default(),
             syncs: disc.syncs,
             sync_seconds: disc.sync_seconds,
-            refused: of_memory.map(|(_, count)| count).sum(),
+            refused: refused_at(["memory", "client_memory"]),
+            shed: refused_at(["clients", "output"]),
             evicted: tables.iter().map(|table| table.info().evicted).sum(),
         }
     }
@@ -190,6 +195,15 @@ impl Totals {
             refused as f64,
             text,
             "Delete what is not needed, or raise max_memory or max_client_memory.",
+        );
+        let shed = self.shed.saturating_sub(before.shed);
+        read(
+            "overload",
+            shed as f64,
+            format!(
+                "{shed} clients were refused or cut off in 10 s: too many connections or waiting replies"
+            ),
+            "See on the page Clients who connects. Pool connections, spread them over more nodes, or raise max_clients.",
         );
         let seconds = self.clock_ms.saturating_sub(before.clock_ms).max(1) as f64 / 1e3;
         let evicted = self.evicted.saturating_sub(before.evicted) as f64 / seconds;
@@ -263,9 +277,22 @@ fn levels(node: &dyn MonitoredNode, limits: &AlarmLimits) -> Vec<Reading> {
             "See with mnemon ctl status why none was taken; mnemon ctl backup create takes one.",
         );
     }
+    readings.extend(node.disc().map(|disc| log_length(disc.log_bytes)));
     readings.extend(queue(node, load, limits));
     readings.extend(certificates(node.certificates(), node.catalog().now_ms(), limits));
     readings
+}
+
+fn log_length(bytes: u64) -> Reading {
+    let value = bytes as f64 / f64::from(1 << 20);
+    Reading {
+        name: "log_long",
+        subject: String::new(),
+        value,
+        text: format!("the log has {value:.0} MiB: it fills the disc, and a start after a crash replays it"),
+        cure: "See on the page Logs whether checkpoints fail. Restore or drop damaged tables, which keep the log from being freed.",
+        limit: None,
+    }
 }
 
 /// How full a disc is of which so many bytes are in use, of so many. `None`: it has room, and no operator has set other limits.

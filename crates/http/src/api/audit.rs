@@ -19,7 +19,7 @@ pub struct Session {
 /// `GET /api/v1/audit?limit=N`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Audit {
-    /// The latest last, 1,000 at most.
+    /// Those of all nodes, the latest last, 1,000 at most.
     pub entries: Vec<AuditEntry>,
 }
 
@@ -29,6 +29,9 @@ pub struct Audit {
 pub struct AuditEntry {
     /// When it was asked for, or had ended if it took long, in milliseconds since 1970.
     pub time_ms: u64,
+    /// The node that was asked.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub node: String,
     /// By which user.
     pub user: String,
     /// From which IP address.

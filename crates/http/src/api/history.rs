@@ -17,7 +17,7 @@ pub struct MetricsSeries {
 pub struct SeriesName {
     /// Its name; for one of a table, the table's name stands behind a colon.
     pub name: String,
-    /// What it belongs to: `Commands`, `Tables`, `Log`, `Node`, `Machine`.
+    /// What it belongs to: `Commands`, `Tables`, `Log`, `Node`, `Machine`, `Commands by family`, ….
     pub group: String,
     /// `count`, `bytes`, `seconds`, `percent`, `per second` or `bytes per second`.
     pub unit: String,

@@ -34,7 +34,8 @@ export function current(alarms, refresh) {
   return el("ul", { class: "alarms" }, alarms.map((alarm) => el("li", { class: colour[alarm.severity] },
     el("strong", {}, named(alarm)), " ", el("span", { class: "chip" }, alarm.severity), " ",
     alarm.since_s != null && el("span", { class: "dim" }, `for ${seconds(alarm.since_s)} `),
-    el("p", {}, alarm.text), cure(alarm), word(alarm), actions(alarm, refresh))));
+    el("p", {}, alarm.text), cure(alarm), el("p", { class: "dim" }, `See docs/alarms.md#${alarm.name.replaceAll("_", "-")}`),
+    word(alarm), actions(alarm, refresh))));
 }
 
 const time = (ms) => new Date(ms).toLocaleString();

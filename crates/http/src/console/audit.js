@@ -7,6 +7,7 @@ export async function audit(place) {
     const { entries } = await watch("audit?limit=200");
     fill(place, el("h1", {}, "Audit"), el("section", {}, table([
       ["Time", (entry) => new Date(entry.time_ms).toLocaleString()],
+      ["Node", (entry) => entry.node],
       ["User", (entry) => entry.user],
       ["From", (entry) => entry.address],
       ["Change", (entry) => entry.what + (entry.repeats ? `, ${number(entry.repeats + 1)} times` : "")],

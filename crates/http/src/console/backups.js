@@ -18,7 +18,7 @@ export async function backups(place) {
   const refresh = async () => {
     const { backups: all } = await watch("backups");
     const act = (backup, what, body, question) => async () => {
-      if (question && !confirm(question)) return;
+      if (!confirm(question)) return;
       await follow(await ask(`backups/${encodeURIComponent(backup.name)}/${what}`, body), told);
       await refresh();
     };
@@ -27,12 +27,17 @@ export async function backups(place) {
       ["Taken", (backup) => (backup.failure ? el("span", { class: "bad" }, backup.failure) : new Date(backup.created_ms).toLocaleString())],
       ["Tables", (backup) => number(backup.tables.length), true],
       ["Size", (backup) => bytes(backup.bytes), true],
-      ["", (backup) => el("span", {}, may("operator") && button("Verify", act(backup, "verify", {})), " ",
+      ["", (backup) => el("span", {}, may("operator") && button("Verify", act(backup, "verify", {},
+        `Verify ${backup.name}? The node reads all ${bytes(backup.bytes)} of it and checks them. Nothing is changed.`)), " ",
         may("admin") && button("Restore", act(backup, "restore", { plan: { default: "clear", tables: {} }, at_next_start: false },
           `Restore ${backup.name}? Its tables get the records of the backup; what was written to them since is gone.`), { class: "risky" }))],
     ], all, "There are no backups yet."));
   };
-  const take = may("operator") && button("Take a backup", async () => { await follow(await ask("backups", {}), told); await refresh(); }, { class: "main" });
+  const take = may("operator") && button("Take a backup", async () => {
+    if (!confirm("Take a backup? This node writes its tables to its backup directory, which needs the room. Clients are served meanwhile.")) return;
+    await follow(await ask("backups", {}), told);
+    await refresh();
+  }, { class: "main" });
   await refresh();
   fill(place, el("h1", {}, "Backups"), el("section", {}, el("div", { class: "row" }, take), told, list));
   return refresh;

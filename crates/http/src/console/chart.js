@@ -6,6 +6,8 @@ const HEIGHT = 230;
 const [LEFT, RIGHT, TOP, BOTTOM] = [74, 12, 10, 24];
 const COLORS = 8;
 const ROWS = 120;
+/** Pixels below which a drag is a click. */
+const DRAG_MIN = 8;
 const [MINUTE, HOUR, DAY] = [60_000, 3_600_000, 86_400_000];
 const STEPS = [MINUTE, 2 * MINUTE, 5 * MINUTE, 10 * MINUTE, 15 * MINUTE, 30 * MINUTE, HOUR, 2 * HOUR, 3 * HOUR, 6 * HOUR, 12 * HOUR, DAY, 2 * DAY];
 
@@ -74,8 +76,45 @@ function outline(line, x, y) {
   return path;
 }
 
-/** A chart of lines of one unit: `{ name, help, node, times, values }`, `node` being the place of the node that they are of. */
-export function chart(unit) {
+/** The latest values as a table. */
+function listed(lines, unit) {
+  const rows = new Map();
+  lines.forEach((line, place) => line.times.forEach((exact, at) => {
+    // Live values of different nodes are not of the same moment.
+    const time = exact - (exact % 5_000);
+    if (!rows.has(time)) rows.set(time, []);
+    rows.get(time)[place] = line.values[at];
+  }));
+  const latest = [...rows].sort(([a], [b]) => b - a);
+  const columns = lines.map((line, place) => [line.name, ([, row]) => worded(row[place], unit), true]);
+  return [table([["Time", ([time]) => new Date(time).toLocaleString()], ...columns], latest.slice(0, ROWS), "Nothing is known of this time."),
+    latest.length > ROWS && el("p", { class: "dim" }, `The latest ${ROWS} of ${latest.length}. GET /api/v1/metrics/history has all.`)];
+}
+
+/** Calls `chosen` with both ends of a drag across the chart, in pixels. Returns the rectangle that shows the drag. */
+function selection(svg, chosen) {
+  const shade = drawn("rect", { class: "selection", y: TOP, height: HEIGHT - TOP - BOTTOM });
+  let start = null;
+  const offset = (event) => Math.min(Math.max(event.clientX - svg.getBoundingClientRect().left, LEFT), svg.clientWidth - RIGHT);
+  const ends = (event) => [start, offset(event)].sort((a, b) => a - b);
+  svg.addEventListener("pointerdown", (event) => {
+    if (event.button !== 0) return;
+    start = offset(event);
+    svg.setPointerCapture(event.pointerId);
+  });
+  svg.addEventListener("pointermove", (event) => {
+    if (start == null) return;
+    const [left, right] = ends(event);
+    shade.setAttribute("x", left);
+    shade.setAttribute("width", right - left);
+  });
+  svg.addEventListener("pointerup", (event) => { if (start != null && Math.abs(offset(event) - start) >= DRAG_MIN) chosen(...ends(event)); });
+  svg.addEventListener("lostpointercapture", () => { start = null; shade.setAttribute("width", 0); });
+  return shade;
+}
+
+/** A chart of lines of one unit: `{ name, help, node, times, values }`, `node` being the place of the node that they are of. A drag calls `zoom(from, to)`. */
+export function chart(unit, zoom) {
   const svg = drawn("svg", { class: "chart", height: HEIGHT, tabindex: 0, role: "slider", "aria-label": `${titles[unit] ?? unit}: the time whose values are shown` });
   const legend = el("ul", { class: "legend" });
   const when = el("span", { class: "dim" });
@@ -86,6 +125,8 @@ export function chart(unit) {
   let lines = [], from = 0, to = 1, width = 0, at = null;
 
   const x = (time) => LEFT + ((time - from) / (to - from)) * (width - LEFT - RIGHT);
+  const timeAt = (offset) => from + ((offset - LEFT) / (width - LEFT - RIGHT)) * (to - from);
+  const shade = selection(svg, (left, right) => zoom(timeAt(left), timeAt(right)));
 
   /** Shows the values of the time that is pointed at, else the latest. */
   function point() {
@@ -108,7 +149,7 @@ export function chart(unit) {
     point();
   }
 
-  svg.addEventListener("pointermove", (event) => move(from + ((event.clientX - svg.getBoundingClientRect().left - LEFT) / (width - LEFT - RIGHT)) * (to - from)));
+  svg.addEventListener("pointermove", (event) => move(timeAt(event.clientX - svg.getBoundingClientRect().left)));
   const leave = () => { at = null; point(); };
   svg.addEventListener("pointerleave", leave);
   svg.addEventListener("blur", leave);
@@ -124,17 +165,7 @@ export function chart(unit) {
 
   function list() {
     if (!all.open) return;
-    const rows = new Map();
-    lines.forEach((line, place) => line.times.forEach((exact, at) => {
-      // Live values of different nodes are not of the same moment.
-      const time = exact - (exact % 5_000);
-      if (!rows.has(time)) rows.set(time, []);
-      rows.get(time)[place] = line.values[at];
-    }));
-    const latest = [...rows].sort(([a], [b]) => b - a);
-    const columns = lines.map((line, place) => [line.name, ([, row]) => worded(row[place], unit), true]);
-    fill(values, table([["Time", ([time]) => new Date(time).toLocaleString()], ...columns], latest.slice(0, ROWS), "Nothing is known of this time."),
-      latest.length > ROWS && el("p", { class: "dim" }, `The latest ${ROWS} of ${latest.length}. GET /api/v1/metrics/history has all.`));
+    fill(values, listed(lines, unit));
   }
 
   function draw(newLines, newFrom, newTo) {
@@ -155,7 +186,7 @@ export function chart(unit) {
         drawn("text", { x: Math.min(x(time), width - 20), y: HEIGHT - 6, "text-anchor": "middle" }, marked(time, step)));
     }
     const style = (line, place) => `line color-${place % COLORS} node-${Math.min(line.node, 3)}`;
-    svg.replaceChildren(...parts, ...lines.map((line, place) => drawn("path", { class: style(line, place), d: outline(line, x, y) })), cursor);
+    svg.replaceChildren(...parts, ...lines.map((line, place) => drawn("path", { class: style(line, place), d: outline(line, x, y) })), shade, cursor);
     legend.replaceChildren(...lines.map((line, place) => el("li", {},
       drawn("svg", { class: "key", width: 26, height: 10, "aria-hidden": "true" }, drawn("path", { class: style(line, place), d: "M1 5H25" })),
       ` ${line.name} `, el("strong"), line.node === 0 && el("small", { class: "dim" }, ` ${line.help}`))));

@@ -1,6 +1,6 @@
 // Metrics live and back in time: which series are shown, of which nodes, and of which time. The address names them, so it can be kept.
 
-import { ask, button, el, fill } from "./page.js";
+import { ask, button, el, fill, seconds } from "./page.js";
 import { chart } from "./chart.js";
 
 const [MINUTE, HOUR] = [60_000, 3_600_000];
@@ -9,13 +9,17 @@ const FIRST = ["commands", "latency_p50", "latency_p99", "memory"];
 /** Values of a longer time change more rarely than the page is brought up to date. */
 const rest = (range) => (range <= HOUR ? 1_000 : 20_000);
 
+const bounded = (length) => Math.min(Math.max(length, MINUTE), RANGES["7d"][1]);
+/** A range is one of `RANGES` or, after a zoom, a number of seconds like "90s". */
+const lengthOf = (range) => RANGES[range]?.[1] ?? bounded(parseInt(range, 10) * 1000);
+
 /** What the address says: a range, then series, nodes behind "@", and the end of the time behind "=". */
 function read(words) {
   const known = words.filter(Boolean);
   const [range, ...others] = known;
   const series = others.filter((word) => !/^[@=]/.test(word));
   return {
-    range: Object.hasOwn(RANGES, range ?? "") ? range : "10m",
+    range: Object.hasOwn(RANGES, range ?? "") || /^\d+s$/.test(range) ? range : "10m",
     series: new Set(known.length ? series : FIRST),
     nodes: new Set(others.filter((word) => word.startsWith("@")).map((word) => word.slice(1))),
     until: Number(others.find((word) => word.startsWith("="))?.slice(1)) || null,
@@ -42,6 +46,30 @@ function picker(series, state, change) {
     members.map((of) => box(state.series, of.name, of.name.replace(/^table_(\w+):(.*)$/s, "$2, $1"), of.help, change))));
 }
 
+/** The controls that choose the time, and the function with which a chart does. */
+function timeControls(state, now, change) {
+  const range = el("select", { "aria-label": "Time", onchange: () => { state.range = range.value; change(); } });
+  const length = () => lengthOf(state.range);
+  const offer = () => fill(range, Object.entries({ [state.range]: [seconds(length() / 1000), length()], ...RANGES })
+    .sort(([, [, one]], [, [, other]]) => one - other).map(([value, [shown]]) => el("option", { value, selected: value === state.range }, shown)));
+  const show = (wanted, until) => {
+    const whole = Math.round(bounded(wanted) / 1000);
+    state.range = Object.keys(RANGES).find((name) => lengthOf(name) === whole * 1000) ?? `${whole}s`;
+    state.until = until >= now() ? null : Math.round(until);
+    offer();
+    return change();
+  };
+  const around = (middle, wanted) => show(wanted, middle + bounded(wanted) / 2);
+  const go = (by) => () => show(length(), (state.until ?? now()) + by * length() / 2);
+  // A live chart stays live.
+  const scale = (by) => () => around(state.until ? state.until - length() / 2 : Infinity, length() * by);
+  offer();
+  return {
+    controls: [range, button("Earlier", go(-1)), button("Later", go(1)), button("Now", go(Infinity)), button("Zoom in", scale(1 / 2)), button("Zoom out", scale(2))],
+    zoom: (from, to) => around((from + to) / 2, to - from),
+  };
+}
+
 export async function metrics(place, words) {
   const state = read(words);
   const charts = new Map();
@@ -53,15 +81,8 @@ export async function metrics(place, words) {
     asked = -Infinity;
     return refresh().catch((failed) => { told.textContent = failed.message; });
   };
-  const length = () => RANGES[state.range][1];
-  const go = (by) => () => {
-    const until = (state.until ?? now) + by * length() / 2;
-    state.until = until >= now ? null : Math.round(until);
-    return change();
-  };
-  const range = el("select", { "aria-label": "Time", onchange: () => { state.range = range.value; change(); } },
-    Object.entries(RANGES).map(([value, [shown]]) => el("option", { value, selected: value === state.range }, shown)));
-  const live = button("Now", () => { state.until = null; return change(); });
+  const length = () => lengthOf(state.range);
+  const { controls, zoom } = timeControls(state, () => now, change);
 
   /** Which series and nodes there are. */
   async function list() {
@@ -119,7 +140,7 @@ export async function metrics(place, words) {
       const line = { name: known.length > 1 ? `${answer.node}: ${of.name}` : of.name, help: names.get(of.name)?.help, node, times: answer.times_ms, values: of.values };
       units.set(of.unit, [...(units.get(of.unit) ?? []), line]);
     }));
-    for (const unit of units.keys()) if (!charts.has(unit)) charts.set(unit, chart(unit));
+    for (const unit of units.keys()) if (!charts.has(unit)) charts.set(unit, chart(unit, zoom));
     const shown = [...charts].filter(([unit]) => units.has(unit)).map(([, of]) => of.node);
     if (shown.length !== drawings.children.length || shown.some((node, at) => node !== drawings.children[at])) {
       fill(drawings, shown.length ? shown : el("section", {}, el("p", { class: "dim" }, "No series is chosen.")));
@@ -132,7 +153,7 @@ export async function metrics(place, words) {
   }
 
   fill(place, el("h1", {}, "Metrics"),
-    el("div", { class: "row" }, range, button("Earlier", go(-1)), button("Later", go(1)), live, nodeChoice),
+    el("div", { class: "row" }, controls, nodeChoice),
     el("section", {}, el("details", { class: "choice" }, el("summary", {}, "Choose series"), choice)), told, drawings);
   await refresh();
   return refresh;

@@ -2,6 +2,7 @@
 
 import { current } from "./alarms.js";
 import { ask, bytes, button, el, fill, facts, may, number, seconds, table, watch } from "./page.js";
+import { jobs, jobsOf, moves, outcome } from "./placement.js";
 
 const SAMPLES = 150;
 const NAMED = 3;
@@ -51,7 +52,13 @@ function survival(nodes, groups) {
 
 const states = { up: "good", down: "bad", silent: "bad" };
 
-function cluster(nodes, groups, refresh) {
+/** Whom a node reaches, by its own report. */
+function links(report) {
+  if (!report?.unreachable) return el("span", { class: "dim" }, "unknown");
+  return report.unreachable.length ? el("span", { class: "bad" }, `cannot reach ${report.unreachable.join(", ")}`) : el("span", { class: "good" }, "reaches all");
+}
+
+function cluster({ nodes, groups, reports }, told, refresh) {
   if (!nodes.length) return el("section", {}, el("h2", {}, "Cluster"), el("p", { class: "dim" }, "This node is in no cluster."));
   const forget = async (node) => {
     const what = `Forget ${node.name} for good? It keeps no vote and no copies, and cannot come back as this node. Do that only if it is gone.`;
@@ -59,21 +66,31 @@ function cluster(nodes, groups, refresh) {
     await ask(`nodes/${encodeURIComponent(node.name)}/forget`, {});
     await refresh();
   };
+  const drain = async (node) => {
+    const what = `Drain ${node.name}? It hands its copies and partitions to the other nodes, leaves the cluster for good, and stops. Its clients are disconnected, and its local tables are not moved.`;
+    if (!confirm(what + (node.is_this ? " It serves this page: go on at another node." : ""))) return;
+    told.textContent = `Draining ${node.name}: ${outcome(await ask(`nodes/${encodeURIComponent(node.name)}/drain`, {}))}`;
+  };
+  const action = (node) => (node.state === "up" ? button("Drain", () => drain(node), { class: "risky" }) : button("Forget", () => forget(node), { class: "risky" }));
+  const report = (node) => reports.find(({ name }) => name === node.name);
   const copies = (node) => groups.filter((group) => group.nodes.includes(node.name)).reduce((sum, group) => sum + group.tables.length, 0);
   return el("section", {}, el("h2", {}, "Cluster"), survival(nodes, groups), table([
     ["Node", (node) => (node.is_this ? el("strong", {}, node.name) : node.name)],
     ["State", (node) => el("span", { class: states[node.state] }, node.state)],
     ["Role", (node) => node.role],
+    ["Links", (node) => links(report(node))],
+    ["Version", (node) => report(node)?.version],
     ["Address", (node) => el("code", {}, node.address)],
     ["Tables and partitions of some nodes", copies, true],
-    ["", (node) => (node.state === "up" || !may("admin") ? "" : button("Forget", () => forget(node), { class: "risky" }))],
-  ], nodes, ""), el("p", {}, el("a", { href: "#/restart" }, "Restart the nodes one after another")));
+    ["", (node) => may("admin") && nodes.length > 1 && action(node)],
+  ], nodes, ""), told, el("p", {}, el("a", { href: "#/restart" }, "Restart the nodes one after another")));
 }
 
 export async function overview(place) {
+  const told = el("p", { class: "dim", role: "status" });
   const refresh = async () => {
-    const [status, { alarms }, { nodes }, { groups }, { splits }] =
-      await Promise.all(["status", "alarms", "nodes", "placement", "splits"].map(watch));
+    const [status, { alarms }, { nodes }, { groups }, { splits }, { nodes: reports }] =
+      await Promise.all(["status", "alarms", "nodes", "placement", "splits", "cluster"].map(watch));
     const now = performance.now();
     if (last) note("commands", Math.max(0, ((status.commands - last.commands) * 1000) / (now - last.now)));
     last = { now, commands: status.commands };
@@ -91,7 +108,7 @@ export async function overview(place) {
         card("Clients", number(status.clients)),
         card("Running for", seconds(status.uptime_s))),
       el("section", {}, el("h2", {}, "Alarms"), current(alarms, refresh), el("p", {}, el("a", { href: "#/alarms" }, "What was wrong before"))),
-      cluster(nodes, groups, refresh),
+      cluster({ nodes, groups, reports }, told, refresh), moves(groups), jobs(jobsOf(reports), refresh),
       splits.length > 0 && el("section", {}, el("h2", {}, "Network splits"), table([
         ["Began", (split) => new Date(split.began_ms).toLocaleString()],
         ["Silent nodes", (split) => split.nodes.join(", ")],

@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use super::{Via, page};
 use crate::access::Caller;
 use crate::api::{Alarm, Logs, Node, Status, TableSummary};
+use crate::cluster_tables::Reports;
 use crate::route::Shared;
 use crate::{alarms, logs, show};
 
@@ -27,9 +28,11 @@ pub(crate) async fn plain(
         return refused.into_response();
     }
     let warnings = logs::warnings(shared.node.clone(), LINES).await;
+    let reports = Reports::gather(&shared.node, "").await;
     let shown = tokio::task::spawn_blocking(move || {
         let node = &*shared.node;
-        let tables = show::tables(node, &caller, "").map(|found| found.tables).unwrap_or_default();
+        let tables = reports.list(node, &caller).into_iter().filter(|table| !table.is_foreign);
+        let tables: Vec<_> = tables.take(show::PAGE).map(|table| table.summary).collect();
         render(&show::status(node), &alarms::current(node), &node.nodes(), &tables, &warnings)
     });
     // A panic is in the log; the browser asks again.

@@ -2,6 +2,7 @@
 
 import { ask, bytes, button, command, el, fill, facts, number, seconds, table, text } from "./page.js";
 import { database } from "./database.js";
+import { jobs, jobsOf, placement } from "./placement.js";
 
 const PAGE = 50;
 const isDatabase = (name) => /^db\d+$/.test(name);
@@ -12,20 +13,21 @@ async function list(place) {
   const empty = el("input", { type: "checkbox" });
   let all = [];
   const order = new Intl.Collator("en", { numeric: true }).compare;
-  const fits = (of) => of.name.toLowerCase().includes(filter.value.toLowerCase()) && (empty.checked || of.rows > 0 || !isDatabase(of.name));
+  const fits = (of) => of.name.toLowerCase().includes(filter.value.toLowerCase()) && (empty.checked || of.rows > 0 || !of.is_complete || !isDatabase(of.name));
   const draw = () => fill(rows, table([
-    ["Table", (of) => el("a", { href: `#/tables/${encodeURIComponent(of.name)}` }, of.name)],
+    ["Table", (of) => (of.is_foreign ? of.name : el("a", { href: `#/tables/${encodeURIComponent(of.name)}` }, of.name))],
+    ["Nodes", (of) => (of.is_foreign ? "local to " : "") + of.nodes.join(", ")],
     ["Kind", (of) => of.kind],
     ["Records", (of) => number(of.rows), true],
     ["Memory", (of) => bytes(of.bytes), true],
     ["With a time to live", (of) => number(of.expiring), true],
     ["Evicted", (of) => number(of.evicted), true],
-    ["", (of) => of.damage && el("span", { class: "bad" }, of.damage)],
+    ["", (of) => el("span", { class: "bad" }, of.damage ?? (of.is_complete ? "" : "Records on nodes that do not answer are not counted."))],
   ], all.filter(fits).sort((one, other) => order(one.name, other.name)), "There is no such table."));
   filter.addEventListener("input", draw);
   empty.addEventListener("change", draw);
   const refresh = async () => {
-    all = (await ask("tables?limit=10000")).tables;
+    all = (await ask("cluster/tables?limit=10000")).tables;
     draw();
   };
   await refresh();
@@ -96,23 +98,27 @@ function records(name, attributes, kind, writable) {
 }
 
 async function one(place, name) {
-  const sizes = el("div");
+  const [sizes, running] = [el("div"), el("div")];
+  const copies = placement(name, () => refresh());
   const refresh = async () => {
-    const of = await ask(`tables/${encodeURIComponent(name)}`);
+    const [of, { nodes }, reports] = await Promise.all([ask(`cluster/tables/${encodeURIComponent(name)}`), ask("nodes"), ask("cluster")]);
+    copies.draw(of, nodes);
+    const isOwn = (job) => job.table === name && (of.copies !== "local" || job.node === of.placement[0].replicas[0].node);
+    fill(running, jobs(jobsOf(reports.nodes).filter(isOwn), refresh));
     fill(sizes, facts([
       ["Kind", of.kind], ["Records", number(of.rows)], ["Memory", bytes(of.bytes)], ["Storage", of.storage],
       ["Attributes", of.attributes.map((attribute) => attribute.name + (attribute.indexed ? " (indexed)" : "")).join(", ")],
       ["Time to live", of.ttl_ms && seconds(of.ttl_ms / 1000)], ["At most", of.max_entries && `${number(of.max_entries)} records`],
       ["At most", of.max_bytes && bytes(of.max_bytes)], ["Access", of.access === "ro" && "read only"],
       ["Subscribers", number(of.subscribers)], ["Damage", of.damage && el("span", { class: "bad" }, of.damage)],
-      ["Changes", of.changes.map((change) => `${change.what}: ${change.phase}, ${number(change.done)} of ${number(change.total)}`).join("; ")],
+      ["Copies", of.copies + (of.eventual ? ", eventually consistent" : "")], ["Partitions", of.placement[0].name !== name && number(of.placement.length)],
     ]));
     return of;
   };
   const of = await refresh();
   fill(place, 
     el("h1", {}, el("a", { href: "#/tables" }, "Tables"), ` / ${name}`),
-    el("section", {}, sizes),
+    el("section", {}, sizes), running, copies.node,
     isDatabase(name) ? database(Number(name.slice(2)), of.writable) : records(name, of.attributes, of.kind, of.writable));
   return refresh;
 }

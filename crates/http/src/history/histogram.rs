@@ -34,6 +34,11 @@ impl Histogram {
         Self { buckets, longer: all.saturating_sub(counted) }
     }
 
+    /// How many durations there are.
+    pub(super) fn count(&self) -> u64 {
+        self.buckets.iter().map(|bucket| bucket.count).sum::<u64>() + self.longer
+    }
+
     /// The duration that this share of what came since `before` did not exceed, in seconds: within its class as if all there
     /// were spread evenly. `None` when nothing came. Of durations above all classes no more is known than the highest bound.
     pub(super) fn quantile_since(&self, before: &Self, share: f64) -> Option<f64> {

@@ -27,12 +27,22 @@ pub(super) struct Removed {
     evicted: u64,
 }
 
+/// The commands of one family since the start.
+#[derive(Clone, Debug)]
+pub(super) struct Family {
+    pub(super) durations: Histogram,
+    pub(super) seconds: f64,
+}
+
 /// The node at one moment; counters since its start.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sample {
     pub(super) monotonic_ms: u64,
     pub(super) counts: Option<Counts>,
     pub(super) latencies: Histogram,
+    pub(super) families: HashMap<&'static str, Family>,
+    pub(super) snapshots: usize,
+    pub(super) unreachable: usize,
     pub(super) disc: Option<DiscStatistics>,
     pub(super) syncs: Histogram,
     pub(super) load: Load,
@@ -70,7 +80,14 @@ impl Sample {
         // What is made of them here is not kept twice.
         let latencies = counts.as_mut().map(|counts| std::mem::take(&mut counts.latencies));
         let syncs = disc.as_mut().map(|disc| (std::mem::take(&mut disc.sync_buckets), disc.syncs));
+        let families = latencies.iter().flatten().map(|of| {
+            let durations = Histogram::of_commands(std::slice::from_ref(of));
+            (of.family, Family { durations, seconds: of.sum_seconds })
+        });
         let sample = Self {
+            families: families.collect(),
+            snapshots: catalog.open_snapshots(),
+            unreachable: node.nodes().iter().filter(|of| of.state != "up").count(),
             monotonic_ms: catalog.monotonic_ms(),
             latencies: Histogram::of_commands(&latencies.unwrap_or_default()),
             syncs: syncs.map(|(buckets, all)| Histogram::new(buckets, all)).unwrap_or_default(),

@@ -1,7 +1,10 @@
 //! The series that every node has: their names, units and meanings, and how a value is made.
 
+mod breakdown;
+
 use super::histogram::Histogram;
 use super::sample::Sample;
+use breakdown::{BY_FAMILY, BY_LIMIT};
 
 /// How a value is made from what was counted. `None`: this node has no such thing.
 pub(super) enum Measure {
@@ -14,7 +17,7 @@ pub(super) enum Measure {
     /// How much of what there is is in use, in percent: that, and all.
     Used(fn(&Sample) -> Option<(f64, f64)>),
     /// The duration that this share of what came since did not exceed.
-    Quantile(f64, fn(&Sample) -> &Histogram),
+    Quantile(f64, fn(&Sample) -> Option<&Histogram>),
 }
 
 /// A series.
@@ -43,7 +46,7 @@ impl Series {
                 percent(part - part_before, all - all_before)
             }),
             Measure::Quantile(share, read) => {
-                before.and_then(|before| read(now).quantile_since(read(before), share))
+                before.and_then(|before| read(now)?.quantile_since(read(before)?, share))
             }
         };
         value.map_or(f32::NAN, |value| value as f32)
@@ -72,8 +75,15 @@ const BYTES_PER_SECOND: &str = "bytes per second";
 const SECONDS: &str = "seconds";
 const PERCENT: &str = "percent";
 
+/// How many series a node has beside those of its tables.
+pub(super) const NODE_SERIES: usize = TOTALS.len() + BY_FAMILY.len() + BY_LIMIT.len();
+
 /// In the order in which they are listed. A name that is given here stays: files of older versions have it.
-pub(super) const SERIES: [Series; 35] = [
+pub(super) fn all() -> impl Iterator<Item = &'static Series> {
+    TOTALS.iter().chain(BY_FAMILY).chain(BY_LIMIT)
+}
+
+const TOTALS: &[Series] = &[
     series(
         "commands",
         COMMANDS,
@@ -86,21 +96,21 @@ pub(super) const SERIES: [Series; 35] = [
         COMMANDS,
         SECONDS,
         "Half of the commands ran no longer, without the network.",
-        Measure::Quantile(0.5, |of| &of.latencies),
+        Measure::Quantile(0.5, |of| Some(&of.latencies)),
     ),
     series(
         "latency_p99",
         COMMANDS,
         SECONDS,
         "99 % of the commands ran no longer.",
-        Measure::Quantile(0.99, |of| &of.latencies),
+        Measure::Quantile(0.99, |of| Some(&of.latencies)),
     ),
     series(
         "latency_p99.9",
         COMMANDS,
         SECONDS,
         "99.9 % of the commands ran no longer.",
-        Measure::Quantile(0.999, |of| &of.latencies),
+        Measure::Quantile(0.999, |of| Some(&of.latencies)),
     ),
     series(
         "hit_rate",
@@ -111,6 +121,13 @@ pub(super) const SERIES: [Series; 35] = [
             let counts = of.counts.as_ref()?;
             Some((counts.hits as f64, (counts.hits + counts.misses) as f64))
         }),
+    ),
+    series(
+        "misses",
+        COMMANDS,
+        PER_SECOND,
+        "Keys that clients looked for and did not find.",
+        Measure::Rate(|of| Some(of.counts.as_ref()?.misses as f64)),
     ),
     series(
         "clients",
@@ -170,6 +187,13 @@ pub(super) const SERIES: [Series; 35] = [
         Measure::Level(|of| Some(of.bytes as f64)),
     ),
     series(
+        "snapshots",
+        TABLES,
+        COUNT,
+        "Open snapshots, which keep old rows in memory.",
+        Measure::Level(|of| Some(of.snapshots as f64)),
+    ),
+    series(
         "expired",
         TABLES,
         PER_SECOND,
@@ -223,14 +247,42 @@ pub(super) const SERIES: [Series; 35] = [
         LOG,
         SECONDS,
         "Half of the syncs took no longer.",
-        Measure::Quantile(0.5, |of| &of.syncs),
+        Measure::Quantile(0.5, |of| Some(&of.syncs)),
     ),
     series(
         "sync_p99",
         LOG,
         SECONDS,
         "99 % of the syncs took no longer.",
-        Measure::Quantile(0.99, |of| &of.syncs),
+        Measure::Quantile(0.99, |of| Some(&of.syncs)),
+    ),
+    series(
+        "sync_p99.9",
+        LOG,
+        SECONDS,
+        "99.9 % of the syncs took no longer.",
+        Measure::Quantile(0.999, |of| Some(&of.syncs)),
+    ),
+    series(
+        "checkpoint_duration",
+        LOG,
+        SECONDS,
+        "How long the last checkpoint took.",
+        Measure::Level(|of| Some(of.disc.as_ref()?.last_checkpoint?.took_seconds)),
+    ),
+    series(
+        "checkpoint_written_bytes",
+        LOG,
+        BYTES,
+        "What the last checkpoint wrote.",
+        Measure::Level(|of| Some(of.disc.as_ref()?.last_checkpoint?.bytes as f64)),
+    ),
+    series(
+        "nodes_unreachable",
+        NODE,
+        COUNT,
+        "Members of the cluster that this node cannot reach.",
+        Measure::Level(|of| Some(of.unreachable as f64)),
     ),
     series(
         "replication_lag",

@@ -7,8 +7,8 @@ use crate::api::{self, LetGo};
 use crate::health::Probe;
 use crate::role::Role::{Admin, Operator, Viewer};
 use crate::{
-    alarms, audit, backups, changes, cluster, console, fetch, history, live, logs, openapi, processes,
-    rolling_restart, route,
+    alarms, audit, backups, changes, cluster, cluster_tables, console, fetch, history, live, logs, moves,
+    openapi, processes, rolling_restart, route,
 };
 
 type Parameter = (&'static str, &'static str);
@@ -47,7 +47,7 @@ fn own() -> Vec<Entry> {
             .query(&[LIMIT, AFTER])
             .answers::<api::Clients>(),
         show("/api/v1/audit", Viewer, audit::list)
-            .says("What was changed over HTTP, and by whom.")
+            .says("What was changed over HTTP on any node, and by whom.")
             .query(&[LIMIT])
             .answers::<api::Audit>(),
         show("/api/v1/metrics/series", Viewer, history::names)
@@ -122,10 +122,22 @@ fn of_tables() -> Vec<Entry> {
             .answers::<api::Imported>(),
         act("/api/v1/tables/{name}/cancel-change", Operator, "cancel the change of", changes::cancel)
             .says("Cancels the long change of a table that is under way.")
+            .query(&[NODE])
             .answers::<api::Cancelled>(),
         show("/api/v1/changes", Viewer, changes::list)
             .says("Long changes of tables that are under way.")
             .answers::<api::Changes>(),
+        act("/api/v1/tables/{name}/copies", Admin, "", moves::copy)
+            .says("Adds a copy of a table on a node, or moves one there.")
+            .takes::<api::NewCopy>()
+            .answers::<api::ActionState>(),
+        show("/api/v1/cluster/tables", Viewer, cluster_tables::list)
+            .says("The tables of all nodes and their sizes.")
+            .query(&[LIMIT, AFTER])
+            .answers::<api::ClusterTables>(),
+        show("/api/v1/cluster/tables/{name}", Viewer, cluster_tables::one)
+            .says("A table wherever it is: its schema, sizes, leaders and replicas.")
+            .answers::<api::ClusterTable>(),
     ]
 }
 
@@ -159,6 +171,12 @@ fn of_cluster() -> Vec<Entry> {
         act("/api/v1/nodes/{name}/forget", Admin, "forget", cluster::forget)
             .says("Has the cluster forget a node that is gone for good.")
             .answers::<LetGo>(),
+        act("/api/v1/nodes/{name}/drain", Admin, "", moves::drain)
+            .says("Has any node hand its copies to the others, leave the cluster, and stop.")
+            .answers::<api::ActionState>(),
+        show("/api/v1/cluster", Viewer, cluster::report)
+            .says("The version, links and jobs of each node that answers.")
+            .answers::<api::ClusterReport>(),
         act("/api/v1/leave", Admin, "leave the cluster", cluster::leave)
             .says("Has the node leave its cluster, and stop.")
             .answers::<LetGo>(),

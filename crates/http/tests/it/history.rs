@@ -145,7 +145,7 @@ fn a_week_is_told_whole_from_bounded_memory() {
         node.clock.advance(15 * MINUTE_MS);
         note(&node);
     }
-    const { assert!(HISTORY_BYTES_MAX < 512 << 10) };
+    const { assert!(HISTORY_BYTES_MAX < 768 << 10) };
     let values = told(&node, "clients", 7 * 24 * 60);
     assert!(values.len() >= 672 && values.iter().all(|(_, value)| value.is_some()), "{}", values.len());
 }

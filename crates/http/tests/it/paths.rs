@@ -186,3 +186,14 @@ fn what_is_not_there_is_told_in_json() {
         assert!(!failure.message.is_empty());
     }
 }
+
+#[test]
+fn a_restart_counts_from_the_first_millisecond_of_the_guide() {
+    let (site, _) = Site::start(HttpConfig::default(), StandIn::new());
+    // The node has started at 998,500.
+    for (since, next) in [(998_499, None), (998_501, Some("shop1"))] {
+        let guide: mnemon_http::api::RollingRestart =
+            read(&site.get(&format!("/api/v1/rolling-restart?since={since}")));
+        assert_eq!(guide.next.as_deref(), next, "{since}");
+    }
+}

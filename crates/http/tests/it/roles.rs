@@ -35,6 +35,9 @@ const EXPECTED: &str = "
     POST /api/v1/tables/{name}/import admin
     POST /api/v1/tables/{name}/cancel-change operator
     GET /api/v1/changes viewer
+    POST /api/v1/tables/{name}/copies admin
+    GET /api/v1/cluster/tables viewer
+    GET /api/v1/cluster/tables/{name} viewer
     GET /api/v1/backups viewer
     POST /api/v1/backups operator
     POST /api/v1/backups/{name}/verify operator
@@ -43,6 +46,8 @@ const EXPECTED: &str = "
     GET /api/v1/jobs/{id} viewer
     GET /api/v1/nodes viewer
     POST /api/v1/nodes/{name}/forget admin
+    POST /api/v1/nodes/{name}/drain admin
+    GET /api/v1/cluster viewer
     POST /api/v1/leave admin
     GET /api/v1/rolling-restart viewer
     POST /api/v1/rolling-restart/{name} operator
@@ -206,4 +211,17 @@ fn changes_are_noted_with_who_and_what_and_outlive_a_restart() {
     let Site { runtime, server, .. } = first;
     runtime.block_on(server.shutdown());
     assert_eq!(noted(&start()), expected);
+}
+
+#[test]
+fn the_tables_of_the_cluster_come_in_pages_and_only_to_users_who_may_read_them() {
+    let site = site(HttpConfig::default());
+    let list = |user, query: &str| {
+        let page: Tables = read(&site.ask("GET", &format!("/api/v1/cluster/tables{query}"), Some(user), ""));
+        (page.tables.into_iter().map(|table| table.name).collect::<Vec<_>>().join(" "), page.next)
+    };
+    assert_eq!(list("vera", ""), ("orders".to_owned(), None));
+    assert_eq!(list("default", "?limit=1"), ("orders".to_owned(), Some("orders".to_owned())));
+    assert_eq!(list("default", "?limit=1&after=orders"), ("stock".to_owned(), None));
+    assert_eq!(site.ask("GET", "/api/v1/cluster/tables/stock", Some("vera"), "").status, 403);
 }

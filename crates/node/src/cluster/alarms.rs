@@ -1,4 +1,4 @@
-//! Alarms that go from node to node, so that each has the account of all; and with them, how a node is started again.
+//! Alarms and audit entries that go from node to node, so that each has the account of all; and with them, how a node is started again.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -28,7 +28,7 @@ struct News {
 pub(crate) type Heard = HashMap<NodeId, u64>;
 
 impl ClusterStatus {
-    /// Sends the other nodes what they have not heard yet.
+    /// Sends the other nodes the alarms and audit entries that they have not heard yet.
     pub(crate) async fn share_alarms(&self, log: &AlarmLog, heard: &mut Heard) {
         let links = self.peers.links();
         heard.retain(|node, _| self.peers.can_reach(*node));
@@ -46,6 +46,11 @@ impl ClusterStatus {
             if reply.is_ok_and(|reply| !matches!(decode(&reply), Some(Reply::Later(_)))) {
                 heard.insert(node, last);
             }
+        }
+        if let Some(node) = self.peers.monitored.get().and_then(Weak::upgrade)
+            && let Some(audit) = node.audit_log()
+        {
+            audit.share(&node).await;
         }
     }
 }

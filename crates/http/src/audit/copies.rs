@@ -1,0 +1,120 @@
+//! Copies of the other nodes' audit entries, which stay readable while those nodes are down.
+//!
+//! What must stay true: an entry that arrives twice is kept once, and copies never displace the node's own entries.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::{AuditLog, FILE_MAX, KEPT};
+use crate::api::{AuditEntry, Failure};
+use crate::draft;
+use crate::journal::{Journal, line_of};
+use crate::monitored_node::MonitoredNode;
+use crate::peers::{self, ANSWER_WITHIN};
+
+#[derive(Default)]
+pub(super) struct Copies {
+    /// Ordered by time.
+    pub(super) entries: Vec<AuditEntry>,
+    file: Option<Journal>,
+}
+
+impl Copies {
+    /// Opens the file beside that of the node's own entries.
+    pub(super) fn open(own: &Path) -> Self {
+        let path = own.with_extension("copies.jsonl");
+        let opened = Journal::open(path, "the audit of other nodes", FILE_MAX, draft::COMMON);
+        let Some((journal, text)) = opened else { return Self::default() };
+        let mut copies = Self { entries: Vec::new(), file: Some(journal) };
+        for entry in text.lines().filter_map(|line| serde_json::from_str(line).ok()) {
+            copies.insert(&entry);
+        }
+        copies
+    }
+
+    /// Returns whether the entry is new, or was repeated since it was copied.
+    fn insert(&mut self, entry: &AuditEntry) -> bool {
+        let end = self.entries.partition_point(|known| known.time_ms <= entry.time_ms);
+        let mut same_time =
+            self.entries[..end].iter_mut().rev().take_while(|known| known.time_ms == entry.time_ms);
+        match same_time.find(|known| known.node == entry.node && known.is_like(entry)) {
+            Some(known) if known.repeats >= entry.repeats => return false,
+            Some(known) => known.clone_from(entry),
+            None => self.entries.insert(end, entry.clone()),
+        }
+        if self.entries.len() > KEPT {
+            self.entries.remove(0);
+            return end > 0;
+        }
+        true
+    }
+
+    fn merge(&mut self, entries: &[AuditEntry]) {
+        let lines: Vec<String> = entries.iter().filter(|entry| self.insert(entry)).map(line_of).collect();
+        if let Some(journal) = self.file.as_mut().filter(|_| !lines.is_empty()) {
+            journal.add(&lines, || self.entries.iter().map(line_of).collect());
+        }
+    }
+}
+
+impl AuditLog {
+    /// Sends the other nodes the entries that they lack. A node that was away gets all entries again.
+    pub async fn share(&self, node: &Arc<dyn MonitoredNode>) {
+        let mut others = node.nodes();
+        others.retain(|other| !other.is_this && other.state == "up");
+        self.sent.lock().retain(|id, _| others.iter().any(|other| other.id == *id));
+        for other in others {
+            let since = self.sent.lock().get(&other.id).copied();
+            let (written, entries) = self.written_since(node.name(), since);
+            if entries.is_empty() || send(node, &other.name, &entries).await {
+                self.sent.lock().insert(other.id, written);
+            }
+        }
+    }
+}
+
+/// Returns `false` if the entries have to be sent again.
+async fn send(node: &Arc<dyn MonitoredNode>, to: &str, entries: &[AuditEntry]) -> bool {
+    let sending = peers::ask(node.clone(), to, format!("audit?{}", line_of(&entries)));
+    let answer = tokio::time::timeout(ANSWER_WITHIN, sending).await;
+    // An older version refuses them for good.
+    answer.is_ok_and(|answer| !answer.is_err_and(|failure| failure.error == "UNREACHABLE"))
+}
+
+/// Answers `audit?ENTRIES` by storing them. Writes to the disc.
+pub(crate) fn receive(node: &dyn MonitoredNode, entries: &str) -> Result<String, Failure> {
+    let mut entries: Vec<AuditEntry> = peers::parse(entries)?;
+    entries.retain(|entry| entry.node != node.name());
+    if let Some(log) = node.audit_log() {
+        log.copies.lock().merge(&entries);
+    }
+    Ok("{}".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_is_copied_once_and_the_latest_are_kept() {
+        let entry = |node: &str, time_ms, repeats| AuditEntry {
+            node: node.to_owned(),
+            time_ms,
+            repeats,
+            ..AuditEntry::default()
+        };
+        let mut copies = Copies::default();
+        copies.merge(&[
+            entry("n2", 5, 0),
+            entry("n2", 5, 2),
+            entry("n2", 5, 1),
+            entry("n3", 5, 0),
+            entry("n3", 1, 0),
+        ]);
+        assert_eq!(copies.entries, [entry("n3", 1, 0), entry("n2", 5, 2), entry("n3", 5, 0)]);
+        let later: Vec<_> = (10..).take(KEPT).map(|time_ms| entry("n2", time_ms, 0)).collect();
+        copies.merge(&later);
+        assert!(!copies.insert(&entry("n3", 1, 0)));
+        assert_eq!(copies.entries, later);
+    }
+}

@@ -1,0 +1,224 @@
+//! The tables of a whole cluster, put together from what each node reports about its copies.
+//!
+//! What must stay true: a row is counted once, however many copies it has; a table whose nodes are down is still listed; the asked node checks
+//! the user's rights.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Path, RawQuery, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use mnemon_table::{Catalog, is_partition};
+use serde::{Deserialize, Serialize};
+
+use crate::access::Caller;
+use crate::api::{self, ClusterTableSummary, TableSummary};
+use crate::journal::line_of;
+use crate::monitored_node::MonitoredNode;
+use crate::peers;
+use crate::route::{Shared, aside, json, no_table};
+use crate::show::{self, Page};
+
+/// What a node reports about its copy of a table or partition.
+#[derive(Serialize, Deserialize)]
+struct CopyReport {
+    summary: TableSummary,
+    is_shared: bool,
+    is_leader: bool,
+    /// Only for a table that was asked for by name.
+    details: Option<api::Table>,
+}
+
+/// The names of a table's partitions; its own name if it has none.
+fn parts_of(catalog: &Catalog, name: &str) -> Vec<String> {
+    show::partitions(catalog, name).map_or_else(|| vec![name.to_owned()], |of| of.names().to_vec())
+}
+
+/// Answers `tables?NAME` with this node's copies of that table, or without a name of all tables.
+pub(crate) fn answer(node: &dyn MonitoredNode, wanted: &str) -> String {
+    let catalog = node.catalog();
+    let mut tables: BTreeMap<_, _> =
+        catalog.tables_here().into_iter().map(|table| (table.name(), table)).collect();
+    for of in catalog.all_partitioned().values() {
+        tables
+            .extend(of.names().iter().filter_map(|name| Some((name.clone(), catalog.partition_here(name)?))));
+    }
+    if !wanted.is_empty() {
+        let parts = BTreeSet::from_iter(parts_of(catalog, wanted));
+        tables.retain(|name, _| parts.contains(name));
+    }
+    let reports = tables.iter().map(|(name, table)| {
+        let holders = catalog.holders(table);
+        CopyReport {
+            summary: show::summary(table),
+            is_shared: holders.is_some(),
+            is_leader: holders.is_some_and(|holders| holders.leader.as_deref() == Some(node.name())),
+            details: (name == wanted).then(|| show::details(catalog, table)),
+        }
+    });
+    line_of(&reports.collect::<Vec<_>>())
+}
+
+/// The reports of all nodes that have answered.
+#[derive(Default)]
+pub(crate) struct Reports {
+    /// By table or partition, then by node.
+    shared: BTreeMap<String, BTreeMap<String, CopyReport>>,
+    /// Local tables, each with its node.
+    local: Vec<(String, CopyReport)>,
+    /// The nodes of the tables and partitions that are not on all members.
+    placed: BTreeMap<String, Vec<String>>,
+    members: Vec<String>,
+}
+
+impl Reports {
+    /// Asks the nodes that are up about one table, or with an empty name about all.
+    pub(crate) async fn gather(node: &Arc<dyn MonitoredNode>, table: &str) -> Self {
+        let mut all = Self { members: peers::names(&**node), ..Self::default() };
+        for (from, reports) in peers::ask_reachable::<Vec<CopyReport>>(node, &format!("tables?{table}")).await
+        {
+            for report in reports {
+                if report.is_shared {
+                    all.shared.entry(report.summary.name.clone()).or_default().insert(from.clone(), report);
+                } else {
+                    all.local.push((from.clone(), report));
+                }
+            }
+        }
+        for group in node.placement() {
+            all.placed.extend(group.tables.into_iter().map(|table| (table, group.nodes.clone())));
+        }
+        all
+    }
+
+    /// The copy that is most up to date.
+    fn best(&self, part: &str) -> Option<&CopyReport> {
+        self.shared.get(part)?.values().max_by_key(|copy| (copy.is_leader, copy.summary.rows))
+    }
+
+    fn nodes_of(&self, part: &str) -> &[String] {
+        self.placed.get(part).unwrap_or(&self.members)
+    }
+
+    /// A shared table, summed over its partitions.
+    pub(crate) fn sum(&self, catalog: &Catalog, name: &str) -> ClusterTableSummary {
+        let parts = parts_of(catalog, name);
+        let mut sum = TableSummary { name: name.to_owned(), ..TableSummary::default() };
+        for CopyReport { summary, .. } in parts.iter().filter_map(|part| self.best(part)) {
+            sum.kind.clone_from(&summary.kind);
+            sum.rows += summary.rows;
+            sum.bytes += summary.bytes;
+            sum.expiring += summary.expiring;
+            sum.expired += summary.expired;
+            sum.evicted += summary.evicted;
+        }
+        if sum.kind.is_empty()
+            && let Ok(table) = catalog.table_as_whole(name)
+        {
+            sum.kind = table.kind().as_str().to_owned();
+        }
+        for (node, copy) in parts.iter().filter_map(|part| self.shared.get(part)).flatten() {
+            sum.subscribers += copy.summary.subscribers;
+            if let Some(damage) = &copy.summary.damage {
+                sum.damage = Some(format!("on {node}: {damage}"));
+            }
+        }
+        let nodes: BTreeSet<&String> = parts.iter().flat_map(|part| self.nodes_of(part)).collect();
+        ClusterTableSummary {
+            summary: sum,
+            nodes: nodes.into_iter().cloned().collect(),
+            is_foreign: false,
+            is_complete: parts.iter().all(|part| self.shared.contains_key(part)),
+        }
+    }
+
+    /// The tables that the caller may read, by name.
+    pub(crate) fn list(&self, node: &dyn MonitoredNode, caller: &Caller) -> Vec<ClusterTableSummary> {
+        let catalog = node.catalog();
+        let mut names: BTreeSet<String> =
+            self.shared.keys().cloned().chain(catalog.remote_tables()).collect();
+        names.retain(|name| !is_partition(name));
+        let local = self.local.iter().filter(|(_, copy)| !names.contains(&copy.summary.name));
+        let local = local.map(|(from, copy)| ClusterTableSummary {
+            summary: copy.summary.clone(),
+            nodes: vec![from.clone()],
+            is_foreign: from != node.name(),
+            is_complete: true,
+        });
+        let mut tables: Vec<_> = names.iter().map(|name| self.sum(catalog, name)).chain(local).collect();
+        tables.retain(|table| node.may_read(&caller.user, &table.summary.name));
+        tables.sort_by(|one, other| one.summary.name.cmp(&other.summary.name));
+        tables
+    }
+
+    fn replica_set(&self, name: String) -> api::ReplicaSet {
+        let copies = self.shared.get(&name);
+        let replica = |node: &String| api::Replica {
+            node: node.clone(),
+            rows: copies.and_then(|copies| copies.get(node)).map(|copy| copy.summary.rows),
+        };
+        let mut replicas: Vec<_> = self.nodes_of(&name).iter().map(replica).collect();
+        replicas.sort_by(|one, other| one.node.cmp(&other.node));
+        let leader = copies.into_iter().flatten().find(|(_, copy)| copy.is_leader);
+        api::ReplicaSet { name, leader: leader.map(|(node, _)| node.clone()), replicas }
+    }
+
+    fn table(&self, node: &dyn MonitoredNode, name: &str) -> Option<api::ClusterTable> {
+        let catalog = node.catalog();
+        if !self.shared.contains_key(name) && catalog.group_of(name).is_none() {
+            let (own, copy) = self.local.iter().find(|(from, _)| from == node.name())?;
+            let replicas = vec![api::Replica { node: own.clone(), rows: Some(copy.summary.rows) }];
+            let placement = vec![api::ReplicaSet { name: name.to_owned(), leader: None, replicas }];
+            return Some(api::ClusterTable { table: copy.details.clone()?, placement });
+        }
+        // A node without a copy may know an older schema.
+        let mut table = match self.best(name) {
+            Some(copy) => copy.details.clone()?,
+            None => show::details(catalog, &*catalog.table_as_whole(name).ok()?),
+        };
+        table.summary = self.sum(catalog, name).summary;
+        let placement = parts_of(catalog, name).into_iter().map(|part| self.replica_set(part)).collect();
+        Some(api::ClusterTable { table, placement })
+    }
+}
+
+/// `GET /api/v1/cluster/tables`
+pub(crate) async fn list(
+    State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
+    RawQuery(query): RawQuery,
+) -> Response {
+    let page = match Page::read(&query.unwrap_or_default()) {
+        Ok(page) => page,
+        Err(refused) => return refused.into_response(),
+    };
+    let reports = Reports::gather(&shared.node, "").await;
+    aside(shared.node, move |node| {
+        let mut tables = reports.list(node, &caller);
+        tables.retain(|table| page.after.as_ref().is_none_or(|after| table.summary.name > *after));
+        let (all, last) = (tables.len(), tables.get(page.limit - 1).map(|table| table.summary.name.clone()));
+        tables.retain(|table| last.as_ref().is_none_or(|last| table.summary.name <= *last));
+        json(StatusCode::OK, &api::ClusterTables { next: last.filter(|_| tables.len() < all), tables })
+    })
+    .await
+}
+
+/// `GET /api/v1/cluster/tables/NAME`
+pub(crate) async fn one(
+    State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+) -> Response {
+    if let Err(refused) = caller.check_read(&*shared.node, &name) {
+        return refused.into_response();
+    }
+    let reports = Reports::gather(&shared.node, &name).await;
+    aside(shared.node, move |node| {
+        let Some(mut found) = reports.table(node, &name) else { return no_table(&name) };
+        found.table.writable = show::is_writable(node, &caller, &name);
+        json(StatusCode::OK, &found)
+    })
+    .await
+}

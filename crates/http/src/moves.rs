@@ -1,0 +1,120 @@
+//! Actions that move rows between nodes: a new copy of a table, or a node that is drained.
+//!
+//! What must stay true: an action goes on when its client has gone, and the audit gets its start and its result.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+
+use crate::access::Caller;
+use crate::api::{ActionState, AuditEntry, Failure, NewCopy};
+use crate::backups::{bad_body, parsed};
+use crate::console::Via;
+use crate::monitored_node::MonitoredNode;
+use crate::peers;
+use crate::route::{Shared, json};
+
+/// How long this node may take to learn that another one has left.
+const REMOVAL_WITHIN: Duration = Duration::from_secs(1);
+
+/// `POST /api/v1/tables/NAME/copies`
+pub(crate) async fn copy(
+    State(shared): State<Shared>,
+    Extension(via): Extension<Via>,
+    Extension(caller): Extension<Caller>,
+    Path(table): Path<String>,
+    body: Bytes,
+) -> Response {
+    if let Err(refused) = via.check_console(shared.node.is_protected()) {
+        return refused.into_response();
+    }
+    let NewCopy { to, from } = match parsed(&body) {
+        Ok(wanted) => wanted,
+        Err(cause) => return bad_body(&cause),
+    };
+    let (verb, what) = match &from {
+        Some(from) => ("MOVE", format!("move the copy of {table} from {from} to {to}")),
+        None => ("ADD", format!("add a copy of {table} on {to}")),
+    };
+    let words = ["T.COPY".to_owned(), verb.to_owned(), table].into_iter().chain(from).chain([to]).collect();
+    let work = shared.node.command(&caller, 0, words);
+    run(shared, via, caller, what, async { work.await.map(drop) }).await
+}
+
+/// `POST /api/v1/nodes/NAME/drain`
+pub(crate) async fn drain(
+    State(shared): State<Shared>,
+    Extension(via): Extension<Via>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+) -> Response {
+    let (node, what) = (shared.node.clone(), format!("drain {name}"));
+    let work = async move {
+        loop {
+            match peers::ask(node.clone(), &name, "leave?".to_owned()).await {
+                // The node has waited before it says so.
+                Err(failure) if failure.error == "MOVING" => {}
+                // The links of a node that has left may close before it answers.
+                Err(failure) if failure.error == "UNREACHABLE" => {
+                    tokio::time::sleep(REMOVAL_WITHIN).await;
+                    return if peers::names(&*node).contains(&name) { Err(failure) } else { Ok(()) };
+                }
+                answer => return answer.map(drop).map_err(|failure| peers::explain(&name, failure)),
+            }
+        }
+    };
+    run(shared, via, caller, what, work).await
+}
+
+/// Answers `leave?`. The node goes on leaving when the link to the asking node closes.
+pub(crate) async fn answer_leave(node: Arc<dyn MonitoredNode>) -> Result<String, Failure> {
+    tokio::spawn(node.let_go(None)).await.unwrap_or_else(|_| Err(interrupted())).map(|()| "{}".to_owned())
+}
+
+fn interrupted() -> Failure {
+    let message = "the action was interrupted; see how far it is on the overview, and ask again".to_owned();
+    Failure { error: "ERR".to_owned(), message }
+}
+
+/// Runs an action. One that takes longer than an answer may is answered with 202.
+async fn run(
+    shared: Shared,
+    via: Via,
+    caller: Caller,
+    what: String,
+    work: impl Future<Output = Result<(), Failure>> + Send + 'static,
+) -> Response {
+    let Shared { node, audit, mut stopped, answer_within, .. } = shared;
+    let running = tokio::spawn(async move {
+        let entry = |result: &str| AuditEntry {
+            time_ms: node.catalog().now_ms(),
+            user: caller.user.clone(),
+            address: via.from.to_string(),
+            what: what.clone(),
+            result: result.to_owned(),
+            ..AuditEntry::default()
+        };
+        audit.record(entry("started")).await;
+        // A node that drains itself cannot send the entry afterwards.
+        audit.share(&node).await;
+        let result = tokio::select! {
+            biased;
+            result = work => result,
+            _ = stopped.wait_for(|is_stopped| *is_stopped) => Err(interrupted()),
+        };
+        audit.record(entry(result.as_ref().map_or_else(|failure| failure.error.as_str(), |()| "ok"))).await;
+        result
+    });
+    let Ok(ended) = tokio::time::timeout(answer_within / 2, running).await else {
+        return json(StatusCode::ACCEPTED, &ActionState { ended: false });
+    };
+    match ended.unwrap_or_else(|_| Err(interrupted())) {
+        Ok(()) => json(StatusCode::OK, &ActionState { ended: true }),
+        Err(failure) => peers::respond(Err(failure)),
+    }
+}

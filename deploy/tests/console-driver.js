@@ -1,0 +1,107 @@
+// How the browser test starts nodes, opens pages and presses buttons.
+
+const assert = require("node:assert/strict");
+const { spawn } = require("node:child_process");
+const { createInterface } = require("node:readline");
+const { on, once } = require("node:events");
+const { mkdirSync, mkdtempSync, rmSync, statSync } = require("node:fs");
+const { tmpdir } = require("node:os");
+const { basename, join } = require("node:path");
+
+const { PROGRAM, PICTURES, ASSETS } = process.env;
+const WITHIN = 60_000;
+const PICTURE_MAX = 100_000;
+const PAGES = {
+  "": "Ready", alarms: "Alarms", tables: "Tables", metrics: "Metrics", clients: "Clients", processes: "Processes", backups: "Backups",
+  commands: "Commands", logs: "Logs", audit: "Audit", restart: "Rolling restart", recovery: "Recovery of a lost majority",
+};
+const DESK = { viewport: { width: 1100, height: 800 } };
+const PHONE = { viewport: { width: 390, height: 800 }, colorScheme: "dark", isMobile: true, hasTouch: true };
+
+const environment = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(MNEMON_|DISPLAY$|WAYLAND_DISPLAY$)/.test(name)));
+const step = (text) => console.log(`- ${text}`);
+
+/** A lab of three nodes: where its console is, and its command line. */
+async function lab() {
+  const child = spawn(PROGRAM, ["lab", "3", "--console"], { stdio: ["pipe", "pipe", "inherit"], env: environment });
+  const lines = createInterface({ input: child.stdout });
+  const url = await new Promise((found, failed) => {
+    lines.on("line", (line) => { if (line.startsWith("console  ")) found(line.slice(9)); });
+    child.once("exit", (status) => failed(new Error(`the lab has ended with status ${status}`)));
+  });
+  const ended = new Promise((gone) => child.once("exit", gone));
+  // The lab echoes a command when the one before it is done.
+  const run = async (line) => {
+    child.stdin.write(`${line}\nhelp\n`);
+    for await (const [said] of on(lines, "line", { signal: AbortSignal.timeout(WITHIN) })) if (said === "> help") return;
+  };
+  return { url, run, end: () => { child.stdin.end(); return ended; } };
+}
+
+/** Runs `work` with a node of its own, whose data is on a disc of 256 MiB that no other process has mounted. */
+async function withNode(flags, work) {
+  const disc = mkdtempSync(join(tmpdir(), "mnemon-console-"));
+  const serve = [PROGRAM, "serve", "--data", join(disc, "data"), "--resp", "127.0.0.1:0", "--http", "127.0.0.1:0", "--log", "error", ...flags];
+  const mount = ["--map-root-user", "--mount", "sh", "-c", 'mount -t tmpfs -o size=256m tmpfs "$0" && exec "$@"', disc];
+  const child = spawn("unshare", [...mount, ...serve], { stdio: ["ignore", "pipe", "inherit"], env: environment });
+  const ended = once(child, "exit");
+  try {
+    const banner = {};
+    for await (const line of createInterface({ input: child.stdout })) {
+      const [name, value] = line.trim().split(/\s+/);
+      banner[name.toLowerCase()] = value;
+      if (name === "stop") break;
+    }
+    assert.ok(banner.stop, "the node has not started");
+    await work({ url: new URL("/", banner.http).href, line: banner.line, disc: `/proc/${child.pid}/root${disc}` });
+  } finally {
+    child.kill();
+    await ended;
+    rmSync(disc, { recursive: true });
+  }
+}
+
+/** A page with cookies of its own. */
+async function newPage(browser, device = DESK) {
+  const page = await browser.newPage({ ...device, locale: "en-GB", timezoneId: "UTC" });
+  page.setDefaultTimeout(WITHIN);
+  if (ASSETS) await page.route("**/console/*.{js,css}", (route) => route.fulfill({ path: join(ASSETS, basename(route.request().url())) }));
+  return page;
+}
+
+const button = (place, name) => place.getByRole("button", { name, exact: true });
+const alarm = (page, hasText) => page.locator(".alarms li", { hasText });
+const row = (page, hasText) => page.locator("tbody tr", { hasText }).first();
+const inLab = (page, node, verb) => button(page.locator("#lab .row", { hasText: node }), verb);
+const redrawn = async (part) => part.page().waitForFunction((before) => !before.isConnected, await part.elementHandle());
+
+/** Presses a button that asks first, and agrees. */
+async function agree(pressed, comment) {
+  await Promise.all([pressed.page().waitForEvent("dialog").then((dialog) => dialog.accept(comment)), pressed.click()]);
+}
+
+/** Something of the API, as a page would ask for it. */
+async function api(url, path, body) {
+  const headers = { "x-mnemon-console": "1", "content-type": "application/json", origin: url.replace(/\/$/, "") };
+  const response = await fetch(`${url}api/v1/${path}`, body === undefined ? { headers } : { method: "POST", headers, body: JSON.stringify(body) });
+  const answer = await response.json();
+  assert.ok(response.ok, `${path}: ${JSON.stringify(answer)}`);
+  return answer;
+}
+
+const command = (url, ...words) => api(url, "command", { words });
+
+async function open(page, url, name) {
+  await page.goto(`${url}#/${name}`);
+  await page.locator("h1", { hasText: PAGES[name] }).waitFor();
+}
+
+async function picture(page, name) {
+  if (!PICTURES) return;
+  mkdirSync(PICTURES, { recursive: true });
+  const path = join(PICTURES, `${name}.png`);
+  await page.screenshot({ path });
+  assert.ok(statSync(path).size < PICTURE_MAX, `${path} has ${statSync(path).size} bytes`);
+}
+
+module.exports = { DESK, PAGES, PHONE, PICTURES, agree, alarm, api, button, command, inLab, lab, newPage, open, picture, redrawn, row, step, withNode };
