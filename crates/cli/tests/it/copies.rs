@@ -317,3 +317,21 @@ fn a_node_without_a_copy_of_a_database_is_ready_after_a_restart() {
     ask::<()>(&mut client, &["SELECT", "1"]).unwrap();
     assert_eq!(ask::<usize>(&mut client, &["DBSIZE"]).unwrap(), 0);
 }
+
+#[test]
+fn a_leader_that_is_back_before_the_next_election_founds_no_second_table_in_ram() {
+    let mut cluster = Cluster::found("quick_restart", &[]);
+    cluster.join();
+    cluster.join();
+    // The second node leads the table, and the first one the cluster, which so goes on without a pause.
+    let mut client = cluster.client(1);
+    ask::<()>(&mut client, &["T.CREATE", "sessions", "STORAGE", "ram", "COPIES", "all"]).unwrap();
+    ask::<()>(&mut client, &["T.WRITE", "sessions", "[1,1]"]).unwrap();
+    cluster.kill(1);
+    cluster.restart(1);
+    wait_until(|| ask::<()>(&mut cluster.client(1), &["T.WRITE", "sessions", "[2,2]"]).is_ok());
+    for at in 0..3 {
+        let found: Vec<String> = ask(&mut cluster.client(at), &["T.READ", "sessions", "1", "2"]).unwrap();
+        assert_eq!(found.len(), 2, "n{}: {found:?}", at + 1);
+    }
+}

@@ -15,7 +15,7 @@ use std::time::Duration;
 use mnemon_cluster::NodeId;
 use mnemon_eventual::EventualReplica;
 use mnemon_replica::{GroupClock, Member, RaftReplica};
-use mnemon_store::{Group, Store};
+use mnemon_store::{Group, Replica as _, Store};
 use mnemon_table::Catalog;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
@@ -31,7 +31,7 @@ use replication::{Remote, Replication, Route};
 
 /// After a node has not answered, or while it cannot be reached.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long a node that starts waits to hear the cluster's time. Without a majority it goes by its own.
+/// How long a node that starts waits to hear the cluster's time and where the partitions are. Without a majority it goes by what it has.
 const TIME_WITHIN: Duration = Duration::from_secs(5);
 /// How long a node that starts waits for the rows of the others.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(60);
@@ -111,7 +111,7 @@ impl GroupController {
     pub(super) async fn replicate_eventual(self, main: Arc<RaftReplica>) {
         let Some(replicas) = self.peers.eventual.get() else { return };
         let mut status = main.status();
-        drop(timeout(TIME_WITHIN, status.wait_for(|now| now.leader.is_some())).await);
+        drop(timeout(TIME_WITHIN, main.read()).await);
         replicas.everywhere.begin_time(main.time_ms().0);
         let route = Route { peers: self.peers.clone(), partition: None };
         let mut replication = Replication::new(route, replicas.everywhere.clone());

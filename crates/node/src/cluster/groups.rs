@@ -181,6 +181,13 @@ impl GroupController {
 
     /// Founds the group or joins it.
     async fn begin(&self, main: &RaftReplica, group: u32, placed: &Placed) -> Result<(), String> {
+        if !placed.is_founded {
+            // A node that starts goes through the past of the cluster, in which the group may have been founded since.
+            main.read().await.map_err(|cause| cause.to_string())?;
+            if main.groups().borrow().get(&group) != Some(placed) {
+                return Ok(());
+            }
+        }
         let path = self.copies.directory(group);
         let anew = if placed.in_ram { self.begin_in_ram(main, group, placed).await? } else { None };
         let mut directory = blocking(move || GroupDirectory::open(&path, random_uuid)).await?;

@@ -96,6 +96,8 @@ async fn agree(
                     && let Ok(reply) =
                         copy.links.peers().links().call(leader, encode(request), AGREE_WITHIN).await
                     && let Some(reply) = decode(&reply)
+                    // The leader's node has started again. Passed on, that would say that this node has no copy either.
+                    && !matches!(reply, Reply::NoCopy)
                 {
                     return reply;
                 }
