@@ -10,6 +10,7 @@ mod proposing;
 mod quiescence;
 mod quorum_loss;
 mod snapshots;
+mod thrifty;
 mod timeouts;
 
 use std::collections::BTreeSet;
@@ -43,6 +44,7 @@ use announcing::Announcement;
 pub(crate) use driver::Driver;
 use peer_activity::PeerActivity;
 use quiescence::Quiescence;
+use thrifty::Delayed;
 
 /// Ticks between two attempts to write the log on a full disc.
 const FULL_DISC_TICKS: u64 = 4;
@@ -136,7 +138,8 @@ pub(crate) struct Engine {
     /// This member leads and has just applied entries: proposals may have waited for that.
     has_committed: bool,
     announcement: Announcement,
-    /// How many callers the last entries have answered.
+    delayed: Delayed,
+    /// How many callers were answered since the task last looked.
     answered: usize,
     /// Work that may take long, and has to be done before anything else.
     postponed: Option<Work>,
@@ -191,6 +194,7 @@ impl Engine {
             arrived: None,
             has_committed: false,
             announcement: Announcement::default(),
+            delayed: Delayed::default(),
             answered: 0,
             postponed: None,
             ticks: 0,
@@ -314,18 +318,24 @@ impl Engine {
     /// Proposes, sends and applies, up to the first work that `may_do` refuses. That is postponed.
     fn work_on(&mut self, may_do: fn(&Work) -> bool) -> Result<(), GroupError> {
         self.begin_start();
-        if !self.member.is_leader() {
-            self.leasing.follow(&self.around.shared.lease);
-        }
+        self.end_lease_of_follower();
         loop {
             self.send_proposals();
             let has_more = self.propose();
             self.announce(has_more);
             self.ask();
             self.carry_out_all(may_do)?;
+            self.send_delayed();
             if !std::mem::take(&mut self.has_committed) || self.postponed.is_some() {
                 return Ok(());
             }
+        }
+    }
+
+    /// To be called before anything is sent: it may be a vote for the next leader.
+    fn end_lease_of_follower(&self) {
+        if !self.member.is_leader() {
+            self.leasing.follow(&self.around.shared.lease);
         }
     }
 
@@ -398,7 +408,7 @@ impl Engine {
             self.around.shared.note_applied(last);
             self.around.shared.note_machine(&self.machine);
             let answered = self.around.shared.proposals.lock().take_answered();
-            self.answered = answered.len();
+            self.answered += answered.len();
             for (caller, answer) in answered {
                 // It may have gone.
                 let _ = caller.send(answer);
@@ -428,7 +438,7 @@ impl Engine {
                     }
                 }
             } else if let Some(frame) = encode_message(time_ms, &message) {
-                self.around.links.send(to, frame);
+                self.send_or_delay(&message, frame);
             }
         }
     }

@@ -158,6 +158,14 @@ impl Member {
         self.voters.learners.iter().copied().filter(has_caught_up).collect()
     }
 
+    /// Whether this leader has a majority without that follower, of voters that are further ahead.
+    pub(crate) fn is_spare(&self, follower: u64) -> bool {
+        let (raft, voters) = (&self.node.raft, &self.voters.voters);
+        let rank = |number: u64| (raft.prs().get(number).map(|progress| progress.matched), number);
+        let ahead = voters.iter().filter(|voter| **voter == raft.id || rank(**voter) > rank(follower));
+        ahead.count() > voters.len() / 2
+    }
+
     /// Another member that votes and has answered this leader lately.
     pub(crate) fn present_voter(&self) -> Option<u64> {
         let (prs, own) = (self.node.raft.prs(), self.node.raft.id);

@@ -45,11 +45,12 @@ enum State {
 
 /// How a turn of the task has ended.
 enum Progress {
-    /// Whether an announcement is due soon, and whether several callers were answered last.
+    /// Whether something is to be sent soon.
     Done {
         lingers: bool,
-        is_busy: bool,
     },
+    /// So many callers were answered, and nothing was proposed since.
+    Answered(usize),
     LeftToThread,
     Ended,
 }
@@ -129,7 +130,7 @@ impl Driver {
             engine.work()?;
             self.start_jobs(engine)?;
             next_tick_ms = next_tick_ms.filter(|_| !engine.is_asleep());
-            let until_ms = next_tick_ms.into_iter().chain(engine.announcement.due_ms).min();
+            let until_ms = next_tick_ms.into_iter().chain(engine.next_send_ms()).min();
             let wait_ms =
                 until_ms.map_or(LONGEST_SLEEP_MS, |until_ms| until_ms.saturating_sub(engine.now_ms()));
             first = match MutexGuard::unlocked(state, || inbox.recv_timeout(Duration::from_millis(wait_ms))) {
@@ -159,43 +160,73 @@ impl Driver {
     pub(crate) async fn run_task(self: Arc<Self>) {
         let linger = sleep(Duration::ZERO);
         tokio::pin!(linger);
-        let (mut is_lingering, mut was_busy) = (false, false);
+        let mut is_lingering = false;
         loop {
             tokio::select! {
                 () = self.queued.notified() => {}
                 () = &mut linger, if is_lingering => is_lingering = false,
             }
-            if was_busy && matches!(self.queue.lock().first(), Some(Input::Look)) {
-                // The other callers that were answered are about to propose again.
-                tokio::task::yield_now().await;
+            let mut progress = self.work_briefly(true);
+            if let Progress::Answered(callers) = progress {
+                self.gather(callers).await;
+                progress = self.work_briefly(false);
             }
-            match self.work_briefly() {
-                Progress::Done { lingers, is_busy } => {
-                    was_busy = is_busy;
+            match progress {
+                Progress::Done { lingers } => {
                     if lingers && !std::mem::replace(&mut is_lingering, true) {
                         linger.as_mut().reset(Instant::now() + Duration::from_millis(LINGER_MS));
                     }
                 }
-                Progress::LeftToThread => drop(self.outlet.send(Input::Resume)),
+                Progress::LeftToThread | Progress::Answered(_) => drop(self.outlet.send(Input::Resume)),
                 Progress::Ended => return,
             }
         }
     }
 
-    fn work_briefly(&self) -> Progress {
+    /// Lets callers that were just answered propose again, as long as they keep coming. Else they would split into two waves, each of which
+    /// waits for the entry of the other.
+    async fn gather(&self, callers: usize) {
+        let mut seen = 0;
+        while seen < callers {
+            tokio::task::yield_now().await;
+            let before = std::mem::replace(&mut seen, self.queue.lock().len());
+            if seen <= before {
+                return;
+            }
+        }
+    }
+
+    fn work_briefly(&self, may_gather: bool) -> Progress {
         let Some(mut state) = self.state.try_lock() else { return Progress::LeftToThread };
         let State::Running(engine) = &mut *state else { return Progress::Ended };
         // A member that wakes needs its ticks again.
         if engine.is_asleep() || engine.postponed.is_some() {
             return Progress::LeftToThread;
         }
-        if let Err(cause) = guarded(|| self.take_queued(engine).and_then(|()| engine.work_on(is_short))) {
-            *state = State::Failed(cause);
-            return Progress::LeftToThread;
+        let answered = guarded(|| {
+            self.take_queued(engine)?;
+            engine.answered = 0;
+            engine.end_lease_of_follower();
+            engine.carry_out_all(is_short)?;
+            if engine.postponed.is_some() {
+                return Ok(None);
+            }
+            if may_gather && engine.answered > 0 && engine.answered + engine.waiting.len() > 1 {
+                return Ok(Some(engine.answered));
+            }
+            engine.work_on(is_short).map(|()| None)
+        });
+        match answered {
+            Ok(Some(callers)) => return Progress::Answered(callers),
+            Ok(None) => {}
+            Err(cause) => {
+                *state = State::Failed(cause);
+                return Progress::LeftToThread;
+            }
         }
         if engine.postponed.is_some() || !engine.jobs.is_empty() || engine.member.log().is_snapshot_wanted() {
             return Progress::LeftToThread;
         }
-        Progress::Done { lingers: engine.announcement.due_ms.is_some(), is_busy: engine.answered > 1 }
+        Progress::Done { lingers: engine.next_send_ms().is_some() }
     }
 }
