@@ -66,7 +66,8 @@ impl Keyspace {
 
 impl Following {
     fn follow(&mut self, database: usize, table: &Table) {
-        let name = table.name();
+        // What was followed before the database was partitioned is silent from then on.
+        let name = table.name() + if table.partitions().is_some() { " in partitions" } else { "" };
         if self.tables.contains(&name) {
             return;
         }

@@ -187,7 +187,7 @@ impl Store {
 
     /// That no table is being loaded or rewritten.
     fn check_settled(&self) -> Result<(), StoreError> {
-        if let Some(loading) = self.copies().iter().find(|copy| copy.is_loading()) {
+        if let Some(loading) = self.copies().iter().find(|copy| copy.is_loading() && !copy.is_vacated()) {
             return Err(StoreError::Loading(loading.id()));
         }
         let is_rewritten = |copy: &&Arc<TableCopy>| copy.disc().is_some() && copy.noting().is_none();
@@ -331,7 +331,8 @@ impl Store {
         let mut writer = directory.write_checkpoint(table, clock, meta, options).map_err(failed)?;
         let mut scan = Scan::all();
         let mut bytes = Vec::new();
-        while let Some(page) = scan.next_page(self, copy, Some(snapshot))? {
+        let has_rows = !copy.is_vacated();
+        while has_rows && let Some(page) = scan.next_page(self, copy, Some(snapshot))? {
             for row in &page.rows {
                 bytes.clear();
                 bytes = row_image::encode(row, bytes)?;

@@ -147,6 +147,11 @@ impl TableCopy {
         self.gate.has(LOADING)
     }
 
+    /// Whether this is an empty table whose rows are on other nodes or in partitions. It may stay closed for good.
+    pub(crate) fn is_vacated(&self) -> bool {
+        self.gate.has(AWAITED) && !self.is_to_be_read() && self.is_empty()
+    }
+
     /// Readers and writers are told to wait, or not any more, as the table's rows come from other nodes.
     pub fn await_rows(&self, awaited: bool) {
         if awaited { self.gate.set(AWAITED) } else { self.gate.unset(AWAITED) }

@@ -75,10 +75,10 @@ impl Cluster {
         drop(self.nodes[at].take().map(Running::stop));
     }
 
-    /// Stops a node in good order.
-    pub(crate) fn stop(&mut self, at: usize) {
+    /// Stops a node in good order. Gives its log.
+    pub(crate) fn stop(&mut self, at: usize) -> String {
         self.node(at).signal("TERM");
-        drop(self.nodes[at].take().map(Running::end));
+        self.nodes[at].take().expect("it runs").end().1
     }
 
     /// Starts a killed node at its old address, which is all that it has to be told.

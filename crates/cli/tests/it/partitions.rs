@@ -1,6 +1,7 @@
 //! Databases that are divided among the nodes of a cluster: used from all, while nodes come and go.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use redis::{Connection, Value};
 
@@ -199,6 +200,35 @@ fn a_partitioned_database_is_followed_from_any_node() {
         let event = format!("{:?}", follower.recv_response().unwrap());
         assert!(event.contains(key), "{event}");
     }
+}
+
+#[test]
+fn a_node_makes_checkpoints_beside_a_partitioned_database() {
+    let mut cluster = Cluster::found("divided_checkpoints", &[]);
+    redis::pipe().set("before", 1).del("before").exec(&mut client(&cluster, 0)).unwrap();
+    ask::<()>(&mut cluster.client(0), &["T.PLACE", "db1", "PARTITIONS", "2", "COPIES", "1"]).unwrap();
+    ask::<()>(&mut client(&cluster, 0), &["SET", "after", "1"]).unwrap();
+    ask::<()>(&mut cluster.client(0), &["SET", "own", "1"]).unwrap();
+    let log = cluster.stop(0);
+    assert!(log.contains("checkpoint made") && !log.contains("no checkpoint"), "{log}");
+    cluster.restart(0);
+    assert_eq!(ask::<Vec<String>>(&mut client(&cluster, 0), &["KEYS", "*"]).unwrap(), ["after"]);
+    assert_eq!(ask::<Vec<String>>(&mut cluster.client(0), &["KEYS", "*"]).unwrap(), ["own"]);
+}
+
+#[test]
+fn keyspace_events_go_on_when_their_database_is_partitioned() {
+    let cluster = Cluster::found("divided_events", &[]);
+    let (mut writer, mut listener) = (client(&cluster, 0), cluster.client(0));
+    ask::<()>(&mut writer, &["CONFIG", "SET", "notify-keyspace-events", "E$"]).unwrap();
+    let mut channel = listener.as_pubsub();
+    channel.subscribe("__keyevent@1__:set").unwrap();
+    channel.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
+    ask::<()>(&mut writer, &["T.PLACE", "db1", "PARTITIONS", "2", "COPIES", "1"]).unwrap();
+    wait_until(|| {
+        ask::<()>(&mut writer, &["SET", "k", "v"]).unwrap();
+        channel.get_message().is_ok()
+    });
 }
 
 #[test]
