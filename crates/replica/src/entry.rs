@@ -35,6 +35,13 @@ pub(crate) struct Proposal {
     pub(crate) body: Vec<u8>,
 }
 
+impl Proposal {
+    /// Whether its body is [`Body::Commit`], the first variant.
+    pub(crate) fn is_commit(&self) -> bool {
+        self.body.first() == Some(&0)
+    }
+}
+
 /// What is asked for. Variants are appended only: their places are what the bytes say.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Body<'a> {

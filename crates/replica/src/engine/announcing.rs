@@ -12,7 +12,7 @@ pub(super) const LINGER_MS: u64 = 2;
 
 #[derive(Default)]
 pub(super) struct Announcement {
-    /// The last entry for which callers on other members wait.
+    /// The last entry for which callers on other members wait, or that changes more than rows.
     pub(super) awaited: u64,
     /// When the followers are told; `None`: they know.
     pub(super) due_ms: Option<u64>,

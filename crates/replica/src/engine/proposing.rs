@@ -63,7 +63,10 @@ impl Engine {
             self.has_time = true;
         }
         let time_ms = store.now_ms();
-        let do_others_wait = self.waiting.iter().any(|proposal| proposal.proposer.member != self.base.own);
+        let do_others_wait = self
+            .waiting
+            .iter()
+            .any(|proposal| proposal.proposer.member != self.base.own || !proposal.is_commit());
         for proposals in in_parts(std::mem::take(&mut self.waiting)) {
             match encode(&Entry { time_ms, proposals }) {
                 Ok(data) => drop(self.member.propose(data)),

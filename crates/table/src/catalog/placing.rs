@@ -83,6 +83,8 @@ impl Catalog {
         if self.partitioned_table(name).is_some() {
             return self.unite_table(name, placement).await;
         }
+        // Another node may have transformed it just before.
+        self.table(name)?.caught_up().await?;
         let table = self.table(name)?;
         table.check_exists()?;
         // Nodes that were named may have left since.
