@@ -54,6 +54,8 @@ fn leave(target: &Target) -> Result<LetGo, CliError> {
 /// lets several go at once, and Kubernetes may be busy.
 fn leave_if_scaled_down(target: &Target) -> Result<Result<LetGo, Stays>, CliError> {
     let until = Instant::now() + AGREED_WITHIN;
+    // The pod's own setting: services send it clients for a moment longer, and a node that has left serves none.
+    let mut stop_delay_s = std::env::var("MNEMON_STOP_DELAY").ok().and_then(|seconds| seconds.parse().ok());
     let passes = |cause: &CliError| match cause {
         CliError::Refused(cause) => ["JOINING", "NOQUORUM"].iter().any(|code| cause.starts_with(code)),
         CliError::Unreachable { .. } => true,
@@ -64,7 +66,10 @@ fn leave_if_scaled_down(target: &Target) -> Result<Result<LetGo, Stays>, CliErro
             target.read::<Status>("/api/v1/status").and_then(
                 |Status { name, .. }| match StatefulSet::of_pod(&name)?.keeps(&name) {
                     Some(why) => Ok(Err(Stays { name, why })),
-                    None => leave(target).map(Ok),
+                    None => {
+                        std::thread::park_timeout(Duration::from_secs(stop_delay_s.take().unwrap_or(0)));
+                        leave(target).map(Ok)
+                    }
                 },
             );
         match left {
