@@ -243,7 +243,8 @@ impl Storm {
         faults::build(&place);
         let data = |at: usize| place.join(format!("n{}", at + 1));
         let machines = std::array::from_fn(|at| Machine::new(&data(at)));
-        let small_disc = Mounted::at(data(SMALL_DISC), 200);
+        // Room for the logs of a long run.
+        let small_disc = Mounted::at(data(SMALL_DISC), 400);
         let flags = ["--default-copies", "all", "--lab"];
         let mut cluster = Cluster::found_in(place, &flags, faults::environment);
         cluster.flags = vec!["--lab".to_owned()];
