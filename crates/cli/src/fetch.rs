@@ -129,6 +129,7 @@ async fn fetch_all(fetch: Fetch) -> Result<ExitCode, CliError> {
     }
     bar.finish_and_clear();
     output::print(&shown(&fetched, fetch.output));
+    cache.finish_requests().await;
     if let Some(node) = node {
         node.shutdown().await;
     }

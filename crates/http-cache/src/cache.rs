@@ -147,6 +147,12 @@ impl HttpCache {
         Err(FetchError::TooManyRedirects { url: url.to_owned(), limit: REDIRECTS_MAX })
     }
 
+    /// Waits until the requests that are under way have ended, each within its deadline. Call it before a program ends: an answer that was
+    /// given under `stale-while-revalidate` is refreshed in the background.
+    pub async fn finish_requests(&self) {
+        self.0.flights.finish().await;
+    }
+
     /// Drops what is kept of an address, all variants of it. An answer that is on its way is given to those who wait for it and not kept.
     ///
     /// # Errors

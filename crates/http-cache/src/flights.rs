@@ -28,6 +28,15 @@ impl Flights {
         }
     }
 
+    /// Waits for the requests that are under way now.
+    pub(crate) async fn finish(&self) {
+        let under_way: Vec<_> =
+            self.0.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect();
+        for mut outcome in under_way {
+            drop(outcome.wait_for(Option::is_some).await);
+        }
+    }
+
     /// Begins a request unless one is under way.
     pub(crate) fn begin<F>(&self, url: &str, load: impl FnOnce() -> F) -> watch::Receiver<Option<Outcome>>
     where

@@ -36,7 +36,9 @@ fn origin() -> (SocketAddr, Arc<AtomicUsize>) {
             }
             let status = if path == "/gone" { "410 Gone" } else { "200 OK" };
             let cookie = if path == "/cookie" { "set-cookie: s=1\r\n" } else { "" };
-            let head = "connection: close\r\ncache-control: max-age=600\r\ncontent-length";
+            let kept = if path == "/stale" { "max-age=0, stale-while-revalidate=600" } else { "max-age=600" };
+            let path = if path == "/stale" { &hit.to_string() } else { path };
+            let head = format!("connection: close\r\ncache-control: {kept}\r\ncontent-length");
             drop(write!(socket, "HTTP/1.1 {status}\r\n{cookie}{head}: {}\r\n\r\n{path}", path.len()));
         }
     });
@@ -79,6 +81,17 @@ fn what_was_fetched_is_there_when_the_program_runs_again() {
     let lines: Vec<&str> = text.lines().collect();
     assert!(lines[1].contains("/1 ") && lines[1].ends_with("hit"), "{text}");
     assert!(lines[2].contains("410") && lines[2].ends_with("answers 410"), "{text}");
+}
+
+#[test]
+fn a_stale_answer_is_refreshed_before_the_command_ends() {
+    let (url, place) = (format!("http://{}/stale", origin().0), place("fetch-stale"));
+    let save = place.join("bodies");
+    for (cache, body) in [("miss", b"0"), ("stale", b"0"), ("stale", b"1")] {
+        let arguments = [&url, "-o", "json", "--save", save.to_str().expect("a plain path")];
+        assert_eq!(count(&finished(&mut fetch(&place, &arguments)), cache), 1);
+        assert_eq!(std::fs::read(save.join("0001-stale")).expect("it was saved"), body);
+    }
 }
 
 #[test]
@@ -147,20 +160,30 @@ fn answers_are_kept_in_the_store_that_is_named() {
 fn http_clients_fetch_through_a_node_from_the_hosts_that_it_allows() {
     let (address, hits) = origin();
     let data = place("fetch-endpoint");
-    let node = Running::start(binary_on(&data).args([
-        "--http",
-        "127.0.0.1:0",
-        "--fetch-host",
-        "localhost",
-        "--fetch-private-host",
-        "127.0.0.1",
-    ]));
+    let (proxy, proxied) = origin();
+    let node = Running::start(
+        binary_on(&data)
+            .env("http_proxy", format!("http://{proxy}"))
+            .env("no_proxy", "")
+            .env("NO_PROXY", "")
+            .args([
+                "--http",
+                "127.0.0.1:0",
+                "--fetch-host",
+                "localhost",
+                "--fetch-private-host",
+                "127.0.0.1",
+            ]),
+    );
     let get = |url: &str| request(&node, &format!("GET /api/v1/fetch?url={url}"), &[], "");
     let url = format!("http%3A%2F%2F{address}%2Fa%3Fb=1");
     let first = get(&url);
     assert!(first.starts_with("HTTP/1.1 200") && first.ends_with("\r\n\r\n/a?b=1"), "{first}");
     assert!(first.contains("cache-status: mnemon; fwd=miss\r\n"), "{first}");
     assert!(first.contains("content-security-policy: default-src 'none'; sandbox\r\n"), "{first}");
+    assert!(first.contains("x-content-type-options: nosniff\r\n"), "{first}");
+    assert!(first.contains("content-disposition: attachment"), "{first}");
+    assert_eq!(proxied.load(Ordering::SeqCst), 0, "the proxy of the environment is not used");
     let second = get(&url);
     assert!(second.contains("cache-status: mnemon; hit\r\n") && second.contains("\r\nage: "), "{second}");
     let through = node.address().to_string();

@@ -66,6 +66,37 @@ async fn who_does_not_listen_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broken_request_is_repeated_as_often_as_allowed() {
+    for (retries, succeeds) in [(1, false), (2, true)] {
+        let origin = Origin::start().await;
+        let (cache, _node) = cache(HttpCache::builder().retries(retries)).await;
+        assert_eq!(cache.get(&origin.url("/broken-twice")).await.is_ok(), succeeds);
+        assert_eq!(origin.hits(), 1 + retries as usize);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requests_past_the_limit_of_a_host_wait_and_those_to_another_do_not() {
+    let (busy, other) = (Origin::start().await, Origin::start().await);
+    let (cache, _node) = cache(HttpCache::builder().requests_a_host(1)).await;
+    let ask = |path: &str| {
+        let (cache, url) = (cache.clone(), busy.url(path));
+        tokio::spawn(async move { cache.get(&url).await })
+    };
+    let first = ask("/waits");
+    while busy.hits() == 0 {
+        tokio::task::yield_now().await;
+    }
+    let second = ask("/fresh");
+    for number in 0..20 {
+        cache.get(&other.url(&format!("/{number}")).replace("127.0.0.1", "localhost")).await.unwrap();
+    }
+    assert_eq!(busy.hits(), 1);
+    busy.go_on.notify_one();
+    assert!(first.await.unwrap().is_ok() && second.await.unwrap().is_ok());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_origins_are_given_up_in_time() {
     let origin = Origin::start().await;
     let (cache, _node) = cache(HttpCache::builder()).await;

@@ -148,6 +148,7 @@ fn answer(path: &str, request: &str, hit: usize, shared: &Shared) -> Vec<u8> {
         "/ancient" => ok("age: 18446744073709551615\r\ncache-control: max-age=60\r\n", b"old"),
         "/forever" => ok("cache-control: max-age=18446744073709551615\r\n", b"new"),
         "/elsewhere" => head("302 Found", "location: http://127.0.0.2:9/\r\n", b""),
+        "/broken-twice" if hit <= 2 => b"HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nhalf".to_vec(),
         "/missing" => head("404 Not Found", "", b""),
         "/silent" | "/waits" => Vec::new(),
         "/slow-head" | "/endless-head" => b"HTTP/1.1 200 OK\r\n".to_vec(),
