@@ -38,16 +38,19 @@ pub(crate) fn run(check: &Check) -> Result<ExitCode, CliError> {
             let found: Nodes = target.read("/api/v1/nodes")?;
             let (mut is_safe, mut text) = quorum(&found.nodes);
             let placement: Placement = target.read("/api/v1/placement")?;
-            let single = placement.groups.iter().filter(|group| group.up.len() < 2);
-            let single: String = single.map(single_copy).collect();
-            if !single.is_empty() {
+            let tight = placement.groups.iter().filter(|group| group.spare().unwrap_or(0) == 0);
+            let tight: String = tight.map(without_spare).collect();
+            if !tight.is_empty() {
                 let start = if is_safe {
                     "the cluster goes on without any one node, but not all tables do: "
                 } else {
                     ""
                 };
-                text = format!("{start}{text}{single}");
+                text = format!("{start}{text}{tight}");
                 is_safe = false;
+            } else if let Some(group) = placement.groups.iter().min_by_key(|group| group.spare()) {
+                let (spare, nodes) = (group.spare().unwrap_or(0), group.nodes.join(", "));
+                text += &format!("of {nodes}, which have {}, {spare} may fail\n", group.tables.join(", "));
             }
             print(&text);
             Ok(if is_safe { ExitCode::SUCCESS } else { ExitCode::from(1) })
@@ -75,8 +78,8 @@ fn quorum(nodes: &[Node]) -> (bool, String) {
     }
 }
 
-/// Tables that go with a node.
-fn single_copy(group: &Group) -> String {
+/// Tables that go with one more node, or have gone.
+fn without_spare(group: &Group) -> String {
     let (tables, up) = (group.tables.join(", "), group.up.join(", "));
     match group.nodes.len() {
         _ if up.is_empty() => {
@@ -86,7 +89,13 @@ fn single_copy(group: &Group) -> String {
             "{up} has the only copy of {tables}; when it is stopped in order, others take over those that are in RAM\n"
         ),
         1 => format!("{up} has the only copy of {tables}; add one with T.COPY ADD\n"),
-        _ => format!("{up} must not fail: it is the only one up of those that have {tables}\n"),
+        count if group.spare().is_none() => {
+            format!(
+                "{tables} cannot be used: of {count} nodes only {up} can be reached, and {} have to\n",
+                group.needed
+            )
+        }
+        _ => format!("{up} must not fail: no other node is up of those that have {tables}\n"),
     }
 }
 
@@ -173,19 +182,22 @@ mod tests {
     }
 
     #[test]
-    fn tables_with_one_copy_are_named() {
+    fn tables_without_a_node_to_spare_are_named() {
         let told = |nodes: &[&str], up: &[&str]| {
             let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-            single_copy(&Group {
+            without_spare(&Group {
                 tables: names(&["carts"]),
                 nodes: names(nodes),
                 up: names(up),
+                needed: nodes.len().div_ceil(2),
                 moving: [].into(),
             })
         };
         assert!(told(&["n3"], &["n3"]).starts_with("n3 has the only copy of carts"));
         assert!(told(&["n2", "n3"], &["n3"]).starts_with("n3 must not fail"));
         assert!(told(&["n2", "n3"], &[]).ends_with("start n2, n3\n"));
+        assert!(told(&["n1", "n2", "n3"], &["n2", "n3"]).starts_with("n2, n3 must not fail"));
+        assert!(told(&["n1", "n2", "n3"], &["n3"]).starts_with("carts cannot be used"));
     }
 
     #[test]

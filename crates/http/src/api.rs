@@ -182,6 +182,9 @@ pub struct Table {
     /// Whether the user who asks may write its records over HTTP.
     #[serde(default)]
     pub writable: bool,
+    /// Whether its sizes lack records on nodes that do not answer.
+    #[serde(default)]
+    pub is_partial: bool,
 }
 
 /// An attribute of a table.
@@ -316,9 +319,19 @@ pub struct Group {
     pub nodes: Vec<String>,
     /// Those of them that can be reached.
     pub up: Vec<String>,
+    /// How many of them must be up for the tables to be usable, whichever fail. An older node does not say it.
+    #[serde(default)]
+    pub needed: usize,
     /// Partitions among the tables that move next, each with the nodes that it will be on.
     #[serde(default)]
     pub moving: std::collections::BTreeMap<String, Vec<String>>,
+}
+
+impl Group {
+    /// How many more of its nodes may fail; `None`: too many have.
+    pub fn spare(&self) -> Option<usize> {
+        self.up.len().checked_sub(self.needed.max(1))
+    }
 }
 
 /// `GET /api/v1/recovery`: what would be kept if the cluster went on with one of its nodes alone.

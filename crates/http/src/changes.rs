@@ -1,10 +1,12 @@
 //! Long changes of tables over HTTP: listed, and cancelled.
 
+use axum::Extension;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use mnemon_table::{Catalog, TableChange, TableError};
 
+use crate::access::Caller;
 use crate::api::{self, Failure};
 use crate::monitored_node::MonitoredNode;
 use crate::peers;
@@ -18,9 +20,13 @@ pub(crate) async fn list(State(shared): State<Shared>) -> Response {
 /// `POST /api/v1/tables/NAME/cancel-change?node=NAME`. What takes longer to take back than an answer may is 202, and goes on.
 pub(crate) async fn cancel(
     State(shared): State<Shared>,
+    Extension(caller): Extension<Caller>,
     Path(table): Path<String>,
     RawQuery(query): RawQuery,
 ) -> Response {
+    if let Err(refused) = caller.check_write(&*shared.node, &table) {
+        return refused.into_response();
+    }
     let cancelling = tokio::spawn(async move {
         let (name, _) = peers::take_node(&query.unwrap_or_default())?;
         let name = name.unwrap_or_else(|| shared.node.name().to_owned());

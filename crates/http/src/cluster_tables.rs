@@ -178,7 +178,8 @@ impl Reports {
             Some(copy) => copy.details.clone()?,
             None => show::details(catalog, &*catalog.table_as_whole(name).ok()?),
         };
-        table.summary = self.sum(catalog, name).summary;
+        let sum = self.sum(catalog, name);
+        (table.summary, table.is_partial) = (sum.summary, !sum.is_complete);
         let placement = parts_of(catalog, name).into_iter().map(|part| self.replica_set(part)).collect();
         Some(api::ClusterTable { table, placement })
     }

@@ -145,14 +145,14 @@ fn risks(nodes: &[NodeToRestart], groups: &[Group], lag: u64, name: &str) -> Vec
             "without {name}, {left} of {voting} voting nodes are left, and {need} are needed: tables of several nodes cannot be used until it is back"
         ));
     }
-    let only = groups.iter().filter(|group| group.up.iter().any(|up| up == name) && group.up.len() == 1);
+    let only = groups.iter().filter(|group| group.up.iter().any(|up| up == name) && group.spare() == Some(0));
     let tables: Vec<&str> = only.flat_map(|group| &group.tables).map(String::as_str).collect();
     if !tables.is_empty() {
         let more = tables.len().saturating_sub(NAMED);
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         let named = tables[..tables.len().min(NAMED)].join(", ");
         risks.push(format!(
-            "{name} has the only copy that is up of {named}{more}: they cannot be used until it is back"
+            "without {name}, too few copies are up of {named}{more}: they cannot be used until it is back"
         ));
     }
     if lag > LAG_MAX {
@@ -196,7 +196,8 @@ mod tests {
     fn tables_whose_only_copy_goes_are_named() {
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<String>>();
         let tables: Vec<String> = (0..11).map(|number| format!("t{number}")).collect();
-        let group = Group { tables, nodes: names(&["n2", "n3"]), up: names(&["n2"]), moving: [].into() };
+        let group =
+            Group { tables, nodes: names(&["n2", "n3"]), up: names(&["n2"]), needed: 1, moving: [].into() };
         let told = |name| risks(&nodes(&[None; 3]), std::slice::from_ref(&group), 0, name);
         assert!(told("n3").is_empty());
         assert!(told("n2")[0].contains("t0, t1, t2, t3, t4, t5, t6, t7 and 3 more"), "{:?}", told("n2"));

@@ -96,7 +96,8 @@ pub(crate) async fn table(
     aside(shared.node, move |node| match show::table(node, &caller, &name) {
         Some(mut table) => {
             if let Some(reports) = reports {
-                table.summary = reports.sum(node.catalog(), &name).summary;
+                let sum = reports.sum(node.catalog(), &name);
+                (table.summary, table.is_partial) = (sum.summary, !sum.is_complete);
             }
             json(StatusCode::OK, &table)
         }

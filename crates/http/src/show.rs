@@ -146,6 +146,7 @@ pub(crate) fn details(catalog: &Catalog, table: &Table) -> api::Table {
         schema_version: schema.version(),
         changes: crate::changes::shown(catalog).into_iter().filter(|change| change.table == name).collect(),
         writable: false,
+        is_partial: false,
     }
 }
 

@@ -39,7 +39,7 @@ pub use clock::GroupClock;
 pub use directory::{GroupDirectory, Membership};
 pub use engine::Links;
 pub use error::GroupError;
-pub use members::{Member, Status};
+pub use members::{Member, Status, VOTERS_MAX};
 pub use names::{Claim, GIVEN_UP_AFTER, NAMES_MAX, Names};
 pub use opening::{Opening, Setup};
 pub use placement::Placed;

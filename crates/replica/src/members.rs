@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::entry::{decode, encode};
 
 /// Members that vote, at most. More would not make a group safer, and each commit wait for more of them; all others follow.
-pub(crate) const VOTERS_MAX: usize = 5;
+pub const VOTERS_MAX: usize = 5;
 
 /// A node that has a copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -316,6 +316,8 @@ fn any_node_shows_the_tables_versions_and_links_of_the_whole_cluster() {
     wait_until(|| list(node, "cluster", "nodes") == [report("n1"), report("n3")]);
     let tables = list(node, "cluster/tables", "tables");
     assert!(tables.iter().any(|of| of["name"] == "far" && of["is_complete"] == false), "{tables:?}");
+    assert_eq!(api(node, "GET", "cluster/tables/far", "")["is_partial"], true);
+    assert!(request(node, "GET /console/plain", &[], "").contains("at least 0"));
     assert_eq!(
         list(node, "cluster/tables/far", "placement")[0]["replicas"],
         json!([{ "node": "n2", "rows": null }])
@@ -344,6 +346,35 @@ fn any_node_moves_copies_and_drains_nodes_and_the_audit_has_the_results() {
     wait_until(|| list(last, "nodes", "nodes").len() == 1);
     assert!(is_audited(last, "drain n1", "started"));
     assert_eq!(api(last, "GET", "cluster/tables/far", "")["rows"], 1);
+}
+
+#[test]
+fn a_node_is_not_drained_if_no_majority_would_be_up_without_it() {
+    let mut cluster = three_nodes("console-drain-quorum", &["T.CREATE all COPIES all"]);
+    cluster.kill(2);
+    wait_until(|| list(cluster.node(1), "nodes", "nodes")[2]["state"] != "up");
+    let refused = api(cluster.node(0), "POST", "nodes/n2/drain", "{}");
+    assert!(refused["message"].as_str().is_some_and(|text| text.contains("First start n3")), "{refused}");
+    wait_until(|| ask::<()>(&mut cluster.client(0), &["T.WRITE", "all", "[1,1]"]).is_ok());
+}
+
+#[test]
+fn three_copies_in_a_cluster_of_five_have_one_node_to_spare() {
+    let mut cluster = three_nodes("console-spare", &["T.CREATE three COPIES n1,n2,n3"]);
+    cluster.join();
+    cluster.join();
+    wait_until(|| list(cluster.node(0), "nodes", "nodes").iter().all(|node| node["role"] != "follower"));
+    let check = |cluster: &Cluster, status, text: &str| {
+        let output = finished(binary().args(["check", "quorum", "--connect", &cluster.node(0).http()]));
+        output.status.code() == Some(status) && String::from_utf8_lossy(&output.stdout).contains(text)
+    };
+    wait_until(|| check(&cluster, 0, "which have three, 1 may fail"));
+    cluster.kill(2);
+    wait_until(|| check(&cluster, 1, "n1, n2 must not fail"));
+    cluster.kill(1);
+    wait_until(|| check(&cluster, 1, "three cannot be used"));
+    let is_critical = |alarm: &Value| alarm["name"] == "node_down" && alarm["severity"] == "critical";
+    wait_until(|| list(cluster.node(0), "alarms", "alarms").iter().any(is_critical));
 }
 
 #[test]

@@ -38,14 +38,17 @@ function survival(nodes, groups) {
   const up = voters.filter((node) => node.state === "up").length;
   const spareVoters = up - (Math.floor(voters.length / 2) + 1);
   if (spareVoters < 0) return el("p", { class: "bad" }, "Too few nodes can be reached: writes to shared tables are refused. ", el("a", { href: "#/recovery" }, "What to do"));
-  const fewest = Math.min(...groups.map((group) => group.up.length));
-  if (fewest <= 1) {
-    const tables = groups.filter((group) => group.up.length === fewest).flatMap((group) => group.tables);
+  const spareOf = (group) => group.up.length - group.needed;
+  const fewest = Math.min(...groups.map(spareOf));
+  if (fewest <= 0) {
+    const tight = groups.filter((group) => (fewest < 0 ? spareOf(group) < 0 : spareOf(group) === 0));
+    const tables = tight.flatMap((group) => group.tables);
     const named = tables.slice(0, NAMED).join(", ") + (tables.length > NAMED ? ` and ${tables.length - NAMED} more` : "");
     const have = `${named} ${tables.length > 1 ? "have" : "has"}`;
-    return fewest ? el("p", { class: "warn" }, `No further node may fail: ${have} one copy that is up.`) : el("p", { class: "bad" }, `${have} no copy that is up.`);
+    if (fewest < 0) return el("p", { class: "bad" }, `${have} ${tight.some((group) => group.up.length) ? "too few copies that are" : "no copy that is"} up.`);
+    return el("p", { class: "warn" }, `No further node may fail: ${have} ${tight.every((group) => group.up.length === 1) ? "one copy that is up" : "no copy to spare"}.`);
   }
-  const spare = Math.min(spareVoters, fewest - 1);
+  const spare = Math.min(spareVoters, fewest);
   if (spare === 0) return el("p", { class: "warn" }, "No further node may fail.");
   return el("p", { class: "good" }, spare === 1 ? "Any one more node may fail." : `Any ${spare} more nodes may fail.`);
 }

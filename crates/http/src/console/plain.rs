@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::{Via, page};
 use crate::access::Caller;
-use crate::api::{Alarm, Logs, Node, Status, TableSummary};
+use crate::api::{Alarm, ClusterTableSummary, Logs, Node, Status};
 use crate::cluster_tables::Reports;
 use crate::route::Shared;
 use crate::{alarms, logs, show};
@@ -32,14 +32,20 @@ pub(crate) async fn plain(
     let shown = tokio::task::spawn_blocking(move || {
         let node = &*shared.node;
         let tables = reports.list(node, &caller).into_iter().filter(|table| !table.is_foreign);
-        let tables: Vec<_> = tables.take(show::PAGE).map(|table| table.summary).collect();
+        let tables: Vec<_> = tables.take(show::PAGE).collect();
         render(&show::status(node), &alarms::current(node), &node.nodes(), &tables, &warnings)
     });
     // A panic is in the log; the browser asks again.
     page("text/html; charset=utf-8", shown.await.unwrap_or_default())
 }
 
-fn render(status: &Status, alarms: &[Alarm], nodes: &[Node], tables: &[TableSummary], logs: &Logs) -> String {
+fn render(
+    status: &Status,
+    alarms: &[Alarm],
+    nodes: &[Node],
+    tables: &[ClusterTableSummary],
+    logs: &Logs,
+) -> String {
     let mut page = Page::new(&status.name);
     page.heading(if status.ready { "Ready" } else { "Not ready" });
     page.list(&status.failures);
@@ -55,7 +61,13 @@ fn render(status: &Status, alarms: &[Alarm], nodes: &[Node], tables: &[TableSumm
         nodes.iter().map(|of| [&of.name, &of.state, &of.role, &of.address]),
     );
     page.title("Tables");
-    let counts = tables.iter().map(|of| (of, of.rows.to_string(), of.bytes.to_string())).collect::<Vec<_>>();
+    let count = |of: &ClusterTableSummary, count: u64| {
+        format!("{}{count}", if of.is_complete { "" } else { "at least " })
+    };
+    let counts: Vec<_> = tables
+        .iter()
+        .map(|of| (&of.summary, count(of, of.summary.rows), count(of, of.summary.bytes)))
+        .collect();
     page.table(
         &["Table", "Kind", "Rows", "Bytes"],
         counts.iter().map(|(of, rows, bytes)| [&of.name, &of.kind, rows, bytes]),

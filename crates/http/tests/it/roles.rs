@@ -136,6 +136,8 @@ fn rights_on_tables_hold_for_all_that_shows_or_writes_records() {
         assert_eq!((status("orders"), status("stock")), (200, 403), "{method} {path}");
         assert_eq!(status("absent"), 403, "it does not tell which tables there are");
     }
+    let cancel = |table| site.ask("POST", &format!("/api/v1/tables/{table}/cancel-change"), Some("otto"), "");
+    assert!(cancel("orders").body.contains("NOCHANGE") && cancel("stock").status == 403);
     let writable = |user| read::<Table>(&site.ask("GET", "/api/v1/tables/orders", Some(user), "")).writable;
     assert!(writable("ada") && !writable("otto"));
     let session: Session = read(&site.ask("GET", "/api/v1/session", Some("otto"), ""));
@@ -197,14 +199,14 @@ fn changes_are_noted_with_who_and_what_and_outlive_a_restart() {
     let expected = [
         ["ada", "127.0.0.1", "import into orders", "ok"],
         ["default", "127.0.0.1", "leave the cluster", "NOCLUSTER"],
-        ["otto", "127.0.0.1", "cancel the change of a b", "NOCHANGE"],
+        ["default", "127.0.0.1", "cancel the change of a b", "NOCHANGE"],
     ];
     let first = start();
     let secret = r#"{"key":1,"val":"s3cret"}"#;
     assert_eq!(first.ask("POST", "/api/v1/tables/orders/import", Some("ada"), secret).status, 200);
     first.ask("POST", "/api/v1/leave", Some("default"), "");
     first.ask("POST", "/api/v1/leave", Some("vera"), "");
-    first.ask("POST", "/api/v1/tables/a%20b/cancel-change", Some("otto"), "");
+    first.ask("POST", "/api/v1/tables/a%20b/cancel-change", Some("default"), "");
     first.ask("GET", "/api/v1/tables", Some("ada"), "");
     assert_eq!(noted(&first), expected);
     assert!(!std::fs::read_to_string(&file.0).unwrap().contains("s3cret"));

@@ -72,7 +72,7 @@ impl ClusterStatus {
         let lost = self.without(&member.name);
         let lost = match lost.len() {
             0 => String::new(),
-            _ => format!("; no node that is up has {}", lost.join(", ")),
+            _ => format!("; too few nodes are up that have {}", lost.join(", ")),
         };
         let known = self.peers.starts.lock().get(&NodeId(member.node)).cloned();
         let command = known.unwrap_or_else(|| {
@@ -89,10 +89,11 @@ impl ClusterStatus {
         }
     }
 
-    /// Tables that cannot be used, as this node and all others that have them are away.
+    /// Tables that cannot be used, as this node and too many others that have them are away.
     fn without(&self, name: &str) -> Vec<String> {
         let groups = self.placement().into_iter();
-        let lost = groups.filter(|group| group.up.is_empty() && group.nodes.iter().any(|node| node == name));
+        let lost =
+            groups.filter(|group| group.spare().is_none() && group.nodes.iter().any(|node| node == name));
         lost.flat_map(|group| group.tables).take(8).collect()
     }
 
@@ -101,7 +102,14 @@ impl ClusterStatus {
         let Some(member) = self.member.borrow().clone() else { return (Severity::Warning, String::new()) };
         let (voters, absent) = (member.status().borrow().voters.clone(), self.peers.absent());
         let up = voters.iter().filter(|number| !absent.contains_key(*number)).count();
-        outlook(up, voters.len())
+        // Tables of some nodes may have fewer to spare than the cluster.
+        let spare = self
+            .placement()
+            .iter()
+            .filter(|group| group.nodes.len() > 1)
+            .filter_map(|group| group.spare())
+            .min();
+        outlook(up.min(spare.map_or(up, |spare| voters.len() / 2 + 1 + spare)), voters.len())
     }
 }
 

@@ -41,6 +41,7 @@ impl ClusterStatus {
         let member = self.present()?;
         let own = member.membership().member;
         if self.members().len() > 1 {
+            self.check_quorum_without(&member)?;
             self.give_away(&member).await?;
         }
         let until = Instant::now() + LEAVE_WITHIN;
@@ -65,6 +66,23 @@ impl ClusterStatus {
             sleep(ASK_EVERY).await;
         }
         Err(refused("NOQUORUM", format!("this node is still a member: {last}")))
+    }
+
+    /// Refuses to leave voters behind of which no majority is up: they could not even agree to forget the others.
+    fn check_quorum_without(&self, main: &RaftReplica) -> Result<(), Failure> {
+        let (own, now, absent) =
+            (main.membership().member, main.status().borrow().clone(), self.peers.absent());
+        let staying = || now.members.iter().filter(|of| of.number != own && now.voters.contains(&of.number));
+        let down: Vec<&str> =
+            staying().filter(|of| absent.contains_key(&of.number)).map(|of| of.name.as_str()).collect();
+        if down.is_empty() || 2 * down.len() < staying().count() {
+            return Ok(());
+        }
+        let message = format!(
+            "this node is still a member: without it no majority would be up. First start {}, or remove what is gone for good with `mnemon ctl forget`",
+            down.join(", ")
+        );
+        Err(refused("NOQUORUM", message))
     }
 
     /// Gives the tables that this node has with some others to nodes that stay.

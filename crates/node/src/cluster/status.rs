@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use mnemon_cluster::NodeId;
 use mnemon_http::api;
-use mnemon_replica::{Member, RaftReplica};
+use mnemon_replica::{Member, RaftReplica, VOTERS_MAX};
 use mnemon_table::Catalog;
 use tokio::sync::watch;
 
@@ -95,7 +95,8 @@ impl ClusterStatus {
         let moving = |table: &String| Some((table.clone(), moves.get(table)?.clone()));
         let placed = member.map(|member| member.groups().borrow().clone()).unwrap_or_default();
         let strong = placed.into_iter().map(|(group, placed)| {
-            (self.copies.names_of(&placed.nodes), self.catalog.tables_of_group(group))
+            let nodes = self.copies.names_of(&placed.nodes);
+            (needed_of(nodes.len()), nodes, self.catalog.tables_of_group(group))
         });
         // Each eventual partition is a group; those on the same nodes are shown together.
         let mut eventual = BTreeMap::<Vec<String>, Vec<String>>::new();
@@ -108,12 +109,14 @@ impl ClusterStatus {
         }
         let is_up =
             |name: &&String| self.copies.node_named(name).is_some_and(|node| self.peers.can_reach(node));
-        let show = |(nodes, tables): (Vec<String>, Vec<String>)| api::Group {
+        let show = |(needed, nodes, tables): (usize, Vec<String>, Vec<String>)| api::Group {
             moving: tables.iter().filter_map(moving).collect(),
             tables,
             up: nodes.iter().filter(is_up).cloned().collect(),
+            needed,
             nodes,
         };
+        let eventual = eventual.into_iter().map(|(nodes, tables)| (1, nodes, tables));
         strong.chain(eventual).map(show).filter(|group| !group.tables.is_empty()).collect()
     }
 
@@ -144,4 +147,9 @@ impl ClusterStatus {
         let member = self.member.borrow();
         member.as_ref().map(|member| self.splits.list(&Moment::at(member))).unwrap_or_default()
     }
+}
+
+/// How many of the nodes of a strong group must be up. Of two, the group of all nodes lets either go on; of more, a majority of the voters has to be left.
+fn needed_of(copies: usize) -> usize {
+    if copies <= 2 { 1 } else { copies - (copies.min(VOTERS_MAX) - 1) / 2 }
 }
