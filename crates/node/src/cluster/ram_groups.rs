@@ -45,11 +45,19 @@ impl GroupController {
             if !was_here {
                 return Err("no node can be reached that has it".to_owned());
             }
+            // A node that starts goes through the past of the cluster. The group may have gone to nodes that were not asked.
+            let check_in_place = || match main.groups().borrow().get(&group) {
+                Some(now) if now.nodes == placed.nodes => Ok(()),
+                _ => Err("it has gone to other nodes".to_owned()),
+            };
+            main.read().await.map_err(|cause| cause.to_string())?;
+            check_in_place()?;
+            main.found_group_anew(group).await.map_err(|cause| cause.to_string())?;
+            check_in_place()?;
             tracing::warn!(
                 group,
                 "all nodes that had these tables in RAM have ended, so the tables are empty"
             );
-            main.found_group_anew(group).await.map_err(|cause| cause.to_string())?;
             // Higher than that of any member which the group has had: one may still run on the other side of a network split.
             anew = Some(main.applied() << 16);
         } else if !placed.is_founded && was_here && placed.nodes.first() == Some(&own) {
