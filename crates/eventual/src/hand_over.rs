@@ -73,10 +73,9 @@ impl EventualReplica {
         }
         self.clock.see(now);
         self.take_in(items, None);
-        // Another copy may have a tombstone for one of these rows that this one has forgotten.
-        if !items.is_empty() {
-            self.peers.suspect_all();
-        }
+        // Another copy may have a tombstone for one of these rows that this one has forgotten, or a write that is not handed over because
+        // that copy has confirmed it.
+        self.peers.suspect_all();
         if self.tables.load().values().any(|table| table.copy.is_sealed()) {
             // This copy has been removed as well.
             return Answer::Unknown;

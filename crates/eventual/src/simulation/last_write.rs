@@ -167,6 +167,41 @@ fn a_copy_that_was_replaced_while_cut_off_brings_its_writes_and_no_deleted_row()
 }
 
 #[test]
+fn a_write_that_only_one_copy_has_confirmed_reaches_the_one_that_learnt_of_the_removal_first() {
+    let seed = Seed::of("a_write_that_only_one_copy_has_confirmed");
+    let cluster = Cluster::new(3, seed.random(0));
+    let [removed, slow, quick] = &cluster.nodes[..] else { unreachable!("there are three") };
+    removed.run(STRINGS, &put_until("k", "1", Expiry::Never)).unwrap();
+    cluster.settle();
+    quick.engine.set_peers(vec![(number(1), String::new())]);
+    cluster.repair(2, 1);
+    removed.run(STRINGS, &delete("k")).unwrap();
+    cluster.tell(0, 1, true);
+    slow.engine.set_peers(vec![(number(2), String::new())]);
+    cluster.hand_over(0, [1, 2]);
+    if quick.engine.repair().is_some() {
+        cluster.repair(2, 1);
+    }
+    assert_eq!(quick.rows(), BTreeMap::new());
+}
+
+#[test]
+fn writes_that_are_over_a_minute_ahead_are_refused_until_their_time_has_come() {
+    let seed = Seed::of("writes_that_are_over_a_minute_ahead");
+    let cluster = Cluster::new(2, seed.random(0));
+    let [ahead, other] = &cluster.nodes[..] else { unreachable!("there are two") };
+    cluster.settle();
+    ahead.clock.advance(100_000);
+    ahead.run(STRINGS, &put_until("k", "1", Expiry::Never)).unwrap();
+    let answer = other.engine.answer(number(0), &ahead.engine.news_for(number(1), true).unwrap());
+    assert!(matches!(ahead.engine.told(number(1), &answer), Told::Ahead(60_001..)));
+    assert_eq!(other.rows(), BTreeMap::new());
+    other.clock.advance(100_000);
+    cluster.settle();
+    assert_eq!(other.rows().len(), 1);
+}
+
+#[test]
 fn a_batch_that_arrives_again_after_its_key_was_deleted_and_forgotten_changes_nothing() {
     let seed = Seed::of("a_batch_that_arrives_again");
     let cluster = Cluster::new(2, seed.random(0));
