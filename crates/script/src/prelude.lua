@@ -7,6 +7,7 @@ local native, call = ...
 local error, getmetatable, next, pcall, rawequal = error, getmetatable, next, pcall, rawequal
 local rawget, rawset, select, setfenv, setmetatable, type = rawget, rawset, select, setfenv, setmetatable, type
 local tostring, unpack, xpcall, floor, resume = tostring, unpack, xpcall, math.floor, coroutine.resume
+local modf, tonumber = math.modf, tonumber
 
 -- The metatable of environments. `current` is that of the script that runs.
 local globals = { __metatable = false, current = false }
@@ -181,6 +182,11 @@ function math.random(low, high)
     if not high then
         low, high = 1, low
     end
+    low, high = tonumber(low), tonumber(high)
+    if not (low and high) then
+        error("bad argument to 'random' (number expected)", 2)
+    end
+    low, high = modf(low), (modf(high))
     if not (low <= high) then
         error("bad argument to 'random' (interval is empty)", 2)
     end

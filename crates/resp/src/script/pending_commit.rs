@@ -26,11 +26,24 @@ pub(super) struct PendingCommit {
     /// When each database was last swapped, before its rows were read.
     swapped: Vec<(TableId, u64)>,
     now_ms: u64,
+    /// Whether rows may come from a copy that has not caught up.
+    may_be_stale: bool,
 }
 
 impl PendingCommit {
     pub(super) fn new(now_ms: u64) -> Self {
-        Self { overlay: Overlay::default(), ops: Vec::new(), swapped: Vec::new(), now_ms }
+        Self {
+            overlay: Overlay::default(),
+            ops: Vec::new(),
+            swapped: Vec::new(),
+            now_ms,
+            may_be_stale: false,
+        }
+    }
+
+    /// Has even a single read confirmed by the commit: for rows of a copy that may be behind the others.
+    pub(super) fn validate_every_read(&mut self) {
+        self.may_be_stale = true;
     }
 
     pub(super) fn has_writes(&self) -> bool {
@@ -43,8 +56,9 @@ impl PendingCommit {
         catalog: &Catalog,
         further: Vec<Check<'_>>,
     ) -> CommitResult<Result<Applied, TableError>> {
-        if self.ops.is_empty() && further.is_empty() && self.overlay.checks().count() < 2 {
-            // One row is of one state.
+        // One row is of one state.
+        let unchecked = usize::from(!self.may_be_stale);
+        if self.ops.is_empty() && further.is_empty() && self.overlay.checks().count() <= unchecked {
             return CommitResult::Ready(Ok(Applied::default()));
         }
         self.overlay.release_rows();

@@ -75,6 +75,26 @@ impl Workspace {
         self.session.get_or_insert_with(|| Box::new(Session::on_behalf(host, base)))
     }
 
+    /// The number of the selected database.
+    pub(crate) fn selected(&self) -> usize {
+        self.session.as_ref().map_or(self.base.number, |session| session.planned_database())
+    }
+
+    /// Selects a database that was selected before.
+    pub(crate) fn return_to(&mut self, number: usize) {
+        if number != self.selected() {
+            self.session().select(number);
+            self.follow_selection();
+        }
+    }
+
+    fn follow_selection(&mut self) {
+        self.database = self.session().database().clone();
+        if !self.database.answers_at_once() && self.database.id() != self.base.database.id() {
+            self.commit.validate_every_read();
+        }
+    }
+
     fn executor(&mut self) -> Executor<'_> {
         let Self { host, base, database, commit, .. } = self;
         Executor { catalog: &host.catalog, database, partition: base.reach.as_deref(), commit }
@@ -119,7 +139,7 @@ impl Workspace {
             Run::Session(run) if matches!(command.name, "ping" | "echo" | "select" | "info" | "command") => {
                 let answer = run(self.session(), args);
                 if command.name == "select" {
-                    self.database = self.session().database().clone();
+                    self.follow_selection();
                 }
                 answer
             }
@@ -170,7 +190,7 @@ impl Workspace {
         if self.is_script && (command.has(flag::NOSCRIPT) || is_table) {
             return Some(NOT_ALLOWED);
         }
-        if !self.may_write && command.has(flag::WRITE) {
+        if !self.may_write && (command.has(flag::WRITE) || matches!(command.name, "publish" | "spublish")) {
             return Some(NO_WRITES);
         }
         if command.has(flag::DENYOOM)

@@ -105,6 +105,16 @@ impl Session {
     /// Queues a command of a transaction; `None` when it is to run now.
     pub(super) fn enqueue(&mut self, command: &'static Command, args: Args<'_>) -> Option<Answer> {
         let queue = self.queue.as_mut()?;
+        if !self.watches.is_empty()
+            && (self.is_late || self.host.catalog.has_groups())
+            && is_irrevocable(command)
+        {
+            queue.spoiled = true;
+            let name = command.name.to_ascii_uppercase();
+            return Some(Answer::failure(format!(
+                "ERR {name} is not allowed inside MULTI after WATCH in a cluster; run it before or after the transaction"
+            )));
+        }
         if command.has(flag::NO_MULTI) {
             queue.spoiled = true;
             let text =
@@ -237,6 +247,11 @@ impl Session {
         };
         pieces.into_iter().zip(&queue.commands).map(own).collect()
     }
+}
+
+/// Whether a command changes the connection in a way that [`Session::return_if_refused`] cannot take back.
+fn is_irrevocable(command: &Command) -> bool {
+    matches!(command.name, "hello" | "auth" | "readonly" | "readwrite") || command.name.ends_with("subscribe")
 }
 
 /// `EXEC` with an engine that answers later. The commands that concern the session have run. An error is the answer of a transaction

@@ -137,15 +137,19 @@ impl Session {
             }
         }
         // What concerns the session runs now, as the future has none.
-        let mut own = |(command, args): &(&command::Command, ArgsBuf)| match command.run {
-            command::Run::Session(run) => Some(run(self, args.as_args())),
-            command::Run::Host(run) if command.family != Family::PubSub => {
-                Some(run(&self.host, args.as_args()))
-            }
-            _ => None,
+        let is_script =
+            |(command, _): &(&command::Command, ArgsBuf)| matches!(command.run, command::Run::Script(_));
+        let scripts_end = queue.commands.iter().rposition(is_script).unwrap_or(0);
+        let mut own = |(place, (command, args)): (usize, &(&command::Command, ArgsBuf))| match command.run {
+            command::Run::Session(run) => Step::Answered(run(self, args.as_args())),
+            command::Run::Host(_) if command.family == Family::PubSub => Step::InWorkspace,
+            // A script behind it may need what `SCRIPT LOAD` does.
+            command::Run::Host(run) if place < scripts_end => Step::Answered(run(&self.host, args.as_args())),
+            command::Run::Host(run) => Step::AfterCommit(run),
+            _ => Step::InWorkspace,
         };
-        let own = queue.commands.iter().map(&mut own).collect();
-        let transaction = Scripted { host: self.host.clone(), base, queue, own, watches };
+        let steps = queue.commands.iter().enumerate().map(&mut own).collect();
+        let transaction = Scripted { host: self.host.clone(), base, queue, steps, watches };
         Execution::Later(Box::pin(async move {
             let answer = Arc::new(transaction).run().await;
             answer.unwrap_or_else(|refusal| {
@@ -158,13 +162,21 @@ impl Session {
 
 type Submitted = CommitResult<Result<Applied, TableError>>;
 
+/// When a command of a transaction with scripts runs.
+enum Step {
+    /// It has run, once for all attempts.
+    Answered(Answer),
+    InWorkspace,
+    AfterCommit(fn(&Host, Args<'_>) -> Answer),
+}
+
 /// A transaction with scripts.
 struct Scripted {
     host: Arc<Host>,
     base: Base,
     queue: Box<Queue>,
-    /// The answers of commands that concern the session.
-    own: Vec<Option<Answer>>,
+    /// One for each command.
+    steps: Vec<Step>,
     watches: Watches,
 }
 
@@ -179,10 +191,17 @@ impl Scripted {
             let own = self.clone();
             let attempt = tokio::task::spawn_blocking(move || own.attempt()).await;
             let given_up = |stopped| Answer::failure(format!("ERR the transaction was given up: {stopped}"));
-            let (submitted, answers, messages) = attempt.map_err(given_up)??;
+            let (submitted, mut answers, messages) = attempt.map_err(given_up)??;
             match submitted.await {
                 Ok(_) => {
                     messages.publish();
+                    for ((answer, step), (_, args)) in
+                        answers.iter_mut().zip(&self.steps).zip(&self.queue.commands)
+                    {
+                        if let Step::AfterCommit(run) = step {
+                            *answer = run(&self.host, args.as_args());
+                        }
+                    }
                     return Ok(Answer::All(answers));
                 }
                 Err(TableError::Conflict) if self.watches.hold(&self.host).await => {}
@@ -197,21 +216,22 @@ impl Scripted {
     fn attempt(&self) -> Result<(Submitted, Vec<Answer>, Messages), Answer> {
         let mut workspace = Workspace::new(&self.host, &self.base);
         let mut answers = Vec::with_capacity(self.queue.commands.len());
-        for ((command, args), own) in self.queue.commands.iter().zip(&self.own) {
+        for ((command, args), step) in self.queue.commands.iter().zip(&self.steps) {
             let args = args.as_args();
-            answers.push(match own {
-                Some(own) => {
+            answers.push(match step {
+                Step::AfterCommit(_) => Answer::NULL,
+                Step::Answered(own) => {
                     if command.name == "select" {
                         workspace.run(args);
                     }
                     own.clone()
                 }
-                None if matches!(command.run, command::Run::Script(_)) => {
+                Step::InWorkspace if matches!(command.run, command::Run::Script(_)) => {
                     let (answer, left) = self.run_script(args, workspace)?;
                     workspace = left;
                     answer
                 }
-                None => workspace.run(args),
+                Step::InWorkspace => workspace.run(args),
             });
         }
         let submitted = workspace.submit(self.watches.checks().collect());
@@ -227,12 +247,14 @@ impl Scripted {
         let words: Vec<&[u8]> = args.skip(3).iter().collect();
         let words = words.split_at(keys.min(words.len()));
         (workspace.is_script, workspace.may_write) = (true, may_write && known.script.writes());
+        let selected = workspace.selected();
         let (answer, left) = run_in(&self.host.scripts, &known, words, LONGEST, workspace);
         let is_whole = matches!(answer, Ok(_) | Err(ScriptError::Raised(_)));
         let answer = answer.map_or_else(refused, reply::answer_of);
         match left {
             Some(mut left) if is_whole => {
                 (left.is_script, left.may_write) = (false, true);
+                left.return_to(selected);
                 Ok((answer, left))
             }
             // What a script that was stopped has done would be half of it.

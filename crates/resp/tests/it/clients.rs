@@ -3,7 +3,7 @@
 //! A test whose client is not installed says so and passes; with `MNEMON_REQUIRE_CLIENTS=1` it fails. Debian's
 //! `python3-redis` brings the one for Python; those for JavaScript are the packages `ioredis` and `redis`, in a directory
 //! that `MNEMON_NODE_MODULES` names. So are programs: `bullmq`, `connect-redis`, `rate-limiter-flexible` and `socket.io` with its adapters there;
-//! `celery`, `django-redis`, `limits` and `rq` in the directory that `MNEMON_PYTHON_PACKAGES` names.
+//! `celery`, `django-redis`, `flask-limiter` and `rq` in the directory that `MNEMON_PYTHON_PACKAGES` names.
 
 mod redis_rs;
 mod scripted;

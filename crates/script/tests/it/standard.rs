@@ -113,6 +113,16 @@ fn an_error_of_a_guarded_function_names_the_line_of_the_script() {
 }
 
 #[test]
+fn the_bounds_of_random_numbers_may_be_texts_and_fractions() {
+    for bounds in ["ARGV[1]", "'9', '10'", "1.5, 1.9"] {
+        let is_whole =
+            format!("local n = math.random({bounds}) return tostring(n == 1 or n == 9 or n == 10)");
+        assert_eq!(text(&is_whole), "true", "{bounds}");
+    }
+    assert!(raised("math.random({})").ends_with("(number expected)"));
+}
+
+#[test]
 fn replacing_stays_within_the_memory_limit() {
     assert_eq!(run("local s = ('x'):rep(2^20) return s:gsub('.', s)"), Err(ScriptError::Memory));
 }

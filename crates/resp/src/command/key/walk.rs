@@ -172,10 +172,14 @@ impl KeyWalk {
 
 fn scan_after(scan: &Scan, table: &Table, overlay: &Overlay) -> Result<Answer, TableError> {
     let swept = table.hash_scan(State::Present, scan.from, scan.count)?;
-    let before = swept.rows.into_iter().filter(|row| !overlay.hides(table.id(), row.key()));
-    // Those that were written come with the last page.
-    let since = overlay.written_rows(table.id()).filter(|_| swept.next.is_none()).cloned();
-    let keys = before.chain(since).filter(|row| scan.wants(row)).map(Answer::Key).collect();
+    let (id, is_cleared) = (table.id(), overlay.is_cleared(table.id()));
+    // A stored key stays on its page, whatever was written to it. New ones come with the first page: a scan that has begun need not meet them.
+    let stored = swept.rows.into_iter().filter(|_| !is_cleared).filter_map(|row| {
+        if overlay.hides(id, row.key()) { overlay.row(id, row.key()).flatten().cloned() } else { Some(row) }
+    });
+    let new = (scan.from == 0).then(|| overlay.written_rows(id)).into_iter().flatten();
+    let new = new.filter(|row| is_cleared || table.get(row.key()).is_none()).cloned();
+    let keys = stored.chain(new).filter(|row| scan.wants(row)).map(Answer::Key).collect();
     let next = Reply::Bulk(swept.next.unwrap_or(0).to_string().into_bytes());
     Ok(Answer::All(vec![next.into(), Answer::All(keys)]))
 }

@@ -31,6 +31,17 @@ def limits_calls():
         assert [limiter.hit(limit, strategy.__name__) for _ in range(4)] == [True, True, True, False]
 
 
+def limits_requests_of_flask():
+    from flask import Flask
+    from flask_limiter import Limiter
+
+    app = Flask("shop")
+    Limiter(lambda: "ada", app=app, storage_uri=url, default_limits=["2/hour"], strategy="moving-window")
+    app.add_url_rule("/", "home", lambda: "hello")
+    assert [app.test_client().get("/").status_code for _ in range(3)] == [200, 200, 429]
+    assert r.keys("LIMITS*ada*")
+
+
 def caches_for_django():
     import django
     from django.conf import settings
@@ -92,6 +103,6 @@ def runs_tasks():
             worker.wait(60)
 
 
-for program in (locks, limits_calls, caches_for_django, works_off_a_queue, runs_tasks):
+for program in (locks, limits_calls, limits_requests_of_flask, caches_for_django, works_off_a_queue, runs_tasks):
     program()
 print("ok")

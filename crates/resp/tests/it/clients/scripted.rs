@@ -59,9 +59,9 @@ fn python_with_programs() -> Command {
 
 #[test]
 fn programs_in_python_work() {
-    match run(python_with_programs().args(["-c", "import celery, django_redis, limits, rq"])) {
+    match run(python_with_programs().args(["-c", "import celery, django_redis, flask_limiter, rq"])) {
         Ok(_) => play(python_with_programs().args(["-c", include_str!("programs.py")])),
-        Err(why) => skip("celery, django-redis, limits or rq", &why),
+        Err(why) => skip("celery, django-redis, flask-limiter or rq", &why),
     }
 }
 

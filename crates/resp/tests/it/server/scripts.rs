@@ -101,3 +101,55 @@ fn scripts_that_conflict_each_take_effect_once() {
     let log = numbers.iter().map(|number| Reply::Bulk(number.to_string().into_bytes())).collect();
     assert_eq!(clients[0].0.say("LRANGE log 0 -1"), Reply::Array(log));
 }
+
+/// Runs commands as one transaction.
+fn exec(client: &mut Client, commands: &[&[&str]]) -> Reply {
+    client.say("MULTI");
+    commands.iter().for_each(|command| drop(client.call(command)));
+    client.say("EXEC")
+}
+
+#[test]
+fn what_a_script_selects_does_not_hold_for_the_rest_of_its_transaction() {
+    let server = serve(|_| {});
+    let mut client = Client::connect(server.local_addr());
+    exec(&mut client, &[&["SELECT", "1"], &["EVAL", "redis.call('SELECT', 2)", "0"], &["SET", "k", "v"]]);
+    assert_eq!(client.say("GET k"), Reply::bulk("v"));
+}
+
+#[test]
+fn scripts_are_loaded_and_flushed_in_the_order_of_their_transaction() {
+    let server = serve(|_| {});
+    let mut client = Client::connect(server.local_addr());
+    let digest = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
+    let run: &[&str] = &["EVALSHA", digest, "0"];
+    let replies = exec(&mut client, &[&["SCRIPT", "LOAD", "return 1"], run, &["SCRIPT", "FLUSH"]]);
+    assert_eq!(replies, Reply::Array(vec![Reply::bulk(digest), Reply::Int(1), Reply::OK]));
+    assert_error(&client.call(run), "NOSCRIPT");
+}
+
+#[test]
+fn a_read_only_script_publishes_nothing() {
+    let server = serve(|_| {});
+    let reply = Client::connect(server.local_addr()).call(&[
+        "EVAL_RO",
+        "return redis.call('PUBLISH', 'a', 'b')",
+        "0",
+    ]);
+    assert_error(&reply, "ERR Write commands are not allowed");
+}
+
+#[test]
+fn a_scan_in_a_script_meets_each_key_once_though_the_script_writes_it() {
+    let server = serve(|_| {});
+    let mut client = Client::connect(server.local_addr());
+    eval(&mut client, "for key = 1, 100 do redis.call('SET', key, 0) end");
+    let script = "redis.call('SET', 'new', 0) local cursor, sum = '0', 0
+        repeat
+            local page = redis.call('SCAN', cursor, 'COUNT', 10)
+            cursor = page[1]
+            for _, key in ipairs(page[2]) do sum = sum + redis.call('INCR', key) end
+        until cursor == '0'
+        return sum";
+    assert_eq!(eval(&mut client, script), Reply::Int(101));
+}

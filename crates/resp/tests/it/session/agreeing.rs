@@ -89,3 +89,25 @@ fn a_guarded_command_decides_again_when_its_row_has_changed_meanwhile() {
     meanwhile(&host, &late, "SET a new");
     check(&mut client, &[("RENAME a b", "+OK\r\n"), ("GET b", "$3\r\nnew\r\n")]);
 }
+
+#[test]
+fn a_watched_transaction_takes_no_command_that_would_outlive_its_abort() {
+    let (host, _late) = site();
+    let mut client = client(&host);
+    for command in ["HELLO 3", "AUTH ada secret", "READONLY", "SUBSCRIBE news"] {
+        client.set_up(&["WATCH a", "MULTI"]);
+        assert!(client.say(command).contains("not allowed inside MULTI"), "{command}");
+        assert!(client.say("EXEC").starts_with("-EXECABORT"));
+    }
+}
+
+#[test]
+fn a_script_reads_no_old_row_of_a_database_that_it_selects() {
+    let (host, late) = site();
+    let mut client = client(&host);
+    client.set_up(&["SELECT 1", "SET a old", "SELECT 0"]);
+    let other = host.clone();
+    late.before_next(move || self::client(&other).set_up(&["SELECT 1", "SET a new"]));
+    let read = r#"EVAL 'redis.call("SELECT", 1) return redis.call("GET", "a")' 0"#;
+    check(&mut client, &[(read, "$3\r\nnew\r\n")]);
+}
