@@ -473,6 +473,7 @@ mod tests {
         assert_eq!(settings(&["--default-storage", "ram"]).default_storage, Some(Storage::Ram));
         assert!(refusal(&["--ram", "--data", "/d"]).contains("leave one of them out"));
         assert!(refusal(&["--ram", "--default-storage", "disc"]).contains("needs a data directory"));
+        assert!(refusal(&["--ram", "--cluster", "127.0.0.1:7101"]).contains("leave out --ram"));
         assert!(refusal(&["--default-storage", "tape"]).contains("ram or disc"));
     }
 

@@ -224,6 +224,22 @@ fn refused_clients_and_a_long_log_are_alarms() {
 }
 
 #[test]
+fn memory_descriptors_processes_and_the_age_of_backups_are_measured() {
+    let names = ["memory", "descriptors", "many_processes", "backup_old"];
+    let mut command = binary_on(&place("alarms-measured"));
+    command.args(["--http", "127.0.0.1:0"]);
+    for name in names {
+        command.args(["--alarm", &format!("{name}=0:off")]);
+    }
+    let node = Running::start(&mut command);
+    assert_eq!(ctl(&node, &["ctl", "backup", "create"]).0, Some(0));
+    wait_until(|| {
+        let raised = request(&node, "GET /api/v1/alarms", &[], "");
+        names.iter().all(|name| raised.contains(&format!("\"{name}\"")))
+    });
+}
+
+#[test]
 fn each_alarm_has_a_section_under_the_name_that_the_console_shows() {
     let read = |path: &str| std::fs::read_to_string(crate::tidy::workspace().join(path)).expect(path);
     let page = read("docs/alarms.md").to_lowercase();

@@ -355,24 +355,25 @@ fn the_lab_cuts_kills_and_heals() {
 
 #[test]
 fn the_lab_shows_a_cache_whose_nodes_come_and_go() {
-    show_cache(2, 5_000..5_001);
+    show_cache(3, 2, 5_000..5_001);
 }
 
 #[test]
 #[ignore = "takes minutes: `just all` runs it"]
-fn the_lab_shows_that_one_copy_loses_the_share_of_a_killed_node_and_three_lose_nothing() {
-    show_cache(1, 3_200..3_500);
-    show_cache(3, 5_000..5_001);
+fn the_lab_shows_that_one_copy_loses_the_share_of_a_killed_node_and_more_lose_nothing() {
+    show_cache(5, 1, 3_900..4_100);
+    show_cache(5, 2, 5_000..5_001);
+    show_cache(5, 3, 5_000..5_001);
 }
 
 /// Fills a partitioned cache, kills a node, fills it again and adds a node. `left`: how many of 5,000 keys are there without the killed one.
-fn show_cache(copies: usize, left: Range<usize>) {
-    let script = place(&format!("lab_cache_{copies}")).with_extension("txt");
+fn show_cache(nodes: usize, copies: usize, left: Range<usize>) {
+    let script = place(&format!("lab_cache_{nodes}_{copies}")).with_extension("txt");
     let commands = format!(
         "partition {copies}\nfill 1 5000\nstat\nkill 3\nsettle\nstat\nfill 2 5000\nadd\nsettle\nstat\n"
     );
     std::fs::write(&script, commands).expect("it can be written");
-    let lab = finished(binary().args(["lab", "3", "--script"]).arg(&script));
+    let lab = finished(binary().args(["lab", &nodes.to_string(), "--script"]).arg(&script));
     let text = String::from_utf8_lossy(&[lab.stdout, lab.stderr].concat()).into_owned();
     assert!(lab.status.success(), "{text}");
     let sizes = text.lines().filter_map(|line| line.strip_suffix(" keys in all")?.parse::<usize>().ok());
@@ -384,7 +385,7 @@ fn show_cache(copies: usize, left: Range<usize>) {
     let running = last.filter(|line| line.split_whitespace().nth(1) == Some("running"));
     let shares: Vec<usize> =
         running.filter_map(|line| line.split_whitespace().nth(3)?.parse().ok()).collect();
-    assert!(shares.len() == 3 && shares.iter().all(|share| *share > 0), "{copies} copies: {text}");
+    assert!(shares.len() == nodes && shares.iter().all(|share| *share > 0), "{copies} copies: {text}");
 }
 
 #[test]

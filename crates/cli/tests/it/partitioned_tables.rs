@@ -156,6 +156,22 @@ fn records_of_a_divided_table_expire_and_are_there_after_a_restart_of_all_nodes(
 }
 
 #[test]
+fn partitions_evict_within_their_share_and_two_nodes_are_told_their_risk() {
+    let mut cluster = Cluster::found("divided_table_bounded", &[]);
+    cluster.join();
+    let mut client = cluster.client(1);
+    let create = "T.CREATE pages ATTRS id:int,user,seen MAXENTRIES 40 STORAGE ram PARTITIONS 4 COPIES 2";
+    ask::<()>(&mut client, &create.split(' ').collect::<Vec<_>>()).unwrap();
+    (0..200).for_each(|id| write(&mut client, "pages", id));
+    wait_until(|| size(&mut client, "pages").is_some_and(|size| (20..=40).contains(&size)));
+    let info: HashMap<String, Value> = ask(&mut client, &["T.INFO", "pages"]).unwrap();
+    assert!(format!("{:?}", info["risk"]).contains("losing one stops writes"), "{info:?}");
+    wait_until(|| {
+        crate::http::request(cluster.node(0), "GET /api/v1/alarms", &[], "").contains("\"two_nodes\"")
+    });
+}
+
+#[test]
 fn a_partition_is_read_by_its_name_and_changed_only_through_its_table() {
     let mut cluster = Cluster::found("partition_by_name", &[]);
     cluster.join();

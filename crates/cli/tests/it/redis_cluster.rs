@@ -94,6 +94,14 @@ fn clients_of_redis_cluster_go_on_through_a_kill_and_a_join() {
     ask::<()>(&mut own, &["ASKING"]).unwrap();
     ports[..3].iter().for_each(|port| wait_until(|| knows_all(&mut cluster_client(*port), 3)));
 
+    assert_eq!(ask::<u16>(&mut own, &["CLUSTER", "KEYSLOT", "{foo}bar"]).unwrap(), 12_182);
+    assert!(ask::<String>(&mut own, &["CLUSTER", "INFO"]).unwrap().contains("cluster_state:ok"));
+    assert!(!ask::<Vec<redis::Value>>(&mut own, &["CLUSTER", "SHARDS"]).unwrap().is_empty());
+    let mut is_moved = |key: u32| {
+        ask::<()>(&mut own, &["GET", &key.to_string()]).is_err_and(|refused| refused.code() == Some("MOVED"))
+    };
+    assert!((0..100).any(&mut is_moved), "a third of the keys are on the other two nodes");
+
     let running: Vec<Child> = clients().into_iter().map(|client| start(client, ports[0])).collect();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let rust = ClusterClient::new([("127.0.0.1", ports[0])]).unwrap();

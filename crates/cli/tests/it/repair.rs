@@ -59,6 +59,8 @@ fn a_damaged_table_is_told_of_beside_those_that_serve_and_repaired() {
         let said = text(&finished(binary().args(words).args(["--connect", &node.http()])).stdout);
         assert!(said.contains(part) && said.contains(&file), "{part:?} and {file} are not in {said}");
     }
+    let alarms = || text(&finished(binary().args(["check", "alarms", "--connect", &node.http()])).stdout);
+    crate::process::wait_until(|| alarms().contains("damaged-tables"));
     let ready = finished(binary().args(["check", "ready", "--connect", &node.http()]));
     assert_eq!(ready.status.code(), Some(0), "one table takes no node out of service");
     node.signal("TERM");
