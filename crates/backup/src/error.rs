@@ -129,7 +129,7 @@ impl BackupError {
         move |cause| Self::Io { operation, file, cause: Arc::new(cause) }
     }
 
-    /// An upper-case word that stands before the message at the front doors.
+    /// An upper-case word that stands before the message at the front ends.
     #[must_use]
     pub fn word(&self) -> &'static str {
         match self {

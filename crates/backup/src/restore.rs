@@ -347,8 +347,8 @@ impl<R: Read> Run<'_, R> {
             Action::Aside { replaces } => (self.fill_aside(&table, &action).await, !replaces),
             Action::InPlace { clear, .. } => (self.fill_in_place(&table, &action, *clear).await, false),
         };
-        let is_sealed = || self.catalog.table(&name).is_ok_and(|table| table.is_write_locked());
-        let rows = filled.map_err(|cause| stop(&name, cause, is_sealed()))?;
+        let is_write_locked = || self.catalog.table(&name).is_ok_and(|table| table.is_write_locked());
+        let rows = filled.map_err(|cause| stop(&name, cause, is_write_locked()))?;
         self.restored.tables.push(RestoredTable { mode: self.plan.mode_of(&name), name, made, rows });
         Ok(true)
     }

@@ -1,6 +1,6 @@
 //! A node's backups: one piece of work at a time, in the background, with figures for operators.
 //!
-//! What must stay true: a file that a client names lies in the directory of backups; work that was begun goes on when whoever
+//! What must stay true: a file that a client names lies in the directory of backups; work that was begun goes on when the caller that
 //! asked for it goes away; a node that stops waits for what changes tables and gives up what does not.
 
 use std::fs::File;
@@ -118,7 +118,7 @@ impl Backups {
         self.progress.lock().clone()
     }
 
-    /// Takes a backup of these tables, or of all, beside whoever reads and writes, as of one moment. Without a name it is
+    /// Takes a backup of these tables, or of all, beside readers and writers, as of one moment. Without a name it is
     /// called after the node and the time. The work is done on a thread for such.
     ///
     /// # Errors
@@ -203,7 +203,7 @@ impl Backups {
         self.tell_restored(done)
     }
 
-    /// As [`Backups::restore`] from a file anywhere; for whoever embeds the node, not for its clients.
+    /// As [`Backups::restore`] from a file anywhere; for the program that embeds the node, not for its clients.
     ///
     /// # Errors
     /// As there.

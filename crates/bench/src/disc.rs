@@ -10,7 +10,7 @@ use std::io::Write;
 use crate::error::Error;
 use crate::options::Options;
 use crate::peer::Presence;
-use crate::peer::erlang::{Erlang, MnesiaDiscFigures};
+use crate::peer::erlang::{Erlang, MnesiaDiscResults};
 use crate::report::{Record, Report};
 use crate::statistics::{median, ratios};
 use kept::Kept;
@@ -26,7 +26,7 @@ pub(crate) fn run(
 ) -> Result<(), Error> {
     let (mut loads, mut firsts, mut writes) = (Vec::new(), Vec::new(), Vec::new());
     let (mut commits, mut groups) = (Vec::new(), Vec::new());
-    let mut peer: Vec<MnesiaDiscFigures> = Vec::new();
+    let mut peer: Vec<MnesiaDiscResults> = Vec::new();
     let kept = Kept::fill(options.records())?;
     for _ in 0..options.runs {
         let figures = kept.measure(options.phase())?;

@@ -9,7 +9,7 @@ use crate::embedded::load::{Ours, RecordsPhase, TransactionsPhase};
 use crate::error::Error;
 use crate::options::Options;
 use crate::peer::Presence;
-use crate::peer::erlang::{Erlang, EtsFigures, MnesiaFigures};
+use crate::peer::erlang::{Erlang, EtsResults, MnesiaResults};
 use crate::report::{Record, Report};
 use crate::statistics::{median, ratios};
 
@@ -43,7 +43,7 @@ fn records(
     let ours = Ours::start()?;
     let phase = RecordsPhase::fill(&ours, i64::from(options.records()))?;
     let (mut reads, mut writes) = (Vec::new(), Vec::new());
-    let mut peer: Vec<EtsFigures> = Vec::new();
+    let mut peer: Vec<EtsResults> = Vec::new();
     for _ in 0..options.runs {
         reads.push(phase.reads(options.phase())?);
         writes.push(phase.writes(options.phase())?);
@@ -68,7 +68,7 @@ fn transactions(
     let ours = Ours::start()?;
     let phase = TransactionsPhase::fill(&ours)?;
     let (mut transactions, mut dirty) = (Vec::new(), Vec::new());
-    let mut peer: Vec<MnesiaFigures> = Vec::new();
+    let mut peer: Vec<MnesiaResults> = Vec::new();
     for _ in 0..options.runs {
         transactions.push(phase.transactions(options.phase())?);
         dirty.push(phase.dirty(options.phase())?);

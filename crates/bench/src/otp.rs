@@ -14,7 +14,7 @@ use crate::statistics::{median, ratios};
 
 /// What one side was measured to do.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct OtpFigures {
+pub(crate) struct OtpResults {
     /// Round trips of calls a second, one caller.
     pub(crate) calls_1: f64,
     /// The same, eight callers of one server together.
@@ -32,7 +32,7 @@ pub(crate) struct OtpFigures {
 }
 
 /// What is reported: its name, its figure, and whether more is better.
-type Line = (&'static str, fn(&OtpFigures) -> f64, bool);
+type Line = (&'static str, fn(&OtpResults) -> f64, bool);
 
 const LINES: &[Line] = &[
     ("call, 1 caller", |figures| figures.calls_1, true),
@@ -75,9 +75,9 @@ pub(crate) fn run(
 /// A ratio above one is in our favour, whatever is counted.
 fn beside(
     (command, figure, more_is_better): &Line,
-    ours: &[OtpFigures],
+    ours: &[OtpResults],
     peer: Option<&str>,
-    theirs: &[OtpFigures],
+    theirs: &[OtpResults],
 ) -> Record {
     let ours: Vec<f64> = ours.iter().map(figure).collect();
     let theirs: Vec<f64> = theirs.iter().map(figure).collect();
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn a_ratio_above_one_is_in_our_favour() {
-        let ours = OtpFigures {
+        let ours = OtpResults {
             calls_1: 2.0,
             calls_8: 2.0,
             casts: 2.0,
@@ -107,7 +107,7 @@ mod tests {
             live: 2.0,
             process_bytes: 2.0,
         };
-        let theirs = OtpFigures { calls_1: 1.0, restart_us: 4.0, ..ours };
+        let theirs = OtpResults { calls_1: 1.0, restart_us: 4.0, ..ours };
         for (line, expected) in [(0, "2.0"), (4, "2.0"), (2, "1.0")] {
             let record = format!("{:?}", beside(&LINES[line], &[ours], Some("otp25"), &[theirs]));
             assert!(record.contains(&format!("(\"ratio\", Number({expected}))")), "{record}");

@@ -1,7 +1,7 @@
 //! Ten million rows: how long an operation ever takes, and what writers feel of an open scan.
 //!
 //! The first histograms are of processor time, which a busy machine blurs little: an operation's lock is held for at
-//! most that long, growth of the table included. Whoever touches memory first waits for the operating system, and in a
+//! most that long, growth of the table included. A thread that touches memory first waits for the operating system, and in a
 //! virtual machine for the one below it, which gives out 2 MiB at a time and takes milliseconds to clear them; so operations
 //! that met a page fault are in histograms of their own. The others are of wall time, without and with a scan.
 //!

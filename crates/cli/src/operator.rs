@@ -1,4 +1,4 @@
-//! The operator's side of a node's HTTP door: one question, one answer, a deadline.
+//! The operator's side of a node's HTTP listener: one question, one answer, a deadline.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -26,7 +26,7 @@ pub(crate) fn run(settings: Settings) -> Result<(), CliError> {
 }
 
 async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(), CliError> {
-    // Taken before anybody is told that the node is there, so that whoever reads it may stop the node at once.
+    // Taken before anybody is told that the node is there, so that a script that reads it may stop the node at once.
     let mut signals = Signals::new()?;
     let mut hangups = Hangups::new()?;
     tokio::spawn(async move {
@@ -167,7 +167,7 @@ pub(crate) fn builder(settings: &Settings) -> Result<NodeBuilder, CliError> {
     settings.cluster.apply(settings.erlang.apply(settings.clients.apply(node))?)
 }
 
-/// Says on stdout that the node is ready. Whoever started it may have closed that; the node runs all the same.
+/// Says on stdout that the node is ready. Its parent may have closed that; the node runs all the same.
 fn announce(name: &str, listeners: &Listeners) {
     let mut out = io::stdout().lock();
     let written = out.write_all(banner(name, listeners).as_bytes()).and_then(|()| out.flush());
@@ -251,7 +251,7 @@ fn banner(name: &str, listeners: &Listeners) -> String {
     );
     if !listeners.protected && !address.ip().to_canonical().is_loopback() {
         text.push_str(
-            "  warning  no password: whoever reaches this address can read and change everything\n",
+            "  warning  no password: anyone who reaches this address can read and change everything\n",
         );
     }
     text.push_str("  stop     Ctrl-C or SIGTERM\n");

@@ -1,5 +1,5 @@
 //! How fast messages go between two nodes of this process: `cargo run --release -p mnemon-cluster --example speed`.
-#![expect(clippy::print_stdout, reason = "the figures are for whoever runs it")]
+#![expect(clippy::print_stdout, reason = "the figures are for anyone who runs it")]
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};

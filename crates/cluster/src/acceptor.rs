@@ -59,13 +59,13 @@ pub(crate) async fn accept(local: Arc<Local>, listener: TcpListener) {
     }
 }
 
-/// The handshake with whoever it is, and a task for the connection if all is well.
+/// The handshake with the peer, and a task for the connection if all is well.
 async fn meet(local: &Arc<Local>, stream: TcpStream, from: SocketAddr) {
     let handshake = async {
         let mut stream = local.tls.acceptor.accept(prepare(stream)?).await?;
         let met = handshake::accept(&mut stream, local, from).await;
         if met.is_err() {
-            // Whoever it is reads first what was said.
+            // The peer reads first what was said.
             stream.shutdown().await?;
         }
         io::Result::Ok((stream, met))

@@ -6,7 +6,7 @@
 //!         → Claim                proof, name, cluster, what the connection is for
 //!         ← Admission              wrong secret; or welcome: proof, name, cluster
 //! ```
-//! The greeting has a fixed form that no version changes, so that nodes of any two versions can name what parts them. Whoever
+//! The greeting has a fixed form that no version changes, so that nodes of any two versions can name what parts them. A node that
 //! cannot prove the secret learns no more of a node than its greeting.
 
 use serde::{Deserialize, Serialize};

@@ -17,7 +17,7 @@ const MOST: usize = 1_000;
 pub(crate) struct Told(Mutex<HashSet<(NodeId, Discriminant<ClusterError>)>>);
 
 impl Told {
-    /// This failure is between this node and `node`, whoever has dialled.
+    /// This failure is between this node and `node`, no matter who has dialled.
     pub(crate) fn failed(&self, node: NodeId, error: &ClusterError) {
         let mut told = self.0.lock();
         if told.len() < MOST && told.insert((node, discriminant(error))) {

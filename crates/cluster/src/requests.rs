@@ -62,7 +62,7 @@ impl Links {
         call.reply(name, within).await
     }
 
-    /// Asks whoever is at `address`, host and port, over a connection of its own: for joining, when nothing else is known.
+    /// Asks the node at `address`, host and port, over a connection of its own: for joining, when nothing else is known.
     ///
     /// # Errors
     /// As [`Links::call`]; `Itself` if the address leads back to this node.

@@ -87,7 +87,7 @@ impl DataDirectory {
         };
         let (manifest, damaged) = newest(&*disc, node, &names)?;
         let directory = Self { disc, node, manifest, damaged, reserve_bytes: 0, lacks_reserve: false };
-        // With damage about, everything is kept for whoever repairs it.
+        // With damage about, everything is kept for a repair.
         if directory.damaged.is_empty() {
             directory.clean(&names)?;
         }
@@ -248,7 +248,7 @@ pub(crate) fn holds_data(name: &str) -> bool {
 }
 
 /// The newest manifest that is good and whose checkpoints are there, and what was wrong with newer ones. When there is none whose
-/// checkpoints are all there, the newest good one: whoever opens a checkpoint that is not there is told so.
+/// checkpoints are all there, the newest good one: the caller that opens a checkpoint that is not there is told so.
 fn newest(disc: &dyn Disc, node: NodeId, names: &[String]) -> Result<(Manifest, Vec<DiscError>), DiscError> {
     let mut damaged = Vec::new();
     let mut partial = None;

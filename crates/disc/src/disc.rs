@@ -43,7 +43,7 @@ pub trait Disc: Debug + Send + Sync + 'static {
     /// What the operating system says.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// Lets others use the directory. Nothing may be changed through this afterwards, whoever still holds it.
+    /// Lets others use the directory. Nothing may be changed through this afterwards, no matter who still holds it.
     fn release(&self) {}
 }
 

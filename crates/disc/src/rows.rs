@@ -1,7 +1,7 @@
 //! The boundary to sorted rows on disc: those of tables that may exceed the memory.
 //!
 //! A tree holds the keys of one table in the order of their bytes. It is written in batches, each of which is there as a whole
-//! or not at all and is durable when [`RowTree::ingest`] returns, so that whoever keeps the log knows what may be purged.
+//! or not at all and is durable when [`RowTree::ingest`] returns, so that the caller that keeps the log knows what may be purged.
 //! Each tree has a generation: emptying a table is beginning a new one.
 
 mod block;

@@ -76,7 +76,7 @@ impl EventualReplica {
         // Another copy may have a tombstone for one of these rows that this one has forgotten, or a write that is not handed over because
         // that copy has confirmed it.
         self.peers.suspect_all();
-        if self.tables.load().values().any(|table| table.copy.is_sealed()) {
+        if self.tables.load().values().any(|table| table.copy.is_write_locked()) {
             // This copy has been removed as well.
             return Answer::Unknown;
         }

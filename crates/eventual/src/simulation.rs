@@ -68,7 +68,7 @@ impl Node {
     }
 
     /// Deletes what has expired, as a node does now and then.
-    fn sweep(&self) {
+    fn expire(&self) {
         for copy in self.engine.store().copies() {
             for shard in 0..copy.shard_count() {
                 for row in copy.due(shard, self.clock.now_ms(), 1_000) {
@@ -240,8 +240,8 @@ impl Cluster {
                 self.history.push(format!("{place} asks {other}"));
             }
             16 => {
-                self.nodes[place].sweep();
-                self.history.push(format!("{place} sweeps"));
+                self.nodes[place].expire();
+                self.history.push(format!("{place} expires"));
             }
             17 => {
                 self.nodes[place].engine.forget();
@@ -268,7 +268,7 @@ impl Cluster {
     fn settle(&self) {
         for _ in 0..100 {
             let mut is_quiet = true;
-            self.nodes.iter().for_each(Node::sweep);
+            self.nodes.iter().for_each(Node::expire);
             for place in 0..self.nodes.len() {
                 for other in (0..self.nodes.len()).filter(|other| *other != place) {
                     is_quiet &= !self.tell(place, other, true);

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! What they need to begin again stands in [`Plan`] and outlives them: the listeners stay open, and who connects meanwhile
-//! waits. Connections outlive a door that fails.
+//! waits. Connections outlive an acceptor that fails.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use crate::metrics::HttpStats;
 pub(crate) const CLIENTS: &str = "http.clients";
 /// How long to wait when the process has no more file descriptors.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// How long a connection may take to stop once the door has waited for it.
+/// How long a connection may take to stop once the acceptor has waited for it.
 const STOP_WITHIN: Duration = Duration::from_secs(1);
 /// Restarts of the two that are borne in [`RESTARTS_WITHIN`].
 const RESTARTS: u32 = 20;
@@ -169,13 +169,13 @@ async fn accept(plan: Arc<Plan>, mut me: Context) -> ExitReason {
     }
     drop((first, beside));
     plan.stop.send_replace(true);
-    // All places are free again when all connections have ended. Whoever has not by then is cut off by the supervisor.
+    // All places are free again when all connections have ended. One that has not by then is cut off by the supervisor.
     let all = plan.places.acquire_many(plan.max_connections);
     drop(tokio::time::timeout(plan.connection_server.answer_within, all).await);
     ExitReason::Shutdown
 }
 
-/// Accepts at a listener; without one, waits for ever.
+/// Accepts at a listener; without one, waits forever.
 async fn accept_at(listener: Option<&TcpListener>) -> std::io::Result<(TcpStream, SocketAddr)> {
     match listener {
         Some(listener) => listener.accept().await,

@@ -1,4 +1,4 @@
-//! Who asks, and whether its role is enough: at the door of every path that not everybody may ask.
+//! Who asks, and whether its role is enough: at the listener of every path that not everybody may ask.
 //!
 //! A request says who it is of by the session of a browser, or by a password. Where no password is set, everybody is `default`.
 

@@ -1,4 +1,4 @@
-//! HTTP as an operators' door of a node: is it well, how is it doing, what does it hold.
+//! HTTP as an operators' listener of a node: is it well, how is it doing, what does it hold.
 //!
 //! | path | answer |
 //! |---|---|

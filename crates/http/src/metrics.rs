@@ -3,7 +3,7 @@
 //! What must stay true: the sets of label values are bounded (families of commands, limits, checks, and the first
 //! [`TABLE_LABELS_MAX`] tables; the others are summed up); a counter never falls while the node lives.
 
-mod disc;
+mod data_directory;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -57,7 +57,7 @@ pub(crate) fn expose(node: &dyn MonitoredNode, http: &HttpStats) -> String {
         "Changes of tables that are under way or wait: new indexes, new shapes, moves between RAM and disc.";
     text.single("mnemon_table_changes", Kind::Gauge, help, node.catalog().changes().len());
     if let Some(facts) = node.disc() {
-        disc::about_disc(&facts, &mut text);
+        data_directory::about_disc(&facts, &mut text);
     }
     if let Some(counts) = node.counts() {
         about_resp(&counts, &mut text);

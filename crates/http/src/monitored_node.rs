@@ -1,6 +1,6 @@
 //! What the server asks of the node that it shows.
 
-mod disc;
+mod disc_statistics;
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ use crate::history::History;
 use crate::logs::LogBuffer;
 use crate::role::Role;
 
-pub use disc::{CheckpointStatistics, DiscStatistics};
+pub use disc_statistics::{CheckpointStatistics, DiscStatistics};
 
 /// What the failure of a check means for the node as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

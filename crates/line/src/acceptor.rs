@@ -31,7 +31,7 @@ pub(crate) struct Acceptor {
     pub(crate) clients: AtomicU64,
 }
 
-/// How the door stands among the server's children.
+/// How the acceptor stands among the server's children.
 pub(crate) fn child(acceptor: Arc<Acceptor>) -> ChildSpec {
     ChildSpec::new("door", move |me| {
         let acceptor = acceptor.clone();

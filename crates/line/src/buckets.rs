@@ -138,7 +138,7 @@ impl Buckets {
         DynamicSupervisor::of(&self.0.system, pid)
     }
 
-    /// Tells whoever listens. Where the manager is just being started again, nobody listens.
+    /// Tells the listeners. Where the manager is just being started again, nobody listens.
     pub(crate) fn tell(&self, event: BucketEvent) {
         if let Err(cause) = self.events().and_then(|events| events.notify(event)) {
             tracing::warn!(%cause, "an event of a bucket was told to nobody");

@@ -149,7 +149,7 @@ impl Registrar {
         Ok(())
     }
 
-    /// Tells of tables that have come or gone since the last time, whoever made or dropped them. O(tables).
+    /// Tells of tables that have come or gone since the last time, no matter who made or dropped them. O(tables).
     fn compare(&self, catalog: &Catalog) {
         let bucket = |table: Arc<Table>| {
             let name = table.name().strip_prefix(TABLE_PREFIX).map(|name| name.as_bytes().into());

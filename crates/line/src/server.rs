@@ -25,7 +25,7 @@ pub enum Backing {
     /// A process that owns the keys and values; they go with it.
     #[default]
     Process,
-    /// A table `line.NAME` of this catalog: no process is asked, other doors see it, and it outlives this server.
+    /// A table `line.NAME` of this catalog: no process is asked, other listeners see it, and it outlives this server.
     Table(Arc<Catalog>),
 }
 

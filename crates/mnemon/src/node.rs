@@ -400,7 +400,7 @@ impl Node {
         Ok(done)
     }
 
-    /// The tables as the crates beneath know them.
+    /// The tables as the crates below know them.
     #[must_use]
     pub fn catalog(&self) -> &Arc<Catalog> {
         &self.0.catalog

@@ -78,7 +78,7 @@ pub struct Table<T> {
 }
 
 impl<T> Table<T> {
-    /// The table without its Rust type, as the crates beneath know it.
+    /// The table without its Rust type, as the crates below know it.
     #[must_use]
     pub fn untyped(&self) -> &Arc<mnemon_table::Table> {
         &self.table

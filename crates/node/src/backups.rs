@@ -1,4 +1,4 @@
-//! The node's backups: where they are, when they are due, and what a start has to finish before it opens its doors.
+//! The node's backups: where they are, when they are due, and what a start has to finish before it opens its listeners.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -117,7 +117,7 @@ impl NodeBackups {
             let schedule = Schedule { every, keep: settings.keep };
             tokio::spawn(async move {
                 if let Some(disc) = disc {
-                    // Why it failed is told by whoever loads.
+                    // Why it failed is told by the loader.
                     let _ = disc.loaded().await;
                 }
                 own.run_schedule(schedule).await;

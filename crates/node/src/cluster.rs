@@ -180,7 +180,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Opens the door for other nodes and begins to get in: [`Cluster::entered`] tells when that is so.
+    /// Opens the listener for other nodes and begins to get in: [`Cluster::entered`] tells when that is so.
     ///
     /// # Errors
     /// `Data`, `Cluster`: the address cannot be had, or would let anybody in.

@@ -100,7 +100,7 @@ impl NodeBuilder {
     }
 
     /// Whether [`NodeBuilder::start`] returns while tables are still being loaded from the data directory. Until a table is
-    /// there it answers `Loading`; [`Node::loaded`] and [`Node::wait_for_tables`] wait for it. The doors for clients are open
+    /// there it answers `Loading`; [`Node::loaded`] and [`Node::wait_for_tables`] wait for it. The listeners for clients are open
     /// meanwhile in either case. Default: no, all tables are there.
     #[must_use]
     pub fn load_in_background(mut self, in_background: bool) -> Self {

@@ -274,7 +274,7 @@ impl Disc {
                 );
             }
             // The rewriting of a table ends with a checkpoint of its own.
-            Err(StoreError::Sealed(_)) => {}
+            Err(StoreError::WriteLocked(_)) => {}
             Err(cause) => {
                 self.note_checkpoint(began_us, None);
                 tracing::error!(%cause, "no checkpoint could be made; the log keeps growing");

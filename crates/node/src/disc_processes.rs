@@ -68,12 +68,12 @@ async fn work(disc: Arc<Disc>, take: fn(&Disc) -> Result<WorkerRun, DiscError>) 
 /// Begins to load the tables, unless that was done, and watches until all are there. Killed, the loading goes on, and the next
 /// process watches it.
 fn load(disc: Arc<Disc>) -> impl Future<Output = ExitReason> {
-    // Before the process is there: from now on whoever asks for the end waits for it.
+    // Before the process is there: from now on the caller that asks for the end waits for it.
     disc.load();
     async move {
         match disc.loaded().await {
             Ok(()) => ExitReason::Normal,
-            // Told to whoever asks whether the node is ready. What could not be read once cannot be the next time.
+            // Told to the caller that asks whether the node is ready. What could not be read once cannot be the next time.
             Err(cause) => ExitReason::shutdown(cause.to_string()),
         }
     }

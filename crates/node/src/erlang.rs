@@ -1,4 +1,4 @@
-//! Erlang nodes at the door: what they may do is what a user of the node may.
+//! Erlang nodes at the listener: what they may do is what a user of the node may.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ impl Rights for UserRights {
     }
 }
 
-/// The door for Erlang nodes, if one was asked for.
+/// The listener for Erlang nodes, if one was asked for.
 pub(crate) fn server(
     settings: ErlangSettings,
     catalog: &Arc<Catalog>,

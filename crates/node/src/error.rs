@@ -20,26 +20,26 @@ pub enum NodeError {
         "the restore that this start was to do failed: {0}; to start without it, remove restore-pending from the data directory"
     )]
     Backup(#[from] mnemon_backup::BackupError),
-    /// The door for Redis clients could not be opened.
+    /// The listener for Redis clients could not be opened.
     #[cfg(feature = "resp")]
     #[error(transparent)]
     Resp(#[from] mnemon_resp::RespError),
-    /// The door for operators could not be opened.
+    /// The listener for operators could not be opened.
     #[cfg(feature = "http")]
     #[error(transparent)]
     Http(#[from] mnemon_http::HttpError),
-    /// The door for clients of the line protocol could not be opened.
+    /// The listener for clients of the line protocol could not be opened.
     #[cfg(feature = "line")]
     #[error(transparent)]
     Line(#[from] mnemon_line::LineError),
-    /// The door for Erlang nodes could not be opened.
+    /// The listener for Erlang nodes could not be opened.
     #[cfg(feature = "erlang")]
     #[error(transparent)]
     Erlang(#[from] mnemon_erlang::ErlangError),
     /// The node has no place in its cluster.
     #[error("{0}")]
     Cluster(String),
-    /// The door for other nodes could not be opened.
+    /// The listener for other nodes could not be opened.
     #[cfg(feature = "cluster")]
     #[error(transparent)]
     Links(#[from] mnemon_cluster::ClusterError),

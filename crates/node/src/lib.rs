@@ -1,4 +1,4 @@
-//! A running Mnemon: the tables, the doors that are open to them, and the work in the background.
+//! A running Mnemon: the tables, the listeners that are open to them, and the work in the background.
 //!
 //! This is the one place that wires things together. Nothing here is global: ten nodes run in one process, each with
 //! its own tables, clock and threads. It holds no logic of tables or protocols.

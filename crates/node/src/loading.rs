@@ -1,6 +1,6 @@
-//! The rows of the data directory on their way into RAM, while the doors are open already.
+//! The rows of the data directory on their way into RAM, while the listeners are open already.
 //!
-//! What must stay true: whoever waits hears of the end, good or bad; a node that stops ends the loading first. Which table
+//! What must stay true: the caller that waits hears of the end, good or bad; a node that stops ends the loading first. Which table
 //! answers what meanwhile is the catalog's business.
 
 use std::sync::Arc;
@@ -71,7 +71,7 @@ impl Loads {
     }
 }
 
-/// A panic of `work` is told as any other failure: the tables that were not done stay closed, and whoever waits hears of it.
+/// A panic of `work` is told as any other failure: the tables that were not done stay closed, and the caller that waits hears of it.
 fn caught(catalog: &Catalog, work: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
     // The tables that it was at are not opened, so nobody sees what it has left half done.
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).unwrap_or_else(|_| {

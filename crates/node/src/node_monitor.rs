@@ -34,7 +34,7 @@ const AUDIT_FILE: &str = "audit.jsonl";
 /// Tables that `/readyz` names while they are loaded or as damaged; the others are counted.
 const LOADING_SHOWN: usize = 8;
 
-/// What the node's doors and its operators share.
+/// What the node's listeners and its operators share.
 pub(crate) struct NodeMonitor {
     pub(crate) name: String,
     pub(crate) started_ms: u64,

@@ -10,7 +10,7 @@ use mnemon_otp::{
 };
 use tokio::sync::oneshot;
 
-/// What the raw counter takes. Whoever asks sends along where the answer goes.
+/// What the raw counter takes. The caller that asks sends along where the answer goes.
 enum Request {
     Add(i64),
     Get(oneshot::Sender<i64>),

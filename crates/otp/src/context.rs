@@ -223,7 +223,7 @@ impl Context {
     /// messages that wait, once each.
     ///
     /// What is left counts against the mailbox's bound: a process that waits for something its senders have no room for
-    /// waits for ever, so give it a limit.
+    /// waits forever, so give it a limit.
     pub async fn receive_where(&mut self, mut wanted: impl FnMut(&Message) -> bool) -> Message {
         let envelope = self
             .select(move |envelope| matches!(envelope, Envelope::Message(message) if wanted(message)))

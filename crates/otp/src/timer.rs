@@ -123,7 +123,7 @@ impl Timers {
             return Step::Wait(entry.key().at);
         }
         let (timer, (process, payload)) = entry.remove_entry();
-        // Under the lock: whoever is told that the timer has run out finds its message.
+        // Under the lock: the caller that is told that the timer has run out finds its message.
         let message = Message::Timer { reference: timer.reference, payload };
         let late = process.signal(Envelope::Message(message));
         drop(state);

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use mnemon_store::collection::{Group, Pending, Stream, StreamEntry, StreamFacts, StreamId};
+use mnemon_store::collection::{Group, Pending, Stream, StreamEntry, StreamId, StreamMetadata};
 
 use crate::compact::{Elements, listpack};
 use crate::error::{RdbError, Result};
@@ -49,7 +49,7 @@ pub(crate) fn read(input: &mut &[u8], version: u8) -> Result<Stream> {
     if input.number()? != stream.len() as u64 {
         return Err(RdbError::Damaged("a stream does not have the length that it should"));
     }
-    let mut facts = StreamFacts { last: id(input)?, ..stream.facts() };
+    let mut facts = StreamMetadata { last: id(input)?, ..stream.facts() };
     if version >= 2 {
         id(input)?;
         facts.last_deleted = id(input)?;
@@ -58,7 +58,7 @@ pub(crate) fn read(input: &mut &[u8], version: u8) -> Result<Stream> {
     if facts.last < stream.facts().last {
         return Err(NO_ORDER);
     }
-    stream.set_facts(facts);
+    stream.set_metadata(facts);
     for _ in 0..input.number()? {
         let name = input.string()?.into_owned();
         let group = read_group(input, version)?;

@@ -20,7 +20,7 @@ pub(crate) async fn copied(
     wanted: Option<usize>,
     within: Option<Duration>,
 ) -> usize {
-    // Longer than the clock goes is for ever.
+    // Longer than the clock goes is forever.
     let until = within.and_then(|within| Instant::now().checked_add(within));
     let mut asked = JoinSet::new();
     for member in members {

@@ -206,7 +206,7 @@ impl Journal {
         status.no_space.filter(|_| !self.unwritten.is_empty())
     }
 
-    /// The last record that is durable with all before it, if there are new ones; with its term. Whoever is `waker` is woken when there
+    /// The last record that is durable with all before it, if there are new ones; with its term. `waker` is woken when there
     /// may be more.
     ///
     /// # Errors

@@ -310,7 +310,7 @@ impl Replica for RaftReplica {
         false
     }
 
-    fn sweeps(&self) -> bool {
+    fn deletes_expired(&self) -> bool {
         self.leader() == Some(self.membership.member)
     }
 

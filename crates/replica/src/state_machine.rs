@@ -179,7 +179,7 @@ impl StateMachine {
                 // The state before it is for those who wait for the answer.
                 commit.with_before &= is_own;
                 Answer::Commit(match self.outdated(&commit, proposal.made_at) {
-                    Some(table) => Err(StoreError::Sealed(table)),
+                    Some(table) => Err(StoreError::WriteLocked(table)),
                     None => to.store.commit_agreed(&commit),
                 })
             }

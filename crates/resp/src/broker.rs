@@ -1,7 +1,7 @@
 //! Publish and subscribe: who listens to which channels and patterns, and how a message reaches them.
 //!
 //! What must stay true: every subscriber gets the messages in one order, the order in which they were published; a
-//! message is encoded once for each channel or pattern, whoever hears it; nobody is woken while the lock is held, and a
+//! message is encoded once for each channel or pattern, no matter who hears it; nobody is woken while the lock is held, and a
 //! publisher waits for no subscriber. Those who have to be woken get their turn in [`WakeupQueue`](crate::wakeup_queue::WakeupQueue).
 
 use std::collections::{BTreeMap, HashMap};

@@ -70,7 +70,7 @@ impl Subscribed {
 #[derive(Debug)]
 pub(crate) struct ClientHandle {
     pub(crate) id: u64,
-    /// The number of the I/O thread that serves it; `None`: it is served by whoever has its session.
+    /// The number of the I/O thread that serves it; `None`: it is served by the caller that has its session.
     pub(crate) thread: Option<usize>,
     /// The client's address.
     pub(crate) peer: String,

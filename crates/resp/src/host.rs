@@ -291,7 +291,7 @@ impl Host {
 
     /// What is to be done about once a second: clients that are idle, or read nothing, are sent away, and the
     /// peak of memory is noted. O(clients + tables).
-    pub fn sweep(&self) {
+    pub fn check_clients(&self) {
         let (bounds, now_ms) = (self.bounds(), self.monotonic_ms());
         self.dataset_bytes();
         self.saved_ms();

@@ -1,4 +1,4 @@
-//! The Redis protocol as a front door of Mnemon: bytes to commands, commands to store operations, outcomes to replies.
+//! The Redis protocol as a front end of Mnemon: bytes to commands, commands to store operations, outcomes to replies.
 //!
 //! | layer | owns |
 //! |---|---|
@@ -10,7 +10,7 @@
 //!
 //! What must stay true: a command never touches a row itself, it reaches rows only through operations of a table or of
 //! the catalog, so that `EXEC` is one commit; only the connection writes; input never makes the server panic, recurse or
-//! allocate from an announced length. Rows, schemas and transactions belong to the crates beneath.
+//! allocate from an announced length. Rows, schemas and transactions belong to the crates below.
 
 mod answer;
 mod bounds;

@@ -1,7 +1,7 @@
 //! The Redis protocol as pure code: request bytes become arguments, replies become bytes, and back.
 //!
 //! A connection owns a read buffer, a [`Parser`] and an output buffer. It feeds the first to the second, hands the
-//! [`Args`] of each command to whoever runs it, and lets [`writer::write()`] turn the [`Reply`] into bytes. What must stay
+//! [`Args`] of each command to the caller that runs it, and lets [`writer::write()`] turn the [`Reply`] into bytes. What must stay
 //! true: nothing here panics on input, recurses on input, or allocates from a length that was only announced.
 //!
 //! Sockets, authentication and the meaning of commands are left to others.

@@ -156,7 +156,7 @@ mod tests {
         opened.committer.step().unwrap_err();
         for client in &mut clients {
             assert_eq!(client.woken(), 1);
-            // Whoever leads lets others run first.
+            // The leader lets others run first.
             let heard = match client.poll() {
                 Poll::Pending if client.woken() > 0 => client.poll(),
                 heard => heard,

@@ -5,8 +5,8 @@
 //! has arrived: its other clients' commands do not wait for all of an audience, and what is published meanwhile leaves with
 //! what waits already.
 //!
-//! What must stay true: whoever was put here is woken; in the order in which they came; commands and mail keep
-//! each other waiting for a while, never for ever.
+//! What must stay true: a client that was put here is woken; in the order in which they came; commands and mail keep
+//! each other waiting for a while, never forever.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -28,7 +28,7 @@ pub struct Late(Arc<Group>);
 struct Group {
     replica: Arc<dyn Replica>,
     is_late: AtomicBool,
-    sweeps: AtomicBool,
+    deletes_expired: AtomicBool,
     proposals: Mutex<VecDeque<Proposal>>,
     rival: Mutex<Option<Rival>>,
     /// The thread in which a rival runs.
@@ -44,7 +44,7 @@ impl Late {
         Self(Arc::new(Group {
             replica,
             is_late: AtomicBool::new(false),
-            sweeps: AtomicBool::new(true),
+            deletes_expired: AtomicBool::new(true),
             proposals: Mutex::default(),
             rival: Mutex::default(),
             rival_thread: Mutex::default(),
@@ -85,8 +85,8 @@ impl Late {
     }
 
     /// Says whether this node deletes expired rows and makes room.
-    pub fn set_sweeps(&self, sweeps: bool) {
-        self.0.sweeps.store(sweeps, Ordering::SeqCst);
+    pub fn set_deletes_expired(&self, deletes_expired: bool) {
+        self.0.deletes_expired.store(deletes_expired, Ordering::SeqCst);
     }
 
     /// Applies all that was proposed, also what no caller waits for.
@@ -170,8 +170,8 @@ impl Replica for Late {
         self.0.answers_at_once()
     }
 
-    fn sweeps(&self) -> bool {
-        self.0.sweeps.load(Ordering::SeqCst)
+    fn deletes_expired(&self) -> bool {
+        self.0.deletes_expired.load(Ordering::SeqCst)
     }
 
     fn commit(&self, commit: &Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {

@@ -155,7 +155,7 @@ impl Store {
     /// On a full disc, tables that find no room are left as they are; once the others have freed some they are tried again.
     ///
     /// # Errors
-    /// `Disc`, `SnapshotExpired`, `Loading` while a table is still being loaded, `Sealed` while one is rewritten; then the checkpoints
+    /// `Disc`, `SnapshotExpired`, `Loading` while a table is still being loaded, `WriteLocked` while one is rewritten; then the checkpoints
     /// and the log of before still count. `DiscFull`: some tables found no room, and what they need of the log is still there.
     pub fn checkpoint(&self, directory: &mut DataDirectory) -> Result<CheckpointReport, StoreError> {
         let made = self.checkpoint_in_parts(directory);
@@ -192,7 +192,7 @@ impl Store {
         }
         let is_rewritten = |copy: &&Arc<TableCopy>| copy.disc().is_some() && copy.noting().is_none();
         match self.copies().iter().find(is_rewritten) {
-            Some(rewritten) => Err(StoreError::Sealed(rewritten.id())),
+            Some(rewritten) => Err(StoreError::WriteLocked(rewritten.id())),
             None => Ok(()),
         }
     }
@@ -237,7 +237,7 @@ impl Store {
             let of_copy = |of: &&CheckpointRef| of.table == u64::from(copy.id().0);
             let known = directory.manifest().checkpoints.iter().find(of_copy).copied();
             if let Some(damage) = damage {
-                // Its file stays for whoever repairs it, and so does what the log has of it.
+                // Its file stays for a repair, and so does what the log has of it.
                 let is_whole = known.is_some_and(|known| known.clock >= last_logged);
                 refs.extend(known);
                 match &damage.carried {
@@ -307,7 +307,7 @@ impl Store {
         Ok(())
     }
 
-    /// Notes entries of a damaged table once more, so that the log before can go. Whoever reads both knows them by their clocks.
+    /// Notes entries of a damaged table once more, so that the log before can go. The caller that reads both knows them by their clocks.
     fn carry(&self, journal: &Journal, entries: &[Arc<[u8]>]) -> Result<(), StoreError> {
         for entry in entries {
             let room = journal.log.reserve(entry.len(), SYNC_WITHIN).map_err(failed)?;
@@ -428,7 +428,7 @@ mod tests {
         StoreImage { clock: 9, time_ms: 5, tables: [(7, rows[0]), (8, rows[1])].map(table).into() }
     }
 
-    /// The bytes are what is on discs: they must be read for ever.
+    /// The bytes are what is on discs: they must be read forever.
     #[test]
     fn lists_of_tables_are_read_in_both_formats() {
         let first =

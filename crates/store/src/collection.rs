@@ -27,7 +27,7 @@ pub use list::{End, List, ListEdit, positions};
 pub use sequence::Sequence;
 pub use set::Set;
 pub use sorted_set::{LexBound, ScoreBound, SortedSet, Span};
-pub use stream::{Claim, Group, Pending, Stream, StreamEntry, StreamFacts, StreamId, StreamTrim};
+pub use stream::{Claim, Group, Pending, Stream, StreamEntry, StreamId, StreamMetadata, StreamTrim};
 
 /// One of the types that a collection may have.
 pub trait CollectionType: Default + Sized {

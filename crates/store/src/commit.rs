@@ -55,7 +55,7 @@ pub enum Check<'a> {
         /// What [`crate::TableCopy::swapped`] said.
         clock: u64,
     },
-    /// What was prepared for the table by its schema may still be written there; else the commit is refused with `Sealed`.
+    /// What was prepared for the table by its schema may still be written there; else the commit is refused with `WriteLocked`.
     SchemaEpoch {
         /// The table.
         table: TableId,

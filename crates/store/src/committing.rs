@@ -104,7 +104,7 @@ impl Store {
         for (check, location) in commit.checks.iter().zip(&locations.checks) {
             held.validate(check, *location, commit.time_ms)?;
         }
-        held.check_seals(commit, &locations.ops)?;
+        held.check_write_locks(commit, &locations.ops)?;
         held.check_prepared(commit, &locations, given)?;
         held.prepare_swaps(commit, &locations, self.clock())?;
         if commit.with_before {
@@ -341,16 +341,18 @@ impl LockSet<'_, '_> {
     }
 
     /// A sealed copy is written only by who knows the version of its sealing.
-    fn check_seals(&self, commit: &Commit<'_>, locations: &[RowLocation]) -> Result<(), StoreError> {
-        if self.copies.iter().all(|copy| !copy.is_sealed()) {
+    fn check_write_locks(&self, commit: &Commit<'_>, locations: &[RowLocation]) -> Result<(), StoreError> {
+        if self.copies.iter().all(|copy| !copy.is_write_locked()) {
             return Ok(());
         }
         let knows = |table| {
             commit.checks.iter().any(|check| matches!(check, Check::Schema { .. }) && check.table() == table)
         };
         let writes = commit.ops.iter().zip(locations).filter(|(op, _)| !op.op.is_read());
-        let mut sealed = writes.filter(|(_, location)| self.copies[location.copy].is_sealed());
-        sealed.find(|(op, _)| !knows(op.table)).map_or(Ok(()), |(op, _)| Err(StoreError::Sealed(op.table)))
+        let mut sealed = writes.filter(|(_, location)| self.copies[location.copy].is_write_locked());
+        sealed
+            .find(|(op, _)| !knows(op.table))
+            .map_or(Ok(()), |(op, _)| Err(StoreError::WriteLocked(op.table)))
     }
 
     /// Refuses what was prepared by a schema that is not in force any more, and what comes too late to fill an absent row.

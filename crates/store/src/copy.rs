@@ -415,7 +415,7 @@ impl TableCopy {
     #[must_use]
     pub fn due(&self, shard: usize, now_ms: u64, limit: usize) -> Vec<Row> {
         if self.disc_table.is_some() {
-            // Rows on disc that cannot be read cannot be deleted either; whoever reads them is told.
+            // Rows on disc that cannot be read cannot be deleted either; the caller that reads them is told.
             return self.due_disc_only(now_ms, limit).unwrap_or_default();
         }
         self.shards.get(shard).map(|shard| shard.read().due(now_ms, limit)).unwrap_or_default()

@@ -25,7 +25,7 @@ use crate::row_image;
 
 use empty_ranges::EmptyRanges;
 pub use flush::FlushReport;
-pub(crate) use merge::{Ahead, Beneath, Saved, check_all, saved_of};
+pub(crate) use merge::{Ahead, DiscLayer, Saved, check_all, saved_of};
 pub(crate) use meta::Meta;
 pub(crate) use pending::Pending;
 pub(crate) use table::{DiscOnlyTable, Found, LoadedKey};

@@ -20,7 +20,7 @@ pub enum StoreError {
     NoTable(TableId),
     /// The table takes no writes while its records are given a new shape.
     #[error("table {0:?} is being transformed; try again when it is done")]
-    Sealed(TableId),
+    WriteLocked(TableId),
     /// The table's rows are still being read from the disc.
     #[error("table {0:?} is being loaded from the disc; wait for it, or try again when it is done")]
     Loading(TableId),

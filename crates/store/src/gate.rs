@@ -85,7 +85,7 @@ impl Drop for Gate {
 impl TableCopy {
     /// Whether the copy takes only commits that know its schema version.
     #[must_use]
-    pub fn is_sealed(&self) -> bool {
+    pub fn is_write_locked(&self) -> bool {
         self.gate.has(SEALED)
     }
 
@@ -94,13 +94,13 @@ impl TableCopy {
     }
 
     /// Whether the rows can be read: they are neither being loaded nor damaged. Reads that cannot fail would show a part of
-    /// them, so whoever reads by [`crate::Store::get`] asks this first; scans and commits refuse by themselves.
+    /// them, so the caller that reads by [`crate::Store::get`] asks this first; scans and commits refuse by themselves.
     #[must_use]
     pub fn is_open(&self) -> bool {
         !self.gate.has(CLOSED | GONE)
     }
 
-    /// Whether the rows were moved elsewhere and freed here. To be asked by whoever has found none, under the lock or after it.
+    /// Whether the rows were moved elsewhere and freed here. To be asked by the caller that has found none, under the lock or after it.
     #[must_use]
     pub fn is_gone(&self) -> bool {
         self.gate.has(GONE)
@@ -119,7 +119,7 @@ impl TableCopy {
     /// For a writer that knows no schema version.
     ///
     /// # Errors
-    /// `Loading`, `Damaged`, `Sealed`.
+    /// `Loading`, `Damaged`, `WriteLocked`.
     pub(crate) fn check_writable(&self) -> Result<(), StoreError> {
         if self.gate.has(SEALED | CLOSED | GONE) { Err(self.refusal()) } else { Ok(()) }
     }
@@ -131,7 +131,7 @@ impl TableCopy {
             Some(damage) => StoreError::Damaged { table: self.id(), cause: damage.cause.clone() },
             None if self.is_loading() => StoreError::Loading(self.id()),
             None if self.is_gone() => StoreError::NoTable(self.id()),
-            None => StoreError::Sealed(self.id()),
+            None => StoreError::WriteLocked(self.id()),
         }
     }
 

@@ -1,6 +1,6 @@
 //! What a group offers whose copies are on several nodes, beside ordering commits.
 //!
-//! Its tables are made and dropped for all nodes at once. So the catalog of a node follows what its copy has applied, whoever asked for
+//! Its tables are made and dropped for all nodes at once. So the catalog of a node follows what its copy has applied, no matter who asked for
 //! it; see [`SchemaWatcher`].
 
 use std::future::Future;

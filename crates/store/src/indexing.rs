@@ -97,8 +97,8 @@ impl TableCopy {
             loop {
                 let span = Span { from: borrowed(&from), to: Bound::Unbounded, reverse: false };
                 let failed = |cause: DiscError| self.read_failed(&cause);
-                let beneath = if self.is_disc_only() { shard.read().rows.rows.beneath() } else { None };
-                let ahead = beneath.map(|beneath| beneath.read(span, usize::MAX)).transpose();
+                let disc_layer = if self.is_disc_only() { shard.read().rows.rows.disc_layer() } else { None };
+                let ahead = disc_layer.map(|disc_layer| disc_layer.read(span, usize::MAX)).transpose();
                 let ahead = ahead.map_err(failed)?;
                 let shard = shard.read();
                 let page = shard.rows.page(span, usize::MAX, ahead).map_err(failed)?;

@@ -117,7 +117,7 @@ mod tests {
                 assert!(matches!(fill(&lease), Err(StoreError::Conflict { .. })), "{op:?}");
                 write(&delete(Cause::Delete));
             }
-            // What had expired before is swept away while the lease is held.
+            // What had expired before is deleted while the lease is held.
             write(&put(b"old", Expiry::At(5)));
             let (first, lease) = (copy.lease(b"k"), copy.lease(b"k"));
             write(&delete(Cause::Expired));

@@ -14,7 +14,7 @@ impl TableCopy {
         }
     }
 
-    /// Frees the rows of a copy that was moved and is sealed for good: from here on whoever reads it is told `NoTable`. O(rows).
+    /// Frees the rows of a copy that was moved and is write-locked for good: from here on the caller that reads it is told `NoTable`. O(rows).
     pub fn retire(&self) {
         self.mark_gone();
         self.set_indexes(Vec::new());

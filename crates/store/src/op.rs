@@ -29,7 +29,7 @@ pub type Bytes<'a> = Cow<'a, [u8]>;
 /// What a write does with the row's expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expiry {
-    /// The row lives for ever.
+    /// The row lives forever.
     Never,
     /// The row keeps the expiry it has.
     Keep,

@@ -55,7 +55,7 @@ impl Store {
         self.counters.schema_epoch.load(Ordering::SeqCst)
     }
 
-    /// From here on the table refuses operations that were prepared earlier, with `Sealed`. What they must not rely on any more
+    /// From here on the table refuses operations that were prepared earlier, with `WriteLocked`. What they must not rely on any more
     /// has to be changed before. Waits for the commits under way.
     pub fn begin_schema_epoch(&self, copy: &TableCopy) {
         self.advance_schema_epoch(copy);
@@ -72,11 +72,11 @@ impl TableCopy {
     /// To be asked where nobody else writes; a commit has it asked under its locks.
     ///
     /// # Errors
-    /// `Sealed` for what was prepared before the copy's present epoch.
+    /// `WriteLocked` for what was prepared before the copy's present epoch.
     #[inline]
     pub fn check_epoch(&self, epoch: u64) -> Result<(), StoreError> {
         if self.gate.prepared_since.load(Ordering::SeqCst) > epoch {
-            return Err(StoreError::Sealed(self.id()));
+            return Err(StoreError::WriteLocked(self.id()));
         }
         Ok(())
     }
@@ -116,7 +116,7 @@ mod tests {
         let during = store.schema_epoch();
         store.set_schema_version(&copy, 2, false);
         let after = store.schema_epoch();
-        let sealed = Some(StoreError::Sealed(TableId(1)));
+        let sealed = Some(StoreError::WriteLocked(TableId(1)));
         for epoch in [before, during] {
             let given = Precondition::of_epoch(epoch);
             assert_eq!(store.commit_prepared(&copy, given, 1, &op).err(), sealed);

@@ -1,7 +1,7 @@
 //! Bringing rows near the processor before they are asked for.
 //!
-//! A row that is in no cache costs two waits for memory: one for the chunk that leads to it, one for itself. Whoever knows
-//! several keys beforehand, as a front door does that has read a pipeline of commands, lets the processor wait for all of
+//! A row that is in no cache costs two waits for memory: one for the chunk that leads to it, one for itself. The caller that knows
+//! several keys beforehand, as a front end does that has read a pipeline of commands, lets the processor wait for all of
 //! them at once.
 
 use smallvec::SmallVec;

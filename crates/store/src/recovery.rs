@@ -144,7 +144,7 @@ impl Store {
             let named = image.clone();
             self.create_all(image, &mut replay)?;
             if directory.damaged().is_empty() && replay.broken.is_empty() {
-                // With damage about, everything is kept for whoever repairs it.
+                // With damage about, everything is kept for a repair.
                 self.retain_rows(&named)?;
             }
         }

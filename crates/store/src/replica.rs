@@ -1,4 +1,4 @@
-//! The boundary beneath `table`: whoever orders the commits of a group.
+//! The boundary below `table`: what orders the commits of a group.
 //!
 //! [`LocalReplica`] applies them to the store of this node at once. A replicated group orders them first and answers later;
 //! nothing above has to know.
@@ -189,7 +189,7 @@ pub trait Replica: Send + Sync + 'static {
     }
 
     /// Whether this node deletes expired rows and makes room in bounded tables: one node does it for all copies.
-    fn sweeps(&self) -> bool {
+    fn deletes_expired(&self) -> bool {
         true
     }
 
@@ -305,8 +305,8 @@ impl Store {
                 Ok(((), logged.flatten()))
             }
             Err(refused) => {
-                if let Some((copy, was_sealed)) = leaving {
-                    self.set_schema_version(&copy, copy.schema_version() + 1, was_sealed);
+                if let Some((copy, was_write_locked)) = leaving {
+                    self.set_schema_version(&copy, copy.schema_version() + 1, was_write_locked);
                 }
                 Err(refused)
             }
@@ -320,9 +320,9 @@ impl Store {
             return None;
         };
         let copy = self.copy(*table).ok()?;
-        let was_sealed = copy.is_sealed();
+        let was_write_locked = copy.is_write_locked();
         self.set_schema_version(&copy, copy.schema_version() + 1, true);
-        Some((copy, was_sealed))
+        Some((copy, was_write_locked))
     }
 
     /// The index first and then its entry in the log, so that one that is cancelled has left none there.

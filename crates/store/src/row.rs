@@ -83,7 +83,7 @@ pub enum Value<'a> {
 }
 
 impl Row {
-    /// A row whose value is plain bytes. Keys are at most `u32::MAX` bytes long; front doors refuse longer ones.
+    /// A row whose value is plain bytes. Keys are at most `u32::MAX` bytes long; front ends refuse longer ones.
     #[must_use]
     pub fn bytes(version: u64, expires_at: Option<u64>, key: &[u8], body: &[u8]) -> Self {
         Self::build(version, expires_at, key, body, None)
@@ -105,7 +105,7 @@ impl Row {
         let header = Header {
             version,
             collection,
-            key_len: u32::try_from(key.len()).expect("front doors limit a key's length far below 4 GiB"),
+            key_len: u32::try_from(key.len()).expect("front ends limit a key's length far below 4 GiB"),
             flags: if expires_at.is_some() { HAS_EXPIRY } else { 0 },
             heat: AtomicU8::new(0),
         };

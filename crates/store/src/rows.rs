@@ -13,7 +13,7 @@ use mnemon_disc::DiscError;
 pub(crate) use mnemon_disc::rows::RowSpan as Span;
 use smallvec::SmallVec;
 
-use crate::disc_only::{Ahead, Beneath, DiscOnlyRows};
+use crate::disc_only::{Ahead, DiscLayer, DiscOnlyRows};
 use crate::hash_rows::{HashRows, Hasher};
 use crate::row::Row;
 use crate::segment::SEGMENT_ROWS;
@@ -122,9 +122,9 @@ impl Rows {
     }
 
     /// Of rows on disc: the tree under them.
-    pub(crate) fn beneath(&self) -> Option<Beneath> {
+    pub(crate) fn disc_layer(&self) -> Option<DiscLayer> {
         match self {
-            Self::DiscOnly(rows) => Some(rows.beneath()),
+            Self::DiscOnly(rows) => Some(rows.disc_layer()),
             _ => None,
         }
     }

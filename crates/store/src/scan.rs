@@ -6,7 +6,7 @@ use mnemon_disc::DiscError;
 use smallvec::SmallVec;
 
 use crate::copy::{TableCopy, borrowed};
-use crate::disc_only::{Ahead, Beneath};
+use crate::disc_only::{Ahead, DiscLayer};
 use crate::error::StoreError;
 use crate::row::Row;
 use crate::rows::{PAGE_ROWS, Position, Rows, Span};
@@ -96,8 +96,8 @@ impl Scan {
         let (page, hashed) = match self.source {
             Source::Rows => {
                 let number = *self.shard.get_or_insert_with(|| copy.first_shard(borrowed(&self.from)));
-                let beneath = || copy.shards[number].read().rows.rows.beneath();
-                let ahead = self.ahead_of(copy, at, beneath).map_err(failed)?;
+                let disc_layer = || copy.shards[number].read().rows.rows.disc_layer();
+                let ahead = self.ahead_of(copy, at, disc_layer).map_err(failed)?;
                 let read = |shard: &Shard| {
                     let page = self.page_of(&shard.rows, at, ahead);
                     (page, matches!(shard.rows.rows, Rows::Hashed(_)))
@@ -115,8 +115,8 @@ impl Scan {
                 if !index.serves(clock) {
                     return Err(no_index());
                 }
-                let beneath = || index.entries.read().rows.beneath();
-                let ahead = self.ahead_of(copy, at, beneath).map_err(failed)?;
+                let disc_layer = || index.entries.read().rows.disc_layer();
+                let ahead = self.ahead_of(copy, at, disc_layer).map_err(failed)?;
                 (self.page_of(&index.entries.read(), at, ahead).map_err(failed)?, false)
             }
         };
@@ -167,12 +167,12 @@ impl Scan {
         &self,
         copy: &TableCopy,
         at: Option<&Snapshot>,
-        beneath: impl FnOnce() -> Option<Beneath>,
+        disc_layer: impl FnOnce() -> Option<DiscLayer>,
     ) -> Result<Option<Ahead>, DiscError> {
         if !copy.is_disc_only() {
             return Ok(None);
         }
         let most = if at.is_some() { PAGE_ROWS } else { self.most };
-        beneath().map(|beneath| beneath.read(self.span(), most)).transpose()
+        disc_layer().map(|disc_layer| disc_layer.read(self.span(), most)).transpose()
     }
 }

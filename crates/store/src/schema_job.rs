@@ -1,7 +1,7 @@
 //! How far a long change of a table is, and whether it shall go on.
 //!
 //! What must stay true: a change ends either cancelled or decided, never both, however late the one comes who cancels it;
-//! what is cancelled is taken back by whoever makes the change.
+//! what is cancelled is taken back by the caller that makes the change.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 

@@ -159,8 +159,8 @@ impl Shard {
         self.expiry.remove(&old);
         let rows = &self.rows.rows;
         match &mut self.policy {
-            Some(Policy::Hashed(queues)) => queues.sweep(rows.len(), |hash| find_hash(rows, *hash).is_some()),
-            Some(Policy::Ordered(queues)) => queues.sweep(rows.len(), |key| find_key(rows, key).is_some()),
+            Some(Policy::Hashed(queues)) => queues.prune(rows.len(), |hash| find_hash(rows, *hash).is_some()),
+            Some(Policy::Ordered(queues)) => queues.prune(rows.len(), |key| find_key(rows, key).is_some()),
             None => {}
         }
         Some(old)
@@ -210,7 +210,7 @@ impl Shard {
         self.expiry.due_keys(now_ms, limit)
     }
 
-    /// The row that the policy gives up next, any but the one at `spared`. Whoever then does not remove it must
+    /// The row that the policy gives up next, any but the one at `spared`. The caller that then does not remove it must
     /// say so with `keep`.
     pub(crate) fn victim(&mut self, spared: Option<HashedKey<'_>>) -> Option<Row> {
         let rows = &self.rows.rows;

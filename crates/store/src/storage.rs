@@ -35,7 +35,7 @@ impl Store {
     /// cancelled; it is decided right before the checkpoint counts.
     ///
     /// # Errors
-    /// `NoTable`, `Loading`, `Damaged`, `Sealed` while a table is rewritten, `DiscFull`, `Disc`, also without a log, `Cancelled`: the
+    /// `NoTable`, `Loading`, `Damaged`, `WriteLocked` while a table is rewritten, `DiscFull`, `Disc`, also without a log, `Cancelled`: the
     /// table is kept as before.
     pub fn change_storage(
         &self,

@@ -332,7 +332,7 @@ impl Store {
     /// row's.
     ///
     /// # Errors
-    /// `Sealed`, `Loading`, `Damaged`, `NoTable` for a `Clear`, which a damaged copy takes.
+    /// `WriteLocked`, `Loading`, `Damaged`, `NoTable` for a `Clear`, which a damaged copy takes.
     pub fn commit_one(&self, copy: &TableCopy, time_ms: u64, op: &Op<'_>) -> Result<OpResult, StoreError> {
         self.commit_prepared(copy, Precondition::NONE, time_ms, op)
     }
@@ -340,7 +340,7 @@ impl Store {
     /// The same, if what the operation relied on is still so.
     ///
     /// # Errors
-    /// As `commit_one`; `Sealed` when its schema epoch is over, `Conflict` when its lease has ended.
+    /// As `commit_one`; `WriteLocked` when its schema epoch is over, `Conflict` when its lease has ended.
     pub fn commit_prepared(
         &self,
         copy: &TableCopy,
@@ -446,12 +446,12 @@ impl Store {
     /// Notes that the table's schema has changed; commits that read it under the old one are refused from now on.
     /// A sealed copy takes only commits that have this version in their checks.
     pub fn set_schema_version(&self, copy: &TableCopy, version: u64, sealed: bool) {
-        // Whoever reads the version and then finds the copy open has not read that of a sealing, or not for long.
+        // The caller that reads the version and then finds the copy open has not read that of a write lock, or not for long.
         if sealed {
             copy.seal(true);
         }
         copy.schema_version.store(version, Ordering::SeqCst);
-        if !sealed && copy.is_sealed() {
+        if !sealed && copy.is_write_locked() {
             // Before the first plain writer comes: it may have been prepared before the sealing.
             self.advance_schema_epoch(copy);
         }

@@ -1,4 +1,4 @@
-//! Backups on request: the seam by which a client of any front door asks for one, without a front door knowing how they are
+//! Backups on request: the seam by which a client of any front end asks for one, without a front end knowing how they are
 //! taken.
 
 use std::fmt;
@@ -32,7 +32,7 @@ pub struct BackupRefused {
 /// A backup on its way.
 pub type TakingBackup = Pin<Box<dyn Future<Output = Result<BackupTaken, BackupRefused>> + Send>>;
 
-/// Whoever takes backups of a catalog's tables.
+/// What takes backups of a catalog's tables.
 pub trait BackupHandler: Send + Sync {
     /// Begins a backup of these tables, or of all. Without a name it gets one.
     fn take(&self, name: Option<String>, tables: Option<Vec<String>>) -> TakingBackup;
@@ -58,6 +58,6 @@ impl Catalog {
 
 impl fmt::Debug for BackupHandlerCell {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Taker").field(&self.0.get().is_some()).finish()
+        f.debug_tuple("BackupHandler").field(&self.0.get().is_some()).finish()
     }
 }

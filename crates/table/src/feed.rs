@@ -218,7 +218,7 @@ impl Feed {
     }
 
     /// Forgets subscribers that have gone; whether any is left.
-    pub(crate) fn sweep(&self, table: TableId) -> bool {
+    pub(crate) fn prune(&self, table: TableId) -> bool {
         let mut subscribers = self.subscribers.lock();
         let Some(of_table) = subscribers.get_mut(&table) else {
             return false;

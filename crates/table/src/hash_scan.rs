@@ -16,7 +16,7 @@ use crate::view::{AsOf, Span, View, Walk, walk_pages};
 const CUT: u32 = 11;
 const HASH_LEN: usize = 8;
 
-/// Which state of the rows a sweep sees.
+/// Which state of the rows a scan sees.
 #[derive(Clone, Copy, Debug)]
 pub enum State<'a> {
     /// Each row as it is when it is met.
@@ -24,10 +24,10 @@ pub enum State<'a> {
     /// As they were when the snapshot was opened.
     Snapshot(&'a Snapshot),
     /// As they were in the middle of a commit, after so many of its operations.
-    During(&'a Before, usize),
+    InCommit(&'a Before, usize),
 }
 
-/// Some rows of a sweep.
+/// Some rows of a scan.
 #[derive(Debug, Default)]
 pub struct HashScanPage {
     /// Live rows.
@@ -37,7 +37,7 @@ pub struct HashScanPage {
 }
 
 impl TableVersion {
-    /// About `count` rows from a place on (0: the beginning). Rows whose places are equal come together, so a sweep
+    /// About `count` rows from a place on (0: the beginning). Rows whose places are equal come together, so a scan
     /// always gets on. O(count), locks for a page at a time.
     ///
     /// # Errors
@@ -51,46 +51,47 @@ impl TableVersion {
     /// # let (expiry, when) = (Expiry::Never, When::Always);
     /// # let put = Op::Put { key: b"k"[..].into(), body: b"v"[..].into(), expiry, when, over_bytes_only: false };
     /// # table.submit(&put).ready();
-    /// let swept = table.hash_scan(State::Present, 0, 10)?;
-    /// assert_eq!((swept.rows.len(), swept.next), (1, None));
+    /// let scanned = table.hash_scan(State::Present, 0, 10)?;
+    /// assert_eq!((scanned.rows.len(), scanned.next), (1, None));
     /// # Ok::<(), mnemon_table::TableError>(())
     /// ```
     pub fn hash_scan(&self, state: State<'_>, from: u64, count: usize) -> Result<HashScanPage, TableError> {
         let count = count.max(1);
-        let mut swept = HashScanPage::default();
+        let mut scanned = HashScanPage::default();
         let mut last = None;
         // The one behind them tells where to go on.
-        self.sweep_pages(state, from, count.saturating_add(1), &mut |row| {
-            if swept.rows.len() >= count {
+        self.scan_pages(state, from, count.saturating_add(1), &mut |row| {
+            if scanned.rows.len() >= count {
                 let at = self.place_of(row.key());
-                let before = *last
-                    .get_or_insert_with(|| swept.rows.last().map_or(0, |row: &Row| self.place_of(row.key())));
+                let before = *last.get_or_insert_with(|| {
+                    scanned.rows.last().map_or(0, |row: &Row| self.place_of(row.key()))
+                });
                 if at > before {
-                    swept.next = Some(at);
+                    scanned.next = Some(at);
                     return false;
                 }
             }
-            swept.rows.push(row.clone());
+            scanned.rows.push(row.clone());
             true
         })?;
-        Ok(swept)
+        Ok(scanned)
     }
 
     /// Visits the rows from a place on until `visit` has had enough.
     ///
     /// # Errors
     /// As [`TableVersion::hash_scan`].
-    pub fn sweep_each(
+    pub fn scan_each(
         &self,
         state: State<'_>,
         from: u64,
         visit: &mut dyn FnMut(&Row) -> bool,
     ) -> Result<(), TableError> {
-        self.sweep_pages(state, from, usize::MAX, visit)
+        self.scan_pages(state, from, usize::MAX, visit)
     }
 
     /// The same, by a visitor who wants about `most` rows.
-    fn sweep_pages(
+    fn scan_pages(
         &self,
         state: State<'_>,
         from: u64,
@@ -106,13 +107,13 @@ impl TableVersion {
         match state {
             State::Present => walk_pages(store, self, self.copy(), span.scan().at_most(most), None, visit),
             State::Snapshot(snapshot) => AsOf::new(store, snapshot).walk(self, &span, visit),
-            State::During(before, ahead) => {
+            State::InCommit(before, ahead) => {
                 MidCommit::new(store, before, self, ahead)?.walk(self, &span, visit)
             }
         }
     }
 
-    /// The place of a key in a sweep.
+    /// The place of a key in a scan.
     #[must_use]
     pub fn place_of(&self, key: &[u8]) -> u64 {
         let position = self.copy().position(key);
@@ -158,10 +159,10 @@ mod tests {
         let walk = |count: usize| {
             let (mut from, mut found) = (Some(0), Vec::new());
             while let Some(place) = from {
-                let swept = table.hash_scan(State::Present, place, count).unwrap();
-                assert!(swept.rows.len() >= count || swept.next.is_none(), "{count}");
-                found.extend(swept.rows.iter().map(|row| row.key().to_vec()));
-                from = swept.next;
+                let scanned = table.hash_scan(State::Present, place, count).unwrap();
+                assert!(scanned.rows.len() >= count || scanned.next.is_none(), "{count}");
+                found.extend(scanned.rows.iter().map(|row| row.key().to_vec()));
+                from = scanned.next;
             }
             found
         };
@@ -173,16 +174,16 @@ mod tests {
     }
 
     #[test]
-    fn a_sweep_that_is_overtaken_by_growth_misses_nothing() {
+    fn a_scan_that_is_overtaken_by_growth_misses_nothing() {
         let catalog = catalog();
         let table = catalog.database(0);
         (0..2_000).for_each(|number| drop(table.submit(&put(number)).ready()));
         let (mut met, mut from, mut extra) = (BTreeSet::new(), Some(0), 10_000);
         while let Some(place) = from {
-            let swept = table.hash_scan(State::Present, place, 10).unwrap();
-            assert!(swept.rows.len() < 15 && swept.next.is_none_or(|next| next > place));
-            met.extend(keys(&swept.rows));
-            from = swept.next;
+            let scanned = table.hash_scan(State::Present, place, 10).unwrap();
+            assert!(scanned.rows.len() < 15 && scanned.next.is_none_or(|next| next > place));
+            met.extend(keys(&scanned.rows));
+            from = scanned.next;
             (extra..extra + 30).for_each(|number| drop(table.submit(&put(number)).ready()));
             extra += 30;
         }
@@ -190,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sweep_in_a_commit_sees_the_operations_ahead_of_it() {
+    fn a_scan_in_a_commit_sees_the_operations_ahead_of_it() {
         let catalog = catalog();
         let table = catalog.database(3);
         (0..5).for_each(|number| drop(table.submit(&put(number)).ready()));
@@ -202,7 +203,7 @@ mod tests {
         let ops = [delete, make, unmake, Op::Clear, put(9)].map(on_table).into();
         let applied = catalog.submit_around(Vec::new(), ops).ready().unwrap().unwrap();
         let before = applied.before.unwrap();
-        let found = |ahead| table.hash_scan(State::During(&before, ahead), 0, 100).unwrap().rows;
+        let found = |ahead| table.hash_scan(State::InCommit(&before, ahead), 0, 100).unwrap().rows;
         assert_eq!(found(0).len(), 5);
         assert!(!keys(&found(1)).contains(&b"0"[..]));
         assert!(keys(&found(2)).contains(&b"h"[..]));
@@ -217,8 +218,8 @@ mod tests {
         let table = catalog.database(0);
         drop(table.submit(&put(1)).ready());
         for place in [1 << 53, u64::MAX] {
-            let swept = table.hash_scan(State::Present, place, 10).unwrap();
-            assert!(swept.rows.is_empty() && swept.next.is_none());
+            let scanned = table.hash_scan(State::Present, place, 10).unwrap();
+            assert!(scanned.rows.is_empty() && scanned.next.is_none());
         }
     }
 }

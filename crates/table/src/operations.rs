@@ -443,10 +443,10 @@ impl TableVersion {
     }
 
     /// Stops reporting changes once nobody listens any more.
-    pub fn sweep_subscribers(&self) {
+    pub fn prune_subscribers(&self) {
         self.forget_readers();
         let _one_at_a_time = self.subscribing.lock();
-        if !self.feed.sweep(self.id()) && self.copy().is_subscribed() {
+        if !self.feed.prune(self.id()) && self.copy().is_subscribed() {
             self.store().set_subscribed(self.copy(), false);
         }
     }

@@ -1,6 +1,6 @@
 //! The schema of a table: what its rows look like and how they are kept, as checked data.
 //!
-//! What must stay true: whoever holds a [`Schema`] holds one that passed every check, whether it was built, altered
+//! What must stay true: the caller that holds a [`Schema`] holds one that passed every check, whether it was built, altered
 //! or read from a log; it never changes in place. Applying schema changes, filling indexes and keeping rows are left
 //! to others.
 

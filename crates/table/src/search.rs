@@ -55,7 +55,7 @@ impl Search {
     ///
     /// # Errors
     /// As `run`.
-    pub fn run_during(
+    pub fn run_in_commit(
         &self,
         table: &Table,
         before: &Before,
@@ -88,7 +88,7 @@ impl Catalog {
     }
 
     /// As [`Catalog::submit_at_once`]; the answer also brings the state around the commit, for
-    /// [`Search::run_during`]. Drop it soon: it holds a snapshot.
+    /// [`Search::run_in_commit`]. Drop it soon: it holds a snapshot.
     ///
     /// # Errors
     /// As `submit`.
@@ -301,7 +301,7 @@ mod tests {
             // What others do afterwards does not show.
             table.write(record(5, 30).as_ref()).await.unwrap();
             let found = |search: Search, ahead| {
-                let objects = search.run_during(&table, &before, ahead).unwrap();
+                let objects = search.run_in_commit(&table, &before, ahead).unwrap();
                 let mut keys: Vec<i64> =
                     objects.iter().filter_map(|object| object.record().get(0)?.as_int()).collect();
                 if kind == Kind::Set {

@@ -1,6 +1,6 @@
 //! The handle of a table, which leads to its rows wherever they have been moved.
 //!
-//! What must stay true: one load and one branch lead to the rows of a table that was never moved; whoever has looked the rows
+//! What must stay true: one load and one branch lead to the rows of a table that was never moved; the caller that has looked the rows
 //! up and is overtaken by a move reads what they were at its end, and can write nothing any more.
 
 use std::ops::Deref;

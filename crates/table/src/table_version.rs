@@ -31,7 +31,7 @@ use removal::Removals;
 /// Stands for "no time to live" in [`Table::ttl_ms`].
 const NO_TTL: u64 = u64::MAX;
 
-/// A table as it stands, which a [`Table`] leads to: whoever has looked at it sees it through, also when the rows are moved
+/// A table as it stands, which a [`Table`] leads to: the caller that has looked at it sees it through, also when the rows are moved
 /// meanwhile. Then it reads what they were at the end, and its writes are refused with `Transforming`.
 pub struct TableVersion {
     copy: Arc<TableCopy>,
@@ -329,7 +329,7 @@ impl TableVersion {
         self.check_open()
     }
 
-    /// For whoever gives the rows up: a damaged table will do.
+    /// For the caller that gives the rows up: a damaged table will do.
     ///
     /// # Errors
     /// `NoTable`, `Loading`.
@@ -393,7 +393,7 @@ impl TableVersion {
 
 impl std::fmt::Debug for TableVersion {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("TableForm")
+        f.debug_struct("TableVersion")
             .field("id", &self.id())
             .field("schema", &*self.schema.load())
             .finish_non_exhaustive()

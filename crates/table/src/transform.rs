@@ -148,7 +148,7 @@ impl Catalog {
         self.set_version(table, sealed, true).await?;
         let after = schema.alter().version(sealed + 1).build()?;
         let rewriting = Rewriting { table, sealed, job, undo: Vec::new() };
-        let done = self.transform_sealed(table.clone(), &after, rewriting, change).await;
+        let done = self.transform_locked(table.clone(), &after, rewriting, change).await;
         let after = if done.is_ok() { after } else { old.alter().version(sealed + 1).build()? };
         // The disc knows it already, or keeps the old one.
         let enforced = self.enforce(table, after).await;
@@ -157,7 +157,7 @@ impl Catalog {
         Ok(enforced.map(|()| count)?)
     }
 
-    async fn transform_sealed<F>(
+    async fn transform_locked<F>(
         &self,
         table: Arc<Table>,
         schema: &Schema,
@@ -354,7 +354,7 @@ fn reshape_one(
 }
 
 /// Puts the new objects in the place of the old ones. The expiry is told and not kept: a row whose time has passed meanwhile
-/// would live for ever.
+/// would live forever.
 fn rewrite_ops<'a>(
     table: &Table,
     key: &'a [u8],

@@ -9,7 +9,7 @@
 //! | a tree, [`Term`] | Rust code | building and matching values |
 //! | record bytes, [`Record`], [`RecordRef`], [`TermRef`] | the store, the log, the wire | small size, lazy reading |
 //! | key bytes, [`key`] | ordered maps and indexes | `memcmp` order is the order of terms |
-//! | JSON, [`json`], and serde, [`to_record`], [`from_record`] | front doors, embedders | people and other programs |
+//! | JSON, [`json`], and serde, [`to_record`], [`from_record`] | front ends, embedders | people and other programs |
 //!
 //! What must stay true: equal terms have equal record bytes and equal exact key bytes; the order of key bytes
 //! is the order of terms; nothing read from outside makes this crate panic, recurse past [`MAX_DEPTH`]

@@ -2,7 +2,7 @@
 //!
 //! What must stay true: what is wrong with a file at the start is told with the file's name; a renewed file that cannot be
 //! used leaves the certificate in force that was there; a client that does not finish its handshake is given up in time.
-//! Listeners, and what is said through a connection, belong to the front doors.
+//! Listeners, and what is said through a connection, belong to the front ends.
 
 mod acceptor;
 mod error;

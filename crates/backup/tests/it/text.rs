@@ -245,7 +245,7 @@ fn stored() -> impl Strategy<Value = Stored> {
 fn values(table: &Table) -> Vec<String> {
     let mut all = Vec::new();
     table
-        .sweep_each(State::Present, 0, &mut |row| {
+        .scan_each(State::Present, 0, &mut |row| {
             let value = match row.value() {
                 Value::Collection(Collection::Hash(hash)) => {
                     let mut fields: Vec<_> =

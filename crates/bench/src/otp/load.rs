@@ -8,7 +8,7 @@ use mnemon_otp::{
 };
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
-use super::OtpFigures;
+use super::OtpResults;
 use crate::clock::now;
 use crate::error::Error;
 use crate::process::resident_bytes;
@@ -104,11 +104,11 @@ fn runtime() -> Result<tokio::runtime::Runtime, Error> {
 ///
 /// # Errors
 /// When there is no runtime, or a process does not do what it should.
-pub(super) fn measure(phase: Duration, memory: Memory) -> Result<OtpFigures, Error> {
+pub(super) fn measure(phase: Duration, memory: Memory) -> Result<OtpResults, Error> {
     let runtime = runtime()?;
     let system = System::with(Settings::default(), runtime.handle().clone());
     runtime.block_on(async {
-        let figures = OtpFigures {
+        let figures = OtpResults {
             calls_1: calls(&system, phase, 1).await?,
             calls_8: calls(&system, phase, 8).await?,
             casts: casts(&system, phase).await?,

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::Presence;
 use crate::command::{CommandLine, find_program};
 use crate::error::{Error, tail};
-use crate::otp::OtpFigures;
+use crate::otp::OtpResults;
 use crate::scratch::Scratch;
 
 /// Schedulers of the runtime, whatever the machine has: figures of two machines then differ by the machine only.
@@ -30,7 +30,7 @@ pub(crate) const MNESIA_PROCESSES: u32 = 8;
 
 /// One measurement of ETS.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct EtsFigures {
+pub(crate) struct EtsResults {
     /// Runtime: `ets-otp25`.
     pub(crate) name: String,
     /// Lookups of random keys a second, all processes together.
@@ -41,7 +41,7 @@ pub(crate) struct EtsFigures {
 
 /// One measurement of Mnesia.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct MnesiaFigures {
+pub(crate) struct MnesiaResults {
     /// Version and runtime: `mnesia-4.21.3-otp25`.
     pub(crate) name: String,
     /// Read-modify-write transactions a second.
@@ -69,7 +69,7 @@ pub(crate) struct MnesiaBackup {
 
 /// One measurement of Mnesia with `disc_copies`.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct MnesiaDiscFigures {
+pub(crate) struct MnesiaDiscResults {
     /// Version and runtime.
     pub(crate) name: String,
     /// How long a start took that loaded the table.
@@ -97,7 +97,7 @@ impl Erlang {
     ///
     /// # Errors
     /// When the program fails, is late, or prints no figures.
-    pub(crate) fn ets(&self, phase: Duration, records: u32) -> Result<EtsFigures, Error> {
+    pub(crate) fn ets(&self, phase: Duration, records: u32) -> Result<EtsResults, Error> {
         let command = self.ets_command(phase, records);
         let output = run(&command, "mnemon_bench_ets.erl", include_str!("ets.erl"), phase)?;
         parse_ets(&output).ok_or_else(|| unreadable(&command, &output))
@@ -107,7 +107,7 @@ impl Erlang {
     ///
     /// # Errors
     /// When the program fails, is late, or prints no figures.
-    pub(crate) fn mnesia(&self, phase: Duration) -> Result<Presence<MnesiaFigures>, Error> {
+    pub(crate) fn mnesia(&self, phase: Duration) -> Result<Presence<MnesiaResults>, Error> {
         let command = self.mnesia_command(phase);
         let output = run(&command, "mnemon_bench_mnesia.erl", include_str!("mnesia.erl"), phase)?;
         parse_mnesia(&output).ok_or_else(|| unreadable(&command, &output))
@@ -132,7 +132,7 @@ impl Erlang {
         &self,
         phase: Duration,
         records: u32,
-    ) -> Result<Presence<MnesiaDiscFigures>, Error> {
+    ) -> Result<Presence<MnesiaDiscResults>, Error> {
         let arguments = format!("{}, {records}, {MNESIA_PROCESSES}", phase.as_millis());
         let command = self.command("mnemon_bench_mnesia_disc", &arguments);
         let source = include_str!("mnesia_disc.erl");
@@ -167,7 +167,7 @@ impl Erlang {
     ///
     /// # Errors
     /// When the program fails, is late, or prints no figures.
-    pub(crate) fn otp(&self, phase: Duration, processes: u32) -> Result<(String, OtpFigures), Error> {
+    pub(crate) fn otp(&self, phase: Duration, processes: u32) -> Result<(String, OtpResults), Error> {
         let command = self.otp_command(phase, processes);
         let output = run(&command, "mnemon_bench_otp.erl", include_str!("otp.erl"), phase * 2)?;
         parse_otp(&output).ok_or_else(|| unreadable(&command, &output))
@@ -224,21 +224,21 @@ fn mnesia_name(figures: &Value) -> Option<String> {
     Some(format!("mnesia-{version}-otp{otp}"))
 }
 
-fn parse_ets(output: &str) -> Option<EtsFigures> {
+fn parse_ets(output: &str) -> Option<EtsResults> {
     let figures = figures(output)?;
-    Some(EtsFigures {
+    Some(EtsResults {
         name: format!("ets-otp{}", figures.get("otp")?.as_str()?),
         lookups: rate(&figures, "lookups")?,
         inserts: rate(&figures, "inserts")?,
     })
 }
 
-fn parse_mnesia(output: &str) -> Option<Presence<MnesiaFigures>> {
+fn parse_mnesia(output: &str) -> Option<Presence<MnesiaResults>> {
     let figures = figures(output)?;
     if let Some(reason) = figures.get("absent") {
         return Some(Presence::Absent(reason.as_str()?.to_owned()));
     }
-    Some(Presence::Present(MnesiaFigures {
+    Some(Presence::Present(MnesiaResults {
         name: mnesia_name(&figures)?,
         transactions: rate(&figures, "transactions")?,
         dirty: rate(&figures, "dirty")?,
@@ -260,21 +260,21 @@ fn parse_mnesia_backup(output: &str) -> Option<Presence<MnesiaBackup>> {
     }))
 }
 
-fn parse_mnesia_disc(output: &str) -> Option<Presence<MnesiaDiscFigures>> {
+fn parse_mnesia_disc(output: &str) -> Option<Presence<MnesiaDiscResults>> {
     let figures = figures(output)?;
     if let Some(reason) = figures.get("absent") {
         return Some(Presence::Absent(reason.as_str()?.to_owned()));
     }
-    Some(Presence::Present(MnesiaDiscFigures {
+    Some(Presence::Present(MnesiaDiscResults {
         name: mnesia_name(&figures)?,
         load_ms: rate(&figures, "load_ms")?,
         writes: rate(&figures, "writes")?,
     }))
 }
 
-fn parse_otp(output: &str) -> Option<(String, OtpFigures)> {
+fn parse_otp(output: &str) -> Option<(String, OtpResults)> {
     let figures = figures(output)?;
-    let otp = OtpFigures {
+    let otp = OtpResults {
         calls_1: rate(&figures, "calls_1")?,
         calls_8: rate(&figures, "calls_8")?,
         casts: rate(&figures, "casts")?,
@@ -293,7 +293,7 @@ mod tests {
     #[test]
     fn figures_are_found_behind_warnings() {
         let output = "=WARNING REPORT====\n12\n{\"otp\":\"25\",\"lookups\":10.5,\"inserts\":2.0}\n";
-        let expected = EtsFigures { name: "ets-otp25".to_owned(), lookups: 10.5, inserts: 2.0 };
+        let expected = EtsResults { name: "ets-otp25".to_owned(), lookups: 10.5, inserts: 2.0 };
         assert_eq!(parse_ets(output), Some(expected));
         assert_eq!(parse_ets("{\"otp\":\"25\",\"lookups\":0.0,\"inserts\":2.0}"), None);
         assert_eq!(parse_ets(""), None);

@@ -155,7 +155,7 @@ async fn run_client(
     let within = Duration::from_secs(bench.server.timeout);
     let timed = |cause: std::io::Error| CliError::Lost { url: bench.server.connect.clone(), cause };
     let connected = tokio::time::timeout(within, Connection::open(&bench, tls)).await;
-    // Whoever cannot connect must not keep the others waiting at the barrier.
+    // A client that cannot connect must not keep the others waiting at the barrier.
     let ready = tokio::time::timeout(within, start.wait()).await;
     let mut connection = connected.map_err(|_| timed(std::io::ErrorKind::TimedOut.into()))??;
     ready.map_err(|_| lost(&bench, "not all clients could connect in time; try fewer with -c"))?;

@@ -12,7 +12,7 @@ use crate::signals::Signals;
 const ENDS: u8 = 0;
 /// Messages are listened to.
 const LISTENS: u8 = 1;
-/// Whoever listens is to stop.
+/// The listening command is to stop.
 const ASKED: u8 = 2;
 
 /// What Ctrl-C means at the moment.

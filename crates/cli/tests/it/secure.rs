@@ -1,4 +1,4 @@
-//! A node that speaks TLS at all its doors, and the tools that speak to it.
+//! A node that speaks TLS at all its listeners, and the tools that speak to it.
 
 use std::path::PathBuf;
 use std::process::Output;

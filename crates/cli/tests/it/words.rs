@@ -1,20 +1,23 @@
 //! Keeps private words out of the names in the sources: a reader searches for the term that the field has.
 //!
-//! Only identifiers count. Comments and texts may use any word, and so may names that the crates export for old programs.
+//! Only identifiers count. Comments and texts may use any word but a few archaic ones, and so may names that the crates export for old programs.
 
 use std::fs;
+use std::path::PathBuf;
 
 use crate::tidy::{rust_files, workspace};
 
 /// Words that say nothing to somebody new, each with the term to use.
 const PRIVATE_WORDS: &[(&str, &str)] = &[
     ("aloud", "with replies: `CLIENT REPLY` is a reply mode"),
+    ("beneath", "below"),
     ("bury", "tombstone"),
     ("buried", "tombstone"),
     ("course", "job, as in `SchemaJob`"),
     ("deed", "audited action"),
     ("desk", "system state, as of OTP's `sys`"),
     ("dice", "random source"),
+    ("door", "acceptor or listener"),
     ("duty", "watch over a worker"),
     ("errand", "cast"),
     ("keeper", "controller, as in `StorageController`"),
@@ -28,9 +31,13 @@ const PRIVATE_WORDS: &[(&str, &str)] = &[
     ("seat", "slot, or the thread in it"),
     ("shelf", "directory, index or state: what it is"),
     ("speech", "transport"),
+    ("sweep", "scan; prune"),
     ("taker", "handler of requests, receiver of a reply"),
     ("voice", "reply mode"),
 ];
+
+/// Archaic English, which no comment and no page has.
+const OLD_PHRASES: [&str; 4] = ["whoever", "in vain", "for ever", "beneath"];
 
 /// Files for programs that were written with the old names.
 const FOR_OLD_PROGRAMS: &str = "old_names.rs";
@@ -128,8 +135,8 @@ fn privately_named(path: &str, source: &str) -> Vec<String> {
     found
 }
 
-#[test]
-fn names_in_the_sources_are_the_terms_of_the_field() {
+/// The sources of all crates, without their tests.
+fn sources() -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(workspace().join("crates")).expect("crates/ can be read") {
         let directory = entry.expect("a directory entry can be read").path().join("src");
@@ -140,7 +147,26 @@ fn names_in_the_sources_are_the_terms_of_the_field() {
     files.retain(|file| !file.ends_with(FOR_OLD_PROGRAMS));
     assert!(files.len() > 500, "only {} files found", files.len());
     files.sort();
-    let found: Vec<String> = files
+    files
+}
+
+#[test]
+fn comments_and_pages_are_in_plain_english() {
+    let pages =
+        fs::read_dir(workspace().join("docs")).expect("docs/ can be read").flatten().map(|page| page.path());
+    for file in pages.filter(|page| page.is_file()).chain(sources()) {
+        let text = fs::read_to_string(&file).expect("it is UTF-8").to_lowercase();
+        let words: Vec<&str> = text.split(|char: char| !char.is_alphanumeric() && char != '_').collect();
+        let text = words.join(" ");
+        for phrase in OLD_PHRASES {
+            assert!(!text.contains(&format!(" {phrase} ")), "{} says {phrase:?}", file.display());
+        }
+    }
+}
+
+#[test]
+fn names_in_the_sources_are_the_terms_of_the_field() {
+    let found: Vec<String> = sources()
         .iter()
         .flat_map(|file| {
             let source = fs::read_to_string(file).expect("a source file is UTF-8");

@@ -295,7 +295,7 @@ fn mark_close(state: &mut LogState) {
     }
 }
 
-/// Should the committer panic, nobody may wait for it in vain.
+/// Should the committer panic, no one may wait for it forever.
 struct FailOnPanic(Arc<Shared>);
 
 impl Drop for FailOnPanic {

@@ -141,7 +141,7 @@ impl Preparer {
     }
 }
 
-/// Whoever watches over the preparer hears of its panic.
+/// The preparer's monitor hears of its panic.
 struct TellOnPanic(Arc<Shared>);
 
 impl Drop for TellOnPanic {

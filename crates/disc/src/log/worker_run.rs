@@ -1,4 +1,4 @@
-//! A worker's time at work, as whoever watches over it holds it.
+//! A worker's time at work, as its monitor holds it.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -36,7 +36,7 @@ impl LogState {
         }
     }
 
-    /// Whoever watches over a worker, to be woken without the lock.
+    /// A worker's monitor, to be woken without the lock.
     pub(crate) fn monitors(&mut self) -> impl Iterator<Item = Waker> + use<> {
         [self.committer.monitor.take(), self.preparer.monitor.take()].into_iter().flatten()
     }
@@ -50,7 +50,7 @@ pub enum WorkerExit {
     Closed,
     /// The log has failed, with the cause. A committer that panics fails it.
     Failed(Arc<str>),
-    /// The preparer has panicked. The log goes on with the segments that are ready; whoever takes the next run puts
+    /// The preparer has panicked. The log goes on with the segments that are ready; the caller that takes the next run puts
     /// another preparer to work.
     Crashed,
 }

@@ -57,7 +57,7 @@ impl Workers {
     }
 
     /// The committer's present time at work, to be watched over: as long as a run is held, it works; when the last one is
-    /// dropped, it leaves its thread after the batch at hand. Whoever takes the next run puts it on a new thread. What was
+    /// dropped, it leaves its thread after the batch at hand. The caller that takes the next run puts it on a new thread. What was
     /// appended meanwhile waits, and nothing is lost. Waits for the batch at hand.
     ///
     /// # Errors
@@ -168,7 +168,7 @@ fn join(slot: CommitterThread) -> End {
 
 impl Drop for Workers {
     fn drop(&mut self) {
-        // Whoever wants to know calls `close`.
+        // The caller that wants to know calls `close`.
         let _ = self.end();
     }
 }

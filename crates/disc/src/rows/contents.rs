@@ -1,7 +1,7 @@
 //! The table of contents that ends each file of the library `lsm-tree`, which says where its sections are.
 //!
 //! The library believes the number of sections before it looks at the checksum, and asks for as much memory: a damaged byte would
-//! end the process. So whoever lets it open a file comes here first.
+//! end the process. So the caller that lets it open a file comes here first.
 //!
 //! Layout, little endian: `TOC!`, number of sections (u32), of each its place and length (u64) and its name behind its length
 //! (u16); then `SFA!`, 1, 0, the XXH3-128 of the table, its place and its length (u64).

@@ -196,7 +196,7 @@ impl LsmTree {
     }
 
     /// Removes runs from this number on that no list names: what a failed write has left. Nobody writes meanwhile.
-    fn sweep(&self, tree: &AnyTree, from: u64) {
+    fn remove_leftovers(&self, tree: &AnyTree, from: u64) {
         let version = tree.current_version();
         let named: HashSet<u64> = version.iter_tables().map(lsm_tree::Table::id).collect();
         let Ok(files) = fs::read_dir(self.path.join(RUNS_NAME)) else { return };
@@ -264,7 +264,7 @@ impl RowTree for LsmTree {
         };
         if written.is_err() {
             let _compacting = self.compacting.lock();
-            self.sweep(tree, first_new);
+            self.remove_leftovers(tree, first_new);
         }
         written
     }
@@ -290,7 +290,7 @@ impl RowTree for LsmTree {
                 drop(compacting);
                 let _changing = self.changing.lock();
                 let _compacting = self.compacting.lock();
-                self.sweep(tree, first_new);
+                self.remove_leftovers(tree, first_new);
                 return if has_ended() { Ok(()) } else { done };
             }
             if tree.current_version().id() == before {

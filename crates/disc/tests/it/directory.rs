@@ -196,7 +196,7 @@ fn an_older_manifest_serves_when_the_newest_is_damaged_and_the_log_reaches_back(
     disc.put(&newest, bytes);
     let directory = DataDirectory::on(Arc::new(disc.clone()), RANDOM).unwrap();
     assert_eq!((directory.manifest().generation, directory.damaged().len()), (1, 1));
-    assert!(disc.names().contains(&newest), "kept for whoever repairs it");
+    assert!(disc.names().contains(&newest), "kept for anyone who repairs it");
     assert_eq!(recover(&disc).unwrap(), [1, 2]);
 }
 

@@ -333,7 +333,7 @@ fn a_shift_ends_with_the_log_and_says_why() {
     assert!(workers.close().is_err());
 }
 
-/// A disc whose next file panics whoever makes it, once it is armed.
+/// A disc whose next file panics the caller that makes it, once it is armed.
 #[derive(Debug, Default)]
 struct Trap {
     disc: FaultyDisc,

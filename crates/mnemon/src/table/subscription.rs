@@ -1,6 +1,6 @@
 //! Subscriptions: a table's changes as Rust values.
 //!
-//! Beneath, an event is of a row; a bag's row is all objects of a key, so what came and went is found by comparing
+//! Below this crate, an event is of a row; a bag's row is all objects of a key, so what came and went is found by comparing
 //! the two states. Order and completeness are those of `mnemon_table`'s feed.
 
 use std::collections::{HashSet, VecDeque};
@@ -56,7 +56,7 @@ pub struct Subscription<T> {
 }
 
 impl<T: Serialize + DeserializeOwned> Table<T> {
-    /// Follows the table's changes from now on, whoever makes them: this program or Redis clients. At most 4,096
+    /// Follows the table's changes from now on, no matter who makes them: this program or Redis clients. At most 4,096
     /// commits wait for the subscriber; beyond, events are dropped and it is told [`Event::Lagged`]. Nobody waits for it.
     ///
     /// # Errors

@@ -6,6 +6,7 @@
 
 use mnemon_cluster::NodeId;
 use mnemon_replica::{Placed, RaftReplica, Status};
+use mnemon_store::Replica as _;
 
 use super::copies::Copies;
 use super::group_links::GroupCopy;

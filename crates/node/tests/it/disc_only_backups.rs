@@ -198,7 +198,7 @@ async fn text_of_tables_on_disc_only_brings_all_of_them_back() -> Result<(), Tab
     Ok(())
 }
 
-/// The restore used to begin, lose the rows that were there, and be tried again in vain at every start.
+/// The restore used to begin, lose the rows that were there, and fail again at every start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_that_no_table_on_disc_only_can_hold_is_refused_before_anything_is_changed() {
     let data = place("disc-only-misfit");

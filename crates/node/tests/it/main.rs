@@ -1,4 +1,4 @@
-//! Whole nodes inside one process: their doors, and what they tell of themselves.
+//! Whole nodes inside one process: their listeners, and what they tell of themselves.
 
 mod backups;
 mod clock;
@@ -22,7 +22,7 @@ use mnemon_node::Node;
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// An empty place of this name for a node's data, made by whoever needs it.
+/// An empty place of this name for a node's data, made by the caller that needs it.
 fn place(name: &str) -> PathBuf {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
     drop(std::fs::remove_dir_all(&path));

@@ -446,7 +446,7 @@ async fn a_moment_of_before_a_move_keeps_its_rows_and_they_are_freed_after_it() 
     held.catalog.maintain();
     assert_eq!((old.len(), old.memory()), (0, 0), "nobody sees the old rows any more");
     assert!(old.is_gone());
-    // Whoever still holds them is not told that they are absent.
+    // The caller that still holds them is not told that they are absent.
     assert!(store.read(&old, &table.key_bytes(&Term::Int(ROWS - 1))).is_err());
     assert!(table.read(&Term::Int(ROWS - 1)).await.expect("it answers").is_some());
 }

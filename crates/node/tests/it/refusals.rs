@@ -101,7 +101,7 @@ async fn seen(catalog: &Catalog, after_restart: bool) -> (Vec<String>, usize) {
             schema.indexes(),
             schema.storage(),
             copy.indexed(),
-            copy.is_sealed(),
+            copy.is_write_locked(),
         ));
     }
     (all, catalog.local_store().copies().len())

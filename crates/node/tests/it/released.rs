@@ -44,7 +44,7 @@ async fn opens_whole(name: &str) {
     for start in 1..=2 {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let node = Node::builder().data(&data).resp(any).start().await.expect("a node");
-        let addr = node.resp_addr().expect("a door");
+        let addr = node.resp_addr().expect("a listener");
         say(addr, "T.WAIT 30000 users edges db0\r\n", "+OK\r\n");
         say(addr, "T.READ users 1\r\n", &records(&[ada]));
         say(addr, "T.INDEXREAD users age 37\r\n", &records(&[ada]));

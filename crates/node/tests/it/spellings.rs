@@ -20,7 +20,7 @@ fn records(ids: &[u8]) -> String {
 async fn a_string_finds_the_atom_of_its_characters_in_every_storage() {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let node = Node::builder().data(place("spellings")).resp(any).start().await.expect("a node");
-    let addr = node.resp_addr().expect("a door");
+    let addr = node.resp_addr().expect("a listener");
     say(addr, "T.WAIT 30000 db0\r\n", "+OK\r\n");
     for storage in ["ram", "disc", "disc_only"] {
         let create =

@@ -20,7 +20,7 @@ use crate::slot::Guard;
 use crate::sys::{SysRequest, SysState};
 
 /// Unanswered calls after which those whose caller has gone are looked for.
-const PENDING_SWEEP: usize = 16;
+const PRUNE_FROM: usize = 16;
 
 /// What the loop does next.
 enum Todo<S: GenServer> {
@@ -39,10 +39,10 @@ enum Job<S: GenServer> {
 
 /// What a server's loop keeps beside the state.
 struct LoopState<R> {
-    /// Calls that were not answered at once. They end with the server, whoever holds clones.
+    /// Calls that were not answered at once. They end with the server, no matter who holds clones.
     pending: Vec<Guard<R>>,
-    /// The number of them at which to sweep.
-    sweep_at: usize,
+    /// The number of them at which to prune.
+    prune_at: usize,
     sys_state: SysState,
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn serve<S: GenServer>(
         };
         started.fill(Ok(()));
         let mut loop_state =
-            LoopState { pending: Vec::new(), sweep_at: PENDING_SWEEP, sys_state: SysState::default() };
+            LoopState { pending: Vec::new(), prune_at: PRUNE_FROM, sys_state: SysState::default() };
         let reason = loop {
             let job = match todo {
                 Todo::Continue(left) => {
@@ -219,9 +219,9 @@ impl<R: Send + 'static> LoopState<R> {
             caller.fill(reply);
             return;
         }
-        if self.pending.len() >= self.sweep_at {
+        if self.pending.len() >= self.prune_at {
             self.pending.retain(|call| call.sender().is_some_and(|sender| sender.is_awaited()));
-            self.sweep_at = (self.pending.len() * 2).max(PENDING_SWEEP);
+            self.prune_at = (self.pending.len() * 2).max(PRUNE_FROM);
         }
         self.pending.push(caller);
     }
@@ -230,7 +230,7 @@ impl<R: Send + 'static> LoopState<R> {
     fn answer<S: GenServer>(&mut self, server: &S, request: Box<dyn Any + Send>) -> Option<ExitReason> {
         match *request.downcast::<SysRequest>().ok()? {
             SysRequest::State(asker) => {
-                // Whoever looks inside must not end what is looked at.
+                // The caller that looks inside must not end what is looked at.
                 let text = catch(|| server.state_text());
                 asker.fill(text.unwrap_or_else(|panic| format!("no state: {panic}")));
                 None

@@ -1,4 +1,4 @@
-//! Senders that wait for room, a receiver that waits for messages: nobody waits for ever, nothing is lost.
+//! Senders that wait for room, a receiver that waits for messages: nobody waits forever, nothing is lost.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;

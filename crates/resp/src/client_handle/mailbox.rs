@@ -74,7 +74,7 @@ impl Mailbox {
     }
 
     /// Takes all messages, unless they are more than `most` or take more than `most_bytes`; into a queue that is empty, which the
-    /// mailbox goes on with. O(1): whoever delivers does not wait while they are written.
+    /// mailbox goes on with. O(1): the caller that delivers does not wait while they are written.
     pub(super) fn take_all(&self, most: usize, most_bytes: usize, into: &mut VecDeque<Message>) -> bool {
         let mut contents = self.0.lock();
         if contents.messages.len() > most || contents.bytes > most_bytes || !into.is_empty() {

@@ -105,14 +105,14 @@ impl Request {
     }
 
     /// Answers as of the middle of a transaction's commit: after its first `ahead` operations.
-    pub(crate) fn answer_during(&self, before: Option<&Before>, ahead: usize) -> Answer {
+    pub(crate) fn answer_in_commit(&self, before: Option<&Before>, ahead: usize) -> Answer {
         let Some(before) = before else {
             let cause = "the state of the transaction's commit was not kept".to_owned();
             return error_reply::of_table(&TableError::Aborted(cause));
         };
         match &self.what {
-            What::Search(search) => self.records(search.run_during(&self.table, before, ahead)),
-            What::Keys(walk) => walk.answer_in(&self.table, State::During(before, ahead)),
+            What::Search(search) => self.records(search.run_in_commit(&self.table, before, ahead)),
+            What::Keys(walk) => walk.answer_in(&self.table, State::InCommit(before, ahead)),
         }
     }
 

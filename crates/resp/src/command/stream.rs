@@ -4,7 +4,7 @@ pub(in crate::command) mod group;
 pub(in crate::command) mod info;
 pub(crate) mod read;
 
-use mnemon_store::collection::{Stream, StreamEntry, StreamFacts, StreamId, StreamTrim};
+use mnemon_store::collection::{Stream, StreamEntry, StreamId, StreamMetadata, StreamTrim};
 use mnemon_store::op::{Entry, NewId, StreamStep};
 use mnemon_store::{Op, OpError, Outcome, When};
 
@@ -234,7 +234,7 @@ pub(super) fn xsetid<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
         let parse = || {
             let stream: Option<&Stream> = super::collection::of_row(rows.first().and_then(Option::as_ref))?;
             let before = stream.ok_or(Answer::error("ERR no such key"))?.facts();
-            let mut facts = StreamFacts { last: id_of(arg(args, 2), 0)?, ..before };
+            let mut facts = StreamMetadata { last: id_of(arg(args, 2), 0)?, ..before };
             for place in (3..args.len()).step_by(2) {
                 let value = args.get(place + 1).ok_or(error_reply::SYNTAX)?;
                 match arg(args, place) {
@@ -252,7 +252,7 @@ pub(super) fn xsetid<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
         match parse() {
             Err(refusal) => Decision::Answered(refusal),
             Ok(facts) => {
-                Decision::Commit(vec![change(args, StreamStep::SetFacts(facts))], |_, _, outcomes| {
+                Decision::Commit(vec![change(args, StreamStep::SetMetadata(facts))], |_, _, outcomes| {
                     match outcomes.last() {
                         Some(Err(OpError::IdTooLow)) => Answer::error(
                             "ERR The ID specified in XSETID is smaller than the target stream top item",

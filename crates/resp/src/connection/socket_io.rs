@@ -276,7 +276,7 @@ mod tests {
             self.clock.advance(seconds * 1_000);
             tokio::time::advance(std::time::Duration::from_secs(seconds)).await;
             self.host.beat();
-            self.host.sweep();
+            self.host.check_clients();
             settle().await;
         }
 

@@ -46,7 +46,7 @@ pub enum Progress {
 /// Call [`advance`](Self::advance) with all bytes that are not yet consumed. After `Command`, use
 /// [`args`](Self::args) with the same slice, then go on behind `consumed`. After `Incomplete`, drop `consumed` bytes, reserve
 /// `hint` (never the announced length), read, and call again with the same bytes and the new ones behind them. After an
-/// error, answer it and close: the parser repeats the error for ever.
+/// error, answer it and close: the parser repeats the error forever.
 ///
 /// ```
 /// use mnemon_resp::protocol::{Parser, Progress, ProtocolError};

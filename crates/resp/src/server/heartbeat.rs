@@ -10,20 +10,20 @@ use crate::host::Host;
 /// How often the time is noted and memory weighed.
 const BEAT: Duration = Duration::from_millis(100);
 /// Clients are looked at once in so many beats.
-const SWEEP_EVERY: u32 = 10;
+const CHECK_CLIENTS_EVERY: u32 = 10;
 
-/// Beats for ever.
+/// Beats forever.
 pub(super) async fn beat(host: Arc<Host>) {
     let mut ticks = tokio::time::interval(BEAT);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut left = SWEEP_EVERY;
+    let mut left = CHECK_CLIENTS_EVERY;
     loop {
         ticks.tick().await;
         host.beat();
         left -= 1;
         if left == 0 {
-            left = SWEEP_EVERY;
-            host.sweep();
+            left = CHECK_CLIENTS_EVERY;
+            host.check_clients();
         }
     }
 }

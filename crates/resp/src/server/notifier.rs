@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::host::Host;
 use crate::wakeup_queue::KEPT_ROOM;
 
-/// Tells the clients of the thread with this number, for ever. Begins with those whom nobody has told yet.
+/// Tells the clients of the thread with this number, forever. Begins with those whom nobody has told yet.
 pub(super) async fn deliver(host: Arc<Host>, number: usize) {
     let thread = host.stats.thread(number);
     let commands = || thread.commands.load(Relaxed);

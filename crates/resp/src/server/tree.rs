@@ -10,7 +10,7 @@
 //! ```
 //!
 //! What must stay true: what a process needs to begin again stands here and outlives it: the listeners and the threads. A
-//! client that ends takes nobody along; clients outlive a door that fails.
+//! client that ends takes nobody along; clients outlive an acceptor that fails.
 
 use std::sync::Arc;
 use std::time::Duration;

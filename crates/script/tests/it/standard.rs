@@ -117,7 +117,7 @@ fn the_bounds_of_random_numbers_may_be_texts_and_fractions() {
     for bounds in ["ARGV[1]", "'9', '10'", "1.5, 1.9"] {
         let is_whole =
             format!("local n = math.random({bounds}) return tostring(n == 1 or n == 9 or n == 10)");
-        assert_eq!(text(&is_whole), "true", "{bounds}");
+        assert_eq!(crate::text(&is_whole), "true", "{bounds}");
     }
     assert!(raised("math.random({})").ends_with("(number expected)"));
 }

@@ -46,7 +46,7 @@ pub(super) fn put(
     Ok(Outcome::Put { stored: true, old: None })
 }
 
-/// Writes a row that shares a collection with whoever gave it.
+/// Writes a row that shares a collection with the caller that gave it.
 pub(super) fn put_collection(
     slot: &mut impl RowSlot,
     collection: &Arc<Collection>,

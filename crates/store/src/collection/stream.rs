@@ -136,7 +136,7 @@ pub struct Stream {
 
 /// What a stream knows beside its entries and groups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StreamFacts {
+pub struct StreamMetadata {
     /// The last name that an entry has had.
     pub last: StreamId,
     /// The highest name of an entry that was deleted.
@@ -167,12 +167,12 @@ impl Stream {
 
     /// What is known beside entries and groups.
     #[must_use]
-    pub fn facts(&self) -> StreamFacts {
-        StreamFacts { last: self.last, last_deleted: self.last_deleted, added: self.added }
+    pub fn facts(&self) -> StreamMetadata {
+        StreamMetadata { last: self.last, last_deleted: self.last_deleted, added: self.added }
     }
 
     /// Sets what is known beside entries and groups.
-    pub fn set_facts(&mut self, facts: StreamFacts) {
+    pub fn set_metadata(&mut self, facts: StreamMetadata) {
         (self.last, self.last_deleted, self.added) = (facts.last, facts.last_deleted, facts.added);
     }
 
@@ -301,7 +301,7 @@ mod tests {
         assert!(stream.remove(id(7, 7)) && !stream.remove(id(7, 7)) && stream.get(id(7, 7)).is_none());
         assert_eq!(stream.trim(StreamTrim::Before(id(100, 0))), 998);
         assert_eq!(stream.trim(StreamTrim::Length(10)), 1_990);
-        assert_eq!(stream.facts(), StreamFacts { last: id(299, 9), last_deleted: id(7, 7), added: 2_999 });
+        assert_eq!(stream.facts(), StreamMetadata { last: id(299, 9), last_deleted: id(7, 7), added: 2_999 });
         assert_eq!(stream.range(StreamId::MIN..=StreamId::MAX).next().unwrap().id(), id(299, 0));
     }
 

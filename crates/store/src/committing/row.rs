@@ -92,8 +92,8 @@ impl Store {
                 return Err(StoreError::Conflict { table: copy.id(), key: broken.key().map(Into::into) });
             }
             // A sealed copy is written only by who knows the version of its sealing.
-            if copy.is_sealed() && !checks.iter().any(|check| matches!(check, Check::Schema { .. })) {
-                return Err(StoreError::Sealed(copy.id()));
+            if copy.is_write_locked() && !checks.iter().any(|check| matches!(check, Check::Schema { .. })) {
+                return Err(StoreError::WriteLocked(copy.id()));
             }
             for check in checks {
                 check.check_epoch(copy)?;

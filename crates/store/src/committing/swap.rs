@@ -1,7 +1,7 @@
 //! Exchanging the rows of two tables, Redis's `SWAPDB`: one step of a commit, however many rows there are.
 //!
 //! What must stay true: rows move with their before-images and times to live, shard by shard, under the locks of all shards of
-//! both tables. They keep their versions, so whoever compares versions also asks when rows were exchanged last
+//! both tables. They keep their versions, so the caller that compares versions also asks when rows were exchanged last
 //! (`Check::Swapped`); and a snapshot of before finds the rows of a table where they are now.
 
 use std::collections::VecDeque;
@@ -74,7 +74,7 @@ impl Swaps {
         past.moves.push_back(moved);
         // Unless it is seen, no snapshot is open that could be older.
         past.shorten(|_| !is_seen);
-        // Last: whoever meets it finds the note.
+        // Last: the caller that meets it finds the note.
         self.last.store(moved.at.0, Ordering::SeqCst);
     }
 

@@ -56,14 +56,14 @@ pub(crate) struct Ahead {
 }
 
 /// The tree under some rows, as it was when their lock was held.
-pub(crate) struct Beneath {
+pub(crate) struct DiscLayer {
     tree: Option<Arc<dyn RowTree>>,
     holds: Holds,
     gaps: Arc<EmptyRanges>,
     turns: u64,
 }
 
-impl Beneath {
+impl DiscLayer {
     /// Reads what the tree has of a page.
     pub(crate) fn read(&self, span: Span<'_>, most: usize) -> Result<Ahead, DiscError> {
         let most = most.clamp(FEW_ROWS, PAGE_ROWS);
@@ -77,9 +77,9 @@ impl Beneath {
 type Merged<V> = (Vec<(Position, V)>, Option<Position>);
 
 impl DiscOnlyRows {
-    pub(crate) fn beneath(&self) -> Beneath {
+    pub(crate) fn disc_layer(&self) -> DiscLayer {
         let (tree, gaps) = (self.tree().cloned(), self.gaps.clone());
-        Beneath { tree, holds: self.holds(), gaps, turns: self.turns }
+        DiscLayer { tree, holds: self.holds(), gaps, turns: self.turns }
     }
 
     /// Visits a page of the span: about `most` rows, at most [`PAGE_ROWS`]. What was read ahead of the same span counts if the tree is

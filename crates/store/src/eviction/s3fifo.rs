@@ -12,7 +12,7 @@ use std::hash::Hash;
 
 /// The small queue's share of the rows, as a divisor.
 const SMALL_SHARE: usize = 10;
-/// Names kept beyond the rows that exist, before the dead ones are swept out.
+/// Names kept beyond the rows that exist, before the dead ones are dropped.
 const SLACK: usize = 64;
 
 /// What the policy learns of a name it considers.
@@ -123,8 +123,8 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
         }
     }
 
-    /// Sweeps out the names of rows that are gone, once they outnumber the `live` rows. Amortised O(1) a deletion.
-    pub(crate) fn sweep(&mut self, live: usize, exists: impl Fn(&T) -> bool) {
+    /// Drops the names of rows that are gone, once they outnumber the `live` rows. Amortised O(1) a deletion.
+    pub(crate) fn prune(&mut self, live: usize, exists: impl Fn(&T) -> bool) {
         if self.small.len() + self.main.len() <= 2 * live + SLACK {
             return;
         }
@@ -218,7 +218,7 @@ mod tests {
         let mut queues = S3Fifo::new();
         for name in 0..10_000u64 {
             queues.insert(name);
-            queues.sweep(0, |_| false);
+            queues.prune(0, |_| false);
         }
         assert!(queues.small.len() + queues.main.len() <= SLACK + 1);
     }

@@ -16,7 +16,7 @@ const CLOCK_LEN: usize = 8;
 /// Capacity of an entry's bytes from the start: enough for most, so that encoding seldom has to ask for more.
 const USUAL_LEN: usize = 160;
 
-/// What is noted, borrowed from whoever does it. Has the same form as [`Entry`].
+/// What is noted, borrowed from the caller that does it. Has the same form as [`Entry`].
 #[derive(Serialize)]
 pub(super) enum EntryRef<'e, 'a> {
     Commit { time_ms: u64, ops: Vec<OpRef<'e, 'a>> },

@@ -337,7 +337,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
         Some(Task::Block(reading, 0))
     }
 
-    /// Reads a block, unless another one of the table was bad; whoever ends its last one ends the table.
+    /// Reads a block, unless another one of the table was bad; the thread that ends its last one ends the table.
     fn block(&self, reading: &Reading, number: usize) -> Result<(), StoreError> {
         if !reading.is_damaged()
             && let Err(cause) = read(reading, number)

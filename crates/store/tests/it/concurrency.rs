@@ -214,7 +214,7 @@ fn race(kind: Kind, watched: bool, seed: &Seed) {
             })
             .collect();
         let ended = writers.into_iter().map(|writer| writer.join()).collect::<Vec<_>>();
-        // Also when a writer has failed, or the others would go on for ever.
+        // Also when a writer has failed, or the others would go on forever.
         done.store(true, Ordering::SeqCst);
         for thread in
             ended.into_iter().chain(readers.into_iter().map(|reader| reader.join())).chain([tender.join()])

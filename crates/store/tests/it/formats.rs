@@ -44,7 +44,7 @@ fn operations_keep_their_tags() {
     assert_tags::<ListStep<'_>>("0:Push 1:Pop 2:Set 3:Insert 4:Remove 5:Trim");
     assert_tags::<SetStep<'_>>("0:Add 1:Remove 2:Pop");
     assert_tags::<SortedSetStep<'_>>("0:Add 1:Increment 2:Remove 3:RemoveSpan 4:Pop");
-    assert_tags::<StreamStep<'_>>("0:Add 1:Delete 2:Trim 3:SetFacts 4:Group");
+    assert_tags::<StreamStep<'_>>("0:Add 1:Delete 2:Trim 3:SetMetadata 4:Group");
     assert_tags::<GroupStep<'_>>(
         "0:Create 1:SetLast 2:Destroy 3:AddConsumer 4:RemoveConsumer 5:Read 6:Acknowledge 7:Claim \
          8:ClaimAny",

@@ -154,7 +154,10 @@ impl Machine {
         let answer = self.triple.commit_one(&self.copy, self.now_ms, op);
         let answer = answer.ready().expect("local");
         if self.sealed && !op.is_read() {
-            assert!(matches!(answer, Err(StoreError::Sealed(TABLE))), "a sealed table answers {answer:?}");
+            assert!(
+                matches!(answer, Err(StoreError::WriteLocked(TABLE))),
+                "a sealed table answers {answer:?}"
+            );
             return;
         }
         let (clock, outcome) = answer.expect("the table is there");
@@ -171,7 +174,7 @@ impl Machine {
         let (checks, truths): (Vec<Check<'static>>, Vec<Result<(), Refusal>>) =
             checks.iter().map(|check| self.check(check)).unzip();
         let writes = ops.iter().any(|op| !op.is_read());
-        let barred = (self.sealed && writes && !knows_schema).then_some(Refusal::Sealed);
+        let barred = (self.sealed && writes && !knows_schema).then_some(Refusal::WriteLocked);
         let expected = truths.into_iter().find_map(Result::err).or(barred);
         let table_ops = ops.iter().map(|op| TableOp { table: TABLE, op: op.clone() });
         let commit = Commit { time_ms: self.now_ms, checks, ops: table_ops.collect(), with_before: false };
@@ -179,7 +182,7 @@ impl Machine {
         match (answer, expected) {
             (Err(StoreError::Conflict { .. }), Some(Refusal::Conflict))
             | (Err(StoreError::NoIndex { .. }), Some(Refusal::NoIndex))
-            | (Err(StoreError::Sealed(_)), Some(Refusal::Sealed)) => {}
+            | (Err(StoreError::WriteLocked(_)), Some(Refusal::WriteLocked)) => {}
             (Ok(applied), None) => {
                 if writes {
                     self.clock += 1;

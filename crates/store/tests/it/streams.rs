@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
-use mnemon_store::collection::{Claim, Stream, StreamFacts, StreamId, StreamTrim};
+use mnemon_store::collection::{Claim, Stream, StreamId, StreamMetadata, StreamTrim};
 use mnemon_store::op::{Entries, GroupStep, NewId, StreamStep};
 use mnemon_store::{OpError, When};
 
@@ -15,7 +15,7 @@ type Bytes = Vec<u8>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ModelStream {
     entries: BTreeMap<StreamId, Vec<Bytes>>,
-    facts: StreamFacts,
+    facts: StreamMetadata,
     groups: BTreeMap<Bytes, ModelGroup>,
 }
 
@@ -117,11 +117,11 @@ pub(crate) fn changed(step: &StreamStep<'_>, present: Option<ModelStream>, now_m
             0 => return Ok((None, Answer::Int(0))),
             count => Answer::Int(count as i64),
         },
-        StreamStep::SetFacts(_) if !is_there => return Err(OpError::Missing),
-        StreamStep::SetFacts(facts) if stream.entries.keys().any(|id| *id > facts.last) => {
+        StreamStep::SetMetadata(_) if !is_there => return Err(OpError::Missing),
+        StreamStep::SetMetadata(facts) if stream.entries.keys().any(|id| *id > facts.last) => {
             return Err(OpError::IdTooLow);
         }
-        StreamStep::SetFacts(facts) => {
+        StreamStep::SetMetadata(facts) => {
             stream.facts = *facts;
             Answer::Changed(true)
         }

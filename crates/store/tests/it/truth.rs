@@ -15,7 +15,7 @@ use crate::step::CheckStep;
 pub(crate) enum Refusal {
     Conflict,
     NoIndex,
-    Sealed,
+    WriteLocked,
 }
 
 impl Machine {

@@ -224,7 +224,7 @@ impl BulkLoad<'_> {
         }
     }
 
-    /// Gets the rows of this table, to which nobody writes from [`seal_replaced`](Self::seal_replaced) on.
+    /// Gets the rows of this table, to which nobody writes from [`lock_replaced`](Self::lock_replaced) on.
     pub(super) fn keep_out_of(&mut self, table: Arc<Table>) {
         if let Way::Reserved { old, .. } = &mut self.way {
             *old = Some((table, 0));
@@ -232,7 +232,7 @@ impl BulkLoad<'_> {
     }
 
     /// Keeps writers out of the table whose place this one takes.
-    pub(super) async fn seal_replaced(&mut self) -> Result<(), TableError> {
+    pub(super) async fn lock_replaced(&mut self) -> Result<(), TableError> {
         if let Way::Reserved { old: Some((old, sealed)), .. } = &mut self.way {
             *sealed = old.next_schema_version();
             self.catalog.set_version(old, *sealed, true).await?;
@@ -423,7 +423,7 @@ impl TableVersion {
     /// bring.
     #[must_use]
     pub fn is_write_locked(&self) -> bool {
-        self.copy().is_sealed()
+        self.copy().is_write_locked()
     }
 }
 

@@ -67,7 +67,7 @@ impl Catalog {
     }
 
     /// Cancels the changes of a table, and waits until they have ended. Gives whether one of them was taken back: then it
-    /// is as if it had never been asked for, in RAM and on disc, and whoever asked for it gets `Cancelled`. `false`: it was
+    /// is as if it had never been asked for, in RAM and on disc, and the caller that asked for it gets `Cancelled`. `false`: it was
     /// too late, and the change takes effect.
     ///
     /// # Errors

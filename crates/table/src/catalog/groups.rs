@@ -1,6 +1,6 @@
 //! The groups whose tables several nodes have: which of them orders a commit, and how this catalog follows their schemas.
 //!
-//! What must stay true: a table of a group is here what this node's copy of the group has applied, whoever has asked for it, on whichever
+//! What must stay true: a table of a group is here what this node's copy of the group has applied, no matter who has asked for it, on whichever
 //! node. So nobody but [`SchemaWatcher::table_changed`] puts such a table into the catalog or takes it out.
 
 use std::sync::atomic::Ordering;
@@ -258,7 +258,7 @@ impl TableVersion {
     /// more than the write lock that such a move begins with.
     #[must_use]
     pub fn may_have_moved(&self) -> bool {
-        self.copy().is_sealed()
+        self.copy().is_write_locked()
             && !self.is_read_only()
             && self.id().group().is_some_and(|group| group != MAIN)
     }

@@ -69,7 +69,7 @@ impl Catalog {
         }
         self.each_table(|table| {
             if table.copy().is_subscribed() && table.copy().is_open() {
-                table.sweep_subscribers();
+                table.prune_subscribers();
             }
         });
     }

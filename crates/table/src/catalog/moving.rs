@@ -62,7 +62,7 @@ impl Catalog {
         moved
     }
 
-    /// Notes that rows are about to move, so that whoever asks for the old number meanwhile is told.
+    /// Notes that rows are about to move, so that the caller that asks for the old number meanwhile is told.
     pub(super) fn expect_move(&self, old: &Arc<Table>) {
         self.moved.lock().push(Moved { clock: None, id: old.id(), table: old.clone() });
     }

@@ -218,7 +218,7 @@ impl Catalog {
             }
             reserved => {
                 let mut bulk_load = reserved?;
-                bulk_load.seal_replaced().await?;
+                bulk_load.lock_replaced().await?;
                 Ok(bulk_load)
             }
         }

@@ -167,7 +167,7 @@ impl Catalog {
         let now = old.schema().alter().placement(schema.placement().clone()).storage(schema.storage());
         let schema = now.version(old.next_schema_version()).build()?;
         let mut bulk_load = self.reserve_moved(changing, schema, place, old.newest_handle()).await?;
-        bulk_load.seal_replaced().await?;
+        bulk_load.lock_replaced().await?;
         copy_rows(old, &mut bulk_load, None, listed.job()).await?;
         bulk_load.complete(listed.job()).await?;
         if id.group() == Some(MAIN) {

@@ -1,6 +1,6 @@
 //! Where a table is kept, changed while it is used: Mnesia's `change_table_copy_type`.
 //!
-//! The catalog knows no directory. Whoever owns it, the node, is the [`StorageController`] that the catalog asks.
+//! The catalog knows no directory. Its owner, the node, is the [`StorageController`] that the catalog asks.
 
 use std::sync::{Arc, Weak};
 

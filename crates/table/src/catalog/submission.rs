@@ -25,7 +25,7 @@ impl Concerned {
     /// The store's refusal as this crate's.
     fn explain(&self, error: StoreError) -> TableError {
         let (StoreError::Loading(id)
-        | StoreError::Sealed(id)
+        | StoreError::WriteLocked(id)
         | StoreError::NoTable(id)
         | StoreError::CrossGroup(id)
         | StoreError::Eventual(id)
@@ -139,7 +139,7 @@ impl Catalog {
             return TableError::Transforming(name);
         }
         let (StoreError::Loading(id)
-        | StoreError::Sealed(id)
+        | StoreError::WriteLocked(id)
         | StoreError::CrossGroup(id)
         | StoreError::Eventual(id)
         | StoreError::Unmergeable(id)

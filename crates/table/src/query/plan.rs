@@ -8,7 +8,7 @@ use crate::query::key_bounds::KeyBounds;
 use crate::query::span::Spans;
 use crate::query::{Condition, MAX_NESTING};
 
-/// Where records are to be looked for. It holds all that fulfil the condition and may hold others: whoever reads by
+/// Where records are to be looked for. It holds all that fulfil the condition and may hold others: the caller that reads by
 /// it checks each record again.
 ///
 /// Bounds are never inverted: a condition that nothing can fulfil has the plan `Keys` of no keys.

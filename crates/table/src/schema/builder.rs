@@ -134,7 +134,7 @@ impl SchemaBuilder {
         Self { default_placement: Some(placement), ..self }
     }
 
-    /// How long a row lives after it was written; `None`, the default, for ever.
+    /// How long a row lives after it was written; `None`, the default, forever.
     pub fn ttl_ms(mut self, ttl_ms: impl Into<Option<u64>>) -> Self {
         self.definition.ttl_ms = ttl_ms.into();
         self

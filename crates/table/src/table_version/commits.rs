@@ -165,13 +165,13 @@ impl TableVersion {
     /// The store's refusal in the words of this table.
     pub(crate) fn explain(&self, error: StoreError) -> TableError {
         match error {
-            StoreError::Sealed(_) | StoreError::NoTable(_) if self.is_dropped() => {
+            StoreError::WriteLocked(_) | StoreError::NoTable(_) if self.is_dropped() => {
                 TableError::NoTable(self.name())
             }
             // It was closed for writers after the operation had been allowed.
-            StoreError::Sealed(_) if self.is_read_only() => TableError::ReadOnly(self.name()),
+            StoreError::WriteLocked(_) if self.is_read_only() => TableError::ReadOnly(self.name()),
             // Its rows are rewritten, have just moved, or are about to.
-            StoreError::Sealed(_) | StoreError::NoTable(_) => TableError::Transforming(self.name()),
+            StoreError::WriteLocked(_) | StoreError::NoTable(_) => TableError::Transforming(self.name()),
             StoreError::Loading(_) | StoreError::Damaged { .. } => self.closed_error(),
             StoreError::CrossGroup(_) => TableError::CrossGroup(self.name()),
             StoreError::Eventual(_) => TableError::eventual(&self.name()),

@@ -65,7 +65,7 @@ impl TableVersion {
 
     #[cold]
     fn evict(&self, near: &[u8]) {
-        if !self.replica.sweeps() {
+        if !self.replica.deletes_expired() {
             return;
         }
         if !self.replica.answers_at_once() {
@@ -103,7 +103,7 @@ impl TableVersion {
     /// how many went, and with them those whose deletion the other copies have not confirmed yet. Reads do not wait for this, to them
     /// such rows are absent already.
     pub fn expire(&self, limit: usize) -> usize {
-        if !self.replica.sweeps() {
+        if !self.replica.deletes_expired() {
             return 0;
         }
         // Writes that have waited for a transaction leave this to others.

@@ -1,4 +1,4 @@
-//! Rows by the bytes of their keys, for front doors: a look at one, a look ahead at several, and whether a key that is absent
+//! Rows by the bytes of their keys, for front ends: a look at one, a look ahead at several, and whether a key that is absent
 //! was there in between.
 
 use mnemon_store::Row;

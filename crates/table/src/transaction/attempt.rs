@@ -40,13 +40,13 @@ pub(super) struct ScanRead {
 }
 
 /// The schema of a table that the run has used.
-pub(super) struct NotedSchema {
+pub(super) struct ReadSchema {
     pub(super) table: TableId,
     pub(super) version: u64,
     /// What stays when the table's rows move.
     lasting: TableId,
-    /// The version is that of a sealing: nobody but who has sealed the table may write by it.
-    is_sealed: bool,
+    /// The version is that of a write lock: nobody but who has sealed the table may write by it.
+    is_write_locked: bool,
 }
 
 /// Where an inner transaction began.
@@ -67,7 +67,7 @@ pub(crate) struct Attempt {
     pub(super) scanned: usize,
     /// When the first of the rows that were read expires.
     pub(super) first_expiry: Option<u64>,
-    pub(super) schemas: SmallVec<[NotedSchema; 2]>,
+    pub(super) schemas: SmallVec<[ReadSchema; 2]>,
     /// When the rows of numbered databases were last exchanged, which is noted as their schemas are.
     pub(super) swapped: Vec<(TableId, u64)>,
     /// Of a read-only transaction.
@@ -122,8 +122,8 @@ impl Attempt {
             }
             None => {
                 // After the version was read: see `Store::set_schema_version`.
-                let (is_sealed, lasting) = (table.copy().is_sealed(), table.lasting_id());
-                self.schemas.push(NotedSchema { table: table.id(), version, lasting, is_sealed });
+                let (is_write_locked, lasting) = (table.copy().is_write_locked(), table.lasting_id());
+                self.schemas.push(ReadSchema { table: table.id(), version, lasting, is_write_locked });
                 if table.is_database() {
                     self.swapped.push((table.id(), table.copy().swapped()));
                 }
@@ -232,8 +232,8 @@ impl Attempt {
     }
 
     /// Whether there are writes to a table that was sealed when it was first used.
-    pub(crate) fn writes_to_sealed(&self) -> bool {
-        let mut sealed = self.schemas.iter().filter(|noted| noted.is_sealed);
+    pub(crate) fn writes_to_locked(&self) -> bool {
+        let mut sealed = self.schemas.iter().filter(|noted| noted.is_write_locked);
         sealed.any(|noted| self.overlay.writes().any(|(entry, _)| entry.table == noted.table))
     }
 
@@ -246,7 +246,7 @@ impl Attempt {
     fn checks(&self) -> Vec<Check<'_>> {
         let entries = self.overlay.entries();
         let mut checks = Vec::with_capacity(self.schemas.len() + entries.len() + self.scans.len());
-        for NotedSchema { table, version, .. } in &self.schemas {
+        for ReadSchema { table, version, .. } in &self.schemas {
             checks.push(Check::Schema { table: *table, version: *version });
         }
         for (table, clock) in &self.swapped {

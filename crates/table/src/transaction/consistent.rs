@@ -13,7 +13,7 @@ use crate::catalog::NOT_IN_PARTITIONS;
 use crate::error::TableError;
 use crate::search::positioned;
 use crate::table_version::TableVersion;
-use crate::transaction::attempt::{Attempt, NotedSchema, ScanRead};
+use crate::transaction::attempt::{Attempt, ReadSchema, ScanRead};
 use crate::view::{Span, View, Walk};
 
 /// Rows that a transaction may read in scans: all of them are looked at again under locks when it commits.
@@ -31,7 +31,7 @@ impl AttemptView<'_> {
     /// Moves the run's clock to the present, if all that was read is still so.
     fn revalidate(&mut self) -> Result<(), TableError> {
         for place in 0..self.attempt.schemas.len() {
-            let NotedSchema { table, version, .. } = self.attempt.schemas[place];
+            let ReadSchema { table, version, .. } = self.attempt.schemas[place];
             // One whose rows have moved is not there any more.
             if !self.store.copy(table).is_ok_and(|copy| copy.schema_version() == version) {
                 return Err(self.attempt.lose(table, None));

@@ -120,7 +120,7 @@ impl Catalog {
                 };
             }
             Submitted::Committed(result) => result,
-            Submitted::Sealed => {
+            Submitted::WriteLocked => {
                 tokio::time::sleep(TRANSFORMATION_PAUSE).await;
                 return Ok(Ended::Lost);
             }
@@ -132,7 +132,7 @@ impl Catalog {
         };
         match result.await {
             Ok(_) => Ok(Ended::Done(answer)),
-            Err(StoreError::Sealed(_)) => {
+            Err(StoreError::WriteLocked(_)) => {
                 // A transformation ends; until then, or until the deadline, the transaction waits for it.
                 tokio::time::sleep(TRANSFORMATION_PAUSE).await;
                 Ok(Ended::Lost)
@@ -151,8 +151,8 @@ impl Catalog {
         if let Some(partition) = &attempt.partition {
             return partition.submit(&attempt.commit(self.store().now_ms())).map(Submitted::Elsewhere);
         }
-        if attempt.writes_to_sealed() {
-            return Ok(Submitted::Sealed);
+        if attempt.writes_to_locked() {
+            return Ok(Submitted::WriteLocked);
         }
         if self.retry_queues.are_any_closed() {
             let closed = retry.closed_to(attempt);
@@ -170,7 +170,7 @@ enum Submitted {
     /// The node that has its partition applies it.
     Elsewhere(Answering<Reply>),
     /// It writes to a table that takes no writes at present.
-    Sealed,
+    WriteLocked,
     /// It writes rows that others have closed.
     Closed(BTreeSet<Contested>),
 }

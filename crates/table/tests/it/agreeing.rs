@@ -35,7 +35,7 @@ fn now<T>(work: impl Future<Output = T>) -> T {
     }
 }
 
-/// Lets the table sweep itself, and all others agree, until nothing is left to be done.
+/// Lets the table delete expired rows, and all others agree, until nothing is left to be done.
 fn hash_scan(catalog: &Catalog, late: &Late) {
     while catalog.maintain() > 0 || late.proposed() > 0 {
         late.settle();
@@ -138,16 +138,16 @@ async fn expired_rows_are_deleted_once_and_counted_when_they_have_gone() {
 }
 
 #[tokio::test]
-async fn only_the_node_that_sweeps_deletes_what_has_expired_or_makes_room() {
+async fn only_the_node_in_charge_deletes_what_has_expired_or_makes_room() {
     let schema = shape(&["id", "count"]).ttl_ms(Some(50)).max_entries(BOUND);
     let (catalog, late, clock, table) = made(schema).await;
-    late.set_sweeps(false);
+    late.set_deletes_expired(false);
     for key in 0..150 {
         table.write(record(key).as_ref()).await.unwrap();
     }
     clock.advance(50);
     assert_eq!((catalog.maintain(), late.proposed(), table.size()), (0, 0, 150));
-    late.set_sweeps(true);
+    late.set_deletes_expired(true);
     hash_scan(&catalog, &late);
     assert_eq!(table.size(), 0);
 }

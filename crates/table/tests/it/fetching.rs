@@ -109,7 +109,7 @@ async fn who_comes_after_a_change_loads_anew() {
 }
 
 #[tokio::test]
-async fn a_load_is_kept_although_other_keys_change_and_the_expired_record_is_swept_away() {
+async fn a_load_is_kept_although_other_keys_change_and_the_expired_record_is_deleted() {
     for kind in [Kind::Set, Kind::OrderedSet] {
         let (catalog, table, clock) = pages(kind).await;
         table.write_with_ttl(page("expired").as_ref(), 10).await.unwrap();

@@ -24,7 +24,7 @@ async fn table(kind: Kind, ttl_ms: Option<u64>) -> (Arc<Catalog>, Arc<Triple>, A
     (catalog, triple, table, time)
 }
 
-/// The commit checked all rows of a set against those behind a key, so it was refused for ever.
+/// The commit checked all rows of a set against those behind a key, so it was refused forever.
 #[tokio::test]
 async fn a_transaction_that_steps_through_a_set_and_writes_is_committed_at_once() {
     for kind in [Kind::Set, Kind::Bag] {
@@ -145,7 +145,7 @@ async fn a_row_that_expires_before_the_commit_has_changed() {
     triple.assert_equal();
 }
 
-/// A counter that was made by counting lived for ever, whatever the table's time to live.
+/// A counter that was made by counting lived forever, whatever the table's time to live.
 #[tokio::test]
 async fn a_counter_expires_as_the_table_says() {
     let (_, triple, table, time) = table(Kind::Set, Some(10)).await;

@@ -109,7 +109,7 @@ fn queued_behind(catalog: &Catalog, table: &Table, writes: &[Record], read: &Rea
     };
     let ops = writes.iter().map(|record| put(table, record)).collect();
     let applied = catalog.submit_around(Vec::new(), ops).ready().unwrap().unwrap();
-    Some(match search.run_during(table, &applied.before.unwrap(), writes.len()) {
+    Some(match search.run_in_commit(table, &applied.before.unwrap(), writes.len()) {
         Ok(found) => Answer::Records(found.iter().map(|object| object.to_record().unwrap()).collect()),
         Err(refused) => Answer::Refused(refused),
     })

@@ -1,4 +1,4 @@
-//! Sums that never change although every part does: whoever reads all parts at one moment sees the sum.
+//! Sums that never change although every part does: the caller that reads all parts at one moment sees the sum.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -175,7 +175,7 @@ fn run(make: fn(StoreConfig) -> Triple, kind: Kind, seed: &Seed) {
             })
             .collect();
         let ended: Vec<_> = writers.into_iter().map(|writer| writer.join()).collect();
-        // Also when a writer has failed, or the others would go on for ever.
+        // Also when a writer has failed, or the others would go on forever.
         bank.done.store(true, Ordering::SeqCst);
         for writer in ended {
             writer.expect("see the panic above");

@@ -51,7 +51,7 @@ impl KeyBytes {
 
 impl Buffer {
     fn of(term: TermRef<'_>, keying: Keying) -> Self {
-        // Taken, not borrowed: whoever needs a key while this one is in use gets a buffer of its own.
+        // Taken, not borrowed: the caller that needs a key while this one is in use gets a buffer of its own.
         // At a thread's end the place may be gone.
         let mut bytes = SPARE.try_with(Cell::take).unwrap_or_default();
         bytes.clear();

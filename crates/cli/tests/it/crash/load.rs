@@ -72,7 +72,7 @@ impl Load {
         moves: &Arc<Moves>,
         rng: RandomSource,
     ) -> Self {
-        // Full is full: whoever counts needs no more of them.
+        // Full is full: the caller that counts needs no more of them.
         let (tell, acknowledged) = sync_channel(1 << 16);
         let write = |(writer, known): (usize, Known)| {
             let tell = tell.clone();

@@ -171,16 +171,16 @@ impl KeyWalk {
 }
 
 fn scan_after(scan: &Scan, table: &Table, overlay: &Overlay) -> Result<Answer, TableError> {
-    let swept = table.hash_scan(State::Present, scan.from, scan.count)?;
+    let scanned = table.hash_scan(State::Present, scan.from, scan.count)?;
     let (id, is_cleared) = (table.id(), overlay.is_cleared(table.id()));
     // A stored key stays on its page, whatever was written to it. New ones come with the first page: a scan that has begun need not meet them.
-    let stored = swept.rows.into_iter().filter(|_| !is_cleared).filter_map(|row| {
+    let stored = scanned.rows.into_iter().filter(|_| !is_cleared).filter_map(|row| {
         if overlay.hides(id, row.key()) { overlay.row(id, row.key()).flatten().cloned() } else { Some(row) }
     });
     let new = (scan.from == 0).then(|| overlay.written_rows(id)).into_iter().flatten();
     let new = new.filter(|row| is_cleared || table.get(row.key()).is_none()).cloned();
     let keys = stored.chain(new).filter(|row| scan.wants(row)).map(Answer::Key).collect();
-    let next = Reply::Bulk(swept.next.unwrap_or(0).to_string().into_bytes());
+    let next = Reply::Bulk(scanned.next.unwrap_or(0).to_string().into_bytes());
     Ok(Answer::All(vec![next.into(), Answer::All(keys)]))
 }
 
@@ -192,7 +192,7 @@ fn keys_after(pattern: &[u8], table: &Table, overlay: &Overlay, most: usize) -> 
         .filter(|key| is_wanted(key))
         .map(Reply::bulk)
         .collect();
-    table.sweep_each(State::Present, 0, &mut |row| {
+    table.scan_each(State::Present, 0, &mut |row| {
         if !overlay.hides(table.id(), row.key()) && is_wanted(row.key()) {
             keys.push(Reply::bulk(row.key()));
         }
@@ -202,16 +202,16 @@ fn keys_after(pattern: &[u8], table: &Table, overlay: &Overlay, most: usize) -> 
 }
 
 fn scan_page(scan: &Scan, table: &Table, state: State<'_>) -> Result<Answer, TableError> {
-    let swept = table.hash_scan(state, scan.from, scan.count)?;
-    let keys = swept.rows.into_iter().filter(|row| scan.wants(row)).map(Answer::Key).collect();
-    let next = Reply::Bulk(swept.next.unwrap_or(0).to_string().into_bytes());
+    let scanned = table.hash_scan(state, scan.from, scan.count)?;
+    let keys = scanned.rows.into_iter().filter(|row| scan.wants(row)).map(Answer::Key).collect();
+    let next = Reply::Bulk(scanned.next.unwrap_or(0).to_string().into_bytes());
     Ok(Answer::All(vec![next.into(), Answer::All(keys)]))
 }
 
 fn matching(pattern: &[u8], table: &Table, state: State<'_>) -> Result<Answer, TableError> {
     // Copied: the thread that writes the answer has other clients, and shall not wait for the memory of all rows.
     let mut keys = Vec::new();
-    table.sweep_each(state, 0, &mut |row| {
+    table.scan_each(state, 0, &mut |row| {
         if pattern == b"*" || glob::matches_exactly(pattern, row.key()) {
             keys.push(Reply::bulk(row.key()));
         }
@@ -223,9 +223,9 @@ fn matching(pattern: &[u8], table: &Table, state: State<'_>) -> Result<Answer, T
 /// One of the rows behind a random place, on a ring: the first row comes after the last. All rows of a small table have the
 /// same chance; of a big one, those in a region with wide gaps are drawn a little more often.
 fn any_key(random: u64, table: &Table, state: State<'_>) -> Result<Answer, TableError> {
-    let swept = table.hash_scan(state, random >> (u64::BITS - PLACE_BITS), DRAWN_FROM)?;
-    let mut rows = swept.rows;
-    if swept.next.is_none() {
+    let scanned = table.hash_scan(state, random >> (u64::BITS - PLACE_BITS), DRAWN_FROM)?;
+    let mut rows = scanned.rows;
+    if scanned.next.is_none() {
         let first = table.hash_scan(state, 0, DRAWN_FROM)?;
         if first.next.is_none() {
             rows = first.rows;

@@ -19,7 +19,7 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let now = Instant::now;
     let end = now() + PATIENCE;
     while !holds() {
-        assert!(now() < end, "in vain: {what}");
+        assert!(now() < end, "timed out: {what}");
         std::thread::yield_now();
     }
 }

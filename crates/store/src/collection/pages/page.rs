@@ -75,7 +75,7 @@ fn is_inline(field: &[u8], value: &[u8]) -> bool {
 }
 
 fn outside(field: &[u8], value: &[u8]) -> Outside {
-    let field_len = u32::try_from(field.len()).expect("front doors limit a field's length far below 4 GiB");
+    let field_len = u32::try_from(field.len()).expect("front ends limit a field's length far below 4 GiB");
     Outside::from_header_and_slice(field_len, &[field, value].concat())
 }
 

@@ -1,6 +1,6 @@
 //! Where a field stands among the others: bits that look random and are the same on every copy.
 //!
-//! The seeds are fixed, so whoever wants to can find fields whose first hash is the same. A trie that ran out of bits
+//! The seeds are fixed, so an attacker can find fields whose first hash is the same. A trie that ran out of bits
 //! there would degrade to a list; this one goes on with the bits of a hash for which nobody can.
 
 use std::cmp::Ordering;

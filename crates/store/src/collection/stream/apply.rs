@@ -57,12 +57,12 @@ pub(crate) fn change(slot: &mut impl RowSlot, step: &StreamStep<'_>) -> Result<O
             }
             number(change_elements(slot, |stream: &mut Stream| stream.trim(*trim)))
         }
-        StreamStep::SetFacts(facts) => {
+        StreamStep::SetMetadata(facts) => {
             let stream = stream.ok_or(OpError::Missing)?;
             if stream.nth(stream.len().wrapping_sub(1)).is_some_and(|entry| entry.id() > facts.last) {
                 return Err(OpError::IdTooLow);
             }
-            change_elements(slot, |stream: &mut Stream| stream.set_facts(*facts));
+            change_elements(slot, |stream: &mut Stream| stream.set_metadata(*facts));
             Outcome::Changed(true)
         }
         StreamStep::Group { name, step } => return change_group(slot, name, step, now_ms),

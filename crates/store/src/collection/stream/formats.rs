@@ -6,12 +6,12 @@ use std::sync::Arc;
 use mnemon_term::Term;
 use serde::{Deserialize, Serialize};
 
-use super::{Group, Pending, Stream, StreamEntry, StreamFacts, StreamId};
+use super::{Group, Pending, Stream, StreamEntry, StreamId, StreamMetadata};
 use crate::collection::formats::{Formats, binary, bytes_of_terms, tagged, untagged};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Image<'a> {
-    facts: StreamFacts,
+    facts: StreamMetadata,
     #[serde(borrow)]
     entries: Vec<(StreamId, Vec<&'a serde_bytes::Bytes>)>,
     groups: Vec<GroupImage>,
@@ -39,7 +39,7 @@ impl Formats for Stream {
             let fields: Vec<&[u8]> = fields.iter().map(|field| &***field).collect();
             stream.push(id, &fields);
         }
-        stream.set_facts(image.facts);
+        stream.set_metadata(image.facts);
         image.groups.iter().for_each(|group| stream.put_group(&group.name, group.group()));
         stream
     }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Claim, StreamFacts, StreamId, StreamTrim};
+use super::{Claim, StreamId, StreamMetadata, StreamTrim};
 use crate::encoding;
 use crate::op::{Bytes, When, own, own_all};
 
@@ -38,7 +38,7 @@ pub enum StreamStep<'a> {
     /// Deletes old entries. Outcome: `Int`, how many.
     Trim(StreamTrim),
     /// Sets what the stream knows beside its entries. Outcome: `Changed`.
-    SetFacts(StreamFacts),
+    SetMetadata(StreamMetadata),
     /// Changes a group. Outcome: that of the step.
     Group {
         /// Its name.
@@ -128,7 +128,7 @@ impl StreamStep<'_> {
             }
             Self::Delete(ids) => StreamStep::Delete(ids),
             Self::Trim(trim) => StreamStep::Trim(trim),
-            Self::SetFacts(facts) => StreamStep::SetFacts(facts),
+            Self::SetMetadata(facts) => StreamStep::SetMetadata(facts),
             Self::Group { name, step } => StreamStep::Group { name: own(name), step: step.into_owned() },
         }
     }

@@ -97,7 +97,7 @@ fn the_other_tables_serve_and_the_damaged_one_names_its_file() {
         assert!(disc.names().contains(&file), "round {round}: what is left of the table stays");
         node.workers.close().unwrap();
     }
-    // Whoever mends the file finds all of it: nothing of the log is missing, or there twice.
+    // The caller that mends the file finds all of it: nothing of the log is missing, or there twice.
     flip(&disc);
     let node = start(&disc).unwrap();
     assert_eq!(TABLES.map(|table| node.rows(table)).to_vec(), rows);

@@ -14,7 +14,7 @@ const IN_RAM_AGAIN: &[u8] = b"in ram again";
 /// Rows that each life of the table adds.
 const ROWS: u32 = 4;
 
-/// How far the script came, as whoever ran it knows.
+/// How far the script came, as the caller that ran it knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Known {
     #[default]

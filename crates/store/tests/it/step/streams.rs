@@ -1,6 +1,6 @@
 //! Changes of streams, most of which meet entries, groups and consumers that are there.
 
-use mnemon_store::collection::{Claim, StreamFacts, StreamId, StreamTrim};
+use mnemon_store::collection::{Claim, StreamId, StreamMetadata, StreamTrim};
 use mnemon_store::op::{Bytes, GroupStep, NewId, StreamStep};
 use mnemon_store::{Op, When};
 use proptest::collection::vec;
@@ -79,7 +79,7 @@ fn group_step() -> impl Strategy<Value = GroupStep<'static>> {
 
 /// A change of a stream under one of these keys.
 pub(super) fn change(key: impl Strategy<Value = Vec<u8>>) -> impl Strategy<Value = Op<'static>> {
-    let facts = (id(), id(), 0..50_u64).prop_map(|(last, last_deleted, added)| StreamFacts {
+    let facts = (id(), id(), 0..50_u64).prop_map(|(last, last_deleted, added)| StreamMetadata {
         last,
         last_deleted,
         added,
@@ -89,7 +89,7 @@ pub(super) fn change(key: impl Strategy<Value = Vec<u8>>) -> impl Strategy<Value
         9 => add(),
         2 => vec(id(), 1..6).prop_map(StreamStep::Delete),
         1 => trim().prop_map(StreamStep::Trim),
-        1 => facts.prop_map(StreamStep::SetFacts),
+        1 => facts.prop_map(StreamStep::SetMetadata),
         14 => (name, group_step()).prop_map(|(name, step)| StreamStep::Group { name, step }),
     ];
     (key, step).prop_map(|(key, step)| Op::ChangeStream { key: key.into(), step: Box::new(step) })
