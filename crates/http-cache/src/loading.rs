@@ -30,15 +30,18 @@ impl HttpCache {
     ) -> Result<Answer, FetchError> {
         let [mut pause, longest] = LOOK_EVERY;
         loop {
-            let claim = self.claim(&asked.key).await;
-            if claim == Claim::Alone {
+            let Some(claim) = self.claim(&asked.key).await else {
                 return Ok(self.ask_origin(asked, stale, until).await?.0);
-            }
+            };
+            // Also for a cache that is alone: a request may have ended between this caller's miss and now.
             if let Some(answer) = self.answer_of_another(asked, stale.as_ref()).await {
                 if claim == Claim::Own {
                     self.release(&asked.key, true).await;
                 }
                 return answer;
+            }
+            if claim == Claim::Alone {
+                return Ok(self.ask_origin(asked, stale, until).await?.0);
             }
             if claim == Claim::Own {
                 break;
@@ -65,16 +68,16 @@ impl HttpCache {
         Ok(answered?.0)
     }
 
-    /// Who asks. Without a store that can say it, everyone does.
-    async fn claim(&self, request: &str) -> Claim {
+    /// Who asks; `None`: the store fails, so everyone does.
+    async fn claim(&self, request: &str) -> Option<Claim> {
         match timeout(CLAIM_WITHIN, self.0.answer_index.store.claim(request, &self.0.name)).await {
-            Ok(Ok(claim)) => claim,
+            Ok(Ok(claim)) => Some(claim),
             Ok(Err(cause)) => {
                 // Behind the address stand the headers, with what is secret in them.
                 tracing::debug!(url = request.lines().next(), %cause, "other nodes may ask for the same");
-                Claim::Alone
+                None
             }
-            Err(_) => Claim::Alone,
+            Err(_) => None,
         }
     }
 
@@ -86,7 +89,7 @@ impl HttpCache {
         }
     }
 
-    /// What another cache has kept since this caller looked, if it has.
+    /// What another request has kept since this caller looked, if it has.
     async fn answer_of_another(
         &self,
         asked: &Asked,

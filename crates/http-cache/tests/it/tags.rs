@@ -1,5 +1,6 @@
 //! How long tags are known, and that nothing comes back that was dropped by one.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -16,10 +17,15 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 struct Noting {
     answers: Table<Kept>,
     written: Arc<Mutex<Vec<(String, Duration)>>>,
+    /// The next read is answered as if it had been made before the last write.
+    is_late: AtomicBool,
 }
 
 impl AnswerStore for Noting {
     fn read<'s>(&'s self, url: &'s str) -> StoreFuture<'s, Option<Kept>> {
+        if self.is_late.swap(false, Ordering::SeqCst) {
+            return Box::pin(async { Ok(None) });
+        }
         AnswerStore::read(&self.answers, url)
     }
 
@@ -38,11 +44,24 @@ impl AnswerStore for Noting {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_caller_that_missed_just_before_the_answer_was_kept_makes_no_second_request() {
+    let origin = Origin::start().await;
+    let node = Node::builder().start().await.unwrap();
+    let answers = node.open_or_create::<Kept>("answers").ram().await.unwrap();
+    let store = Arc::new(Noting { answers, written: Arc::default(), is_late: false.into() });
+    let cache = HttpCache::builder().over(store.clone()).unwrap();
+    cache.get(&origin.url("/fresh")).await.unwrap();
+    store.is_late.store(true, Ordering::SeqCst);
+    assert_eq!(cache.get(&origin.url("/fresh")).await.unwrap().body(), b"{}");
+    assert_eq!(origin.hits(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tags_take_room_for_days_and_not_for_a_year() {
     let origin = Origin::start().await;
     let node = Node::builder().start().await.unwrap();
     let (answers, written) = (node.open_or_create::<Kept>("answers").ram().await.unwrap(), Arc::default());
-    let store = Arc::new(Noting { answers, written: Arc::clone(&written) });
+    let store = Arc::new(Noting { answers, written: Arc::clone(&written), is_late: false.into() });
     let cache = HttpCache::builder().over(store).unwrap();
     for path in ["/news", "/weather"] {
         cache.get(&origin.url(path)).await.unwrap();
