@@ -434,6 +434,7 @@ mod tests {
             (&["--rsp", "127.0.0.1:1"][..], "'--rsp' found (there is --resp)"),
             (&["--port", "6379"], "'--port' found (there is --resp 127.0.0.1:PORT)"),
             (&["--requirepass", "x"], "(there is --password)"),
+            (&["--save", "60"], "(there is --backup-every"),
             (&["--resp"], "a value is required for '--resp <ADDR>'"),
             (&["--resp", "7070"], "HOST:PORT"),
             (&["--resp", "127.0.0.1:99999"], "invalid value '127.0.0.1:99999'"),

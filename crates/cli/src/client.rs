@@ -99,7 +99,9 @@ impl Server {
         if self.password.as_deref() == Some("") {
             let asked = rpassword::prompt_password(format!("Password of {}: ", self.user));
             self.password = Some(asked.map_err(|cause| {
-                CliError::Usage(format!("cannot ask for the password ({cause}); give it in MNEMON_PASSWORD"))
+                CliError::Usage(format!(
+                    "cannot ask for the password ({cause}); give it in MNEMON_PASSWORD, or as --password=TEXT"
+                ))
             })?);
         }
         Ok(())

@@ -21,6 +21,7 @@ use self::load::{fill, watch};
 use self::machine::{Machine, NodeAddress, PARTITIONED, State};
 use crate::error::CliError;
 use crate::output::{print, table};
+use crate::signals::Signals;
 
 const HELP: &str = "\
 stat                the nodes, and how many keys each has
@@ -66,8 +67,10 @@ pub(crate) struct Lab {
 pub(crate) fn run(lab: &Lab) -> Result<ExitCode, CliError> {
     let place = std::env::temp_dir().join(format!("mnemon-lab-{}", std::process::id()));
     let mut cluster = Cluster { machines: Vec::new(), keys: 0, copies: None, place, board: Arc::default() };
+    end_on_signal(cluster.board.clone(), cluster.place.clone())?;
     for _ in 0..lab.nodes {
         cluster.add()?;
+        cluster.tell();
     }
     cluster.share()?;
     cluster.tell();
@@ -82,6 +85,19 @@ pub(crate) fn run(lab: &Lab) -> Result<ExitCode, CliError> {
     // The console may be at work for somebody still.
     cluster.lock().end();
     ended.map(|()| ExitCode::SUCCESS)
+}
+
+/// Has SIGTERM and Ctrl-C end the nodes with the lab, also in the middle of a command.
+fn end_on_signal(board: Arc<Mutex<Board>>, place: PathBuf) -> io::Result<()> {
+    Signals::handle_aside(async move |mut signals| {
+        let (_, status) = signals.next().await;
+        let pids: Vec<String> =
+            board.lock().nodes.iter().filter_map(|node| Some(node.pid?.to_string())).collect();
+        // Some may have ended already.
+        drop(std::process::Command::new("kill").arg("-KILL").args(pids).output());
+        drop(std::fs::remove_dir_all(place));
+        std::process::exit(status)
+    })
 }
 
 /// Runs commands until there are no more.
@@ -186,6 +202,7 @@ impl Cluster {
             name: format!("n{}", machine.number),
             state: machine.state,
             http: machine.http_address(),
+            pid: machine.pid(),
         };
         self.board.lock().nodes = self.machines.iter().map(seen).collect();
     }
@@ -231,7 +248,7 @@ impl Cluster {
     fn numbers(&self, list: &str) -> Result<Vec<usize>, CliError> {
         let words = list.split([',', ' ']).filter(|word| !word.is_empty());
         let numbers: Vec<usize> = words
-            .map(|word| Ok(usize::try_from(number(word)?).unwrap_or(0)))
+            .map(|word| Ok(usize::try_from(number(word.strip_prefix('n').unwrap_or(word))?).unwrap_or(0)))
             .collect::<Result<_, CliError>>()?;
         match numbers.iter().find(|number| !(1..=self.machines.len()).contains(number)) {
             Some(unknown) => {

@@ -11,7 +11,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use crate::layers;
 
 /// Flags that users of Redis try first, and what does the same here.
-const REDIS_FLAGS: [(&str, &str); 9] = [
+const REDIS_FLAGS: [(&str, &str); 13] = [
     ("--port", "--resp 127.0.0.1:PORT"),
     ("--bind", "--resp HOST:PORT"),
     ("--dir", "--data DIR"),
@@ -20,6 +20,10 @@ const REDIS_FLAGS: [(&str, &str); 9] = [
     ("--maxclients", "--max-clients"),
     ("--appendonly", "--default-storage"),
     ("--appendfsync", "--default-durability"),
+    ("--save", "--backup-every SECONDS; each write is in the log anyway"),
+    ("--daemonize", "a unit for systemd instead"),
+    ("--loglevel", "--log"),
+    ("--timeout", "--client-timeout"),
     ("--replicaof", "--cluster and --join"),
 ];
 

@@ -172,7 +172,7 @@ impl HttpCache {
         let mut messages = timeout(ANSWER_WITHIN, channel.connect()).await.map_err(late)??;
         self.forget_all().await.map_err(|cause| cause.to_string())?;
         tell.send_replace(true);
-        tracing::info!(channel = channel.name, server = channel.shown, "what has changed is heard");
+        tracing::info!(channel = channel.name, server = channel.shown, "subscribed to invalidations");
         loop {
             match timeout(QUIET_FOR, messages.next()).await {
                 Ok(Some(message)) => {

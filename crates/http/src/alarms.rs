@@ -36,7 +36,7 @@ const KEPT: usize = 1_000;
 const FILE_MAX: usize = 2 * KEPT;
 /// How long a condition must be gone for its alarm to be cleared.
 const GONE_MS: u64 = 2_000;
-/// How long after its start a node leaves alarms that it had raised before: conditions of the cluster show only when it is in.
+/// How long after its start a node leaves alarms that it had raised before, unless it knows them to be over: some conditions take time to show.
 const SETTLE_MS: u64 = 20_000;
 
 /// The alarms that a node knows of.
@@ -102,7 +102,11 @@ impl AlarmLog {
     pub fn look(&self, node: &dyn MonitoredNode) {
         let conditions = self.conditions(node);
         let times = (node.catalog().now_ms(), node.catalog().monotonic_ms());
-        self.change(|state| state.look(node.name(), &conditions, times));
+        let nodes = node.nodes();
+        let is_whole = nodes.len() > 1
+            && nodes.iter().all(|node| node.state == "up")
+            && conditions.iter().all(|alarm| alarm.name != "cluster");
+        self.change(|state| state.look(node.name(), &conditions, is_whole, times));
     }
 
     /// What is wrong now with this node, and with others of its cluster as far as they have told.
@@ -235,7 +239,14 @@ impl State {
         lines
     }
 
-    fn look(&mut self, node: &str, conditions: &[Alarm], (now_ms, clock_ms): (u64, u64)) -> Vec<String> {
+    /// `is_whole`: the node is in its cluster and reaches all others.
+    fn look(
+        &mut self,
+        node: &str,
+        conditions: &[Alarm],
+        is_whole: bool,
+        (now_ms, clock_ms): (u64, u64),
+    ) -> Vec<String> {
         let began_ms = *self.began_ms.get_or_insert(clock_ms);
         let mut lines = Vec::new();
         for alarm in conditions {
@@ -256,18 +267,21 @@ impl State {
             seen.raised = Some(alarm.severity);
             lines.extend(self.raise(node, alarm, now_ms));
         }
-        self.seen.retain(|_, seen| clock_ms.saturating_sub(seen.last_ms) < GONE_MS);
-        if clock_ms.saturating_sub(began_ms) >= SETTLE_MS {
-            let seen = std::mem::take(&mut self.seen);
-            lines.extend(self.change_open(|record| {
-                let is_over = record.node == node && !seen.contains_key(&record.key());
-                if is_over {
-                    record.cleared_ms = Some(now_ms);
-                }
-                is_over
-            }));
-            self.seen = seen;
-        }
+        let gone = self.seen.extract_if(|_, seen| clock_ms.saturating_sub(seen.last_ms) >= GONE_MS);
+        let gone: Vec<Key> = gone.map(|(key, _)| key).collect();
+        let is_settled = clock_ms.saturating_sub(began_ms) >= SETTLE_MS;
+        let seen = std::mem::take(&mut self.seen);
+        lines.extend(self.change_open(|record| {
+            let key = record.key();
+            let is_of_nodes = ["node_down", "network_split", "cluster"].contains(&record.name.as_str());
+            let is_known = is_settled || gone.contains(&key) || is_whole && is_of_nodes;
+            let is_over = record.node == node && is_known && !seen.contains_key(&key);
+            if is_over {
+                record.cleared_ms = Some(now_ms);
+            }
+            is_over
+        }));
+        self.seen = seen;
         lines
     }
 

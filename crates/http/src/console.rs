@@ -24,7 +24,7 @@ use crate::route::{Shared, json, unknown_path};
 pub(crate) use plain::plain;
 
 /// Nothing from elsewhere runs or is loaded, whatever a page were to show.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
+pub const CONSOLE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
                       base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
 
 /// How a request has come.
@@ -54,7 +54,7 @@ fn page(kind: &'static str, text: impl Into<Body>) -> Response {
     let headers = [
         (CONTENT_TYPE, kind),
         (CACHE_CONTROL, "no-cache"),
-        (CONTENT_SECURITY_POLICY, POLICY),
+        (CONTENT_SECURITY_POLICY, CONSOLE_POLICY),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (REFERRER_POLICY, "no-referrer"),
     ];
@@ -86,12 +86,25 @@ const FILES: [(&str, &str, &str); 19] = [
     ("audit.js", SCRIPT, include_str!("console/audit.js")),
 ];
 
+const HTML: &str = "text/html; charset=utf-8";
+const INDEX: &str = include_str!("console/index.html");
+
+/// The content type and text of the console's page or one of its files, by the path that a browser asks for.
+#[must_use]
+pub fn console_file(path: &str) -> Option<(&'static str, &'static str)> {
+    if path == "/" {
+        return Some((HTML, INDEX));
+    }
+    let name = path.strip_prefix("/console/")?;
+    FILES.iter().find(|(known, ..)| *known == name).map(|(_, kind, text)| (*kind, *text))
+}
+
 /// `GET /`
 pub(crate) async fn index(State(shared): State<Shared>, Extension(via): Extension<Via>) -> Response {
     if let Err(refused) = via.check_console(shared.node.is_protected()) {
         return refused.into_response();
     }
-    page("text/html; charset=utf-8", include_str!("console/index.html"))
+    page(HTML, INDEX)
 }
 
 /// `GET /console/FILE`
@@ -103,8 +116,8 @@ pub(crate) async fn file(
     if let Err(refused) = via.check_console(shared.node.is_protected()) {
         return refused.into_response();
     }
-    match FILES.iter().find(|(known, ..)| *known == name) {
-        Some((_, kind, text)) => page(kind, *text),
+    match console_file(&format!("/console/{name}")) {
+        Some((kind, text)) => page(kind, text),
         None => unknown_path(),
     }
 }

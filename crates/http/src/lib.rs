@@ -69,6 +69,7 @@ mod upload;
 pub use access::Caller;
 pub use alarms::{AlarmLimit, AlarmLimits, AlarmLog, AlarmRecord};
 pub use audit::AuditLog;
+pub use console::{CONSOLE_POLICY, console_file};
 pub use error::HttpError;
 pub use fetch::{Fetched, Fetcher, Fetching, NotFetched};
 pub use history::{HISTORY_BYTES_MAX, History};

@@ -84,6 +84,11 @@ async fn look(
             let silent = status.members.iter().filter(|member| is_silent(member.number));
             let silent = silent.map(|member| member.name.clone()).collect();
             peers.tell_of_nodes(&status.members);
+            let is_stopped = |name: &str| {
+                let member = status.members.iter().find(|member| member.name == name);
+                member.and_then(|member| absent.get(&member.number)).is_some_and(|absence| !absence.is_silent)
+            };
+            splits.withdraw(is_stopped, &Moment::at(member));
             splits.note(silent, &Moment::at(member));
         }
         drop(peers);

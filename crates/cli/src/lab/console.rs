@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use mnemon_http::{CONSOLE_POLICY, console_file};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -35,6 +36,7 @@ pub(super) struct Seen {
     pub(super) name: String,
     pub(super) state: State,
     pub(super) http: Option<SocketAddr>,
+    pub(super) pid: Option<u32>,
 }
 
 /// Serves the console until the program ends; its address.
@@ -131,6 +133,10 @@ fn answer(client: TcpStream, board: &Mutex<Board>, cluster: &Weak<Mutex<Cluster>
         board.lock().nodes.iter().find(|node| node.state == State::Running).and_then(|node| node.http);
     let node = running.map(|http| TcpStream::connect_timeout(&http, WITHIN));
     let Some(Ok(node)) = node else {
+        // The page itself is needed to start one.
+        if let Some((kind, text)) = console_file(path) {
+            return send(&client, "200 OK", kind, text);
+        }
         let message = "no node of the lab runs; start one";
         return say(&client, "503 Service Unavailable", &json!({ "error": "NONODE", "message": message }));
     };
@@ -160,13 +166,16 @@ fn hand_on(
     answered.and(ended)
 }
 
-fn say(mut client: &TcpStream, status: &str, body: &Value) -> io::Result<()> {
-    let body = body.to_string();
+fn say(client: &TcpStream, status: &str, body: &Value) -> io::Result<()> {
+    send(client, status, "application/json", &body.to_string())
+}
+
+fn send(mut client: &TcpStream, status: &str, kind: &str, body: &str) -> io::Result<()> {
     let head = format!(
-        "HTTP/1.1 {status}\r\ncontent-type: application/json\r\ncache-control: no-store\r\ncontent-length: {}\r\nx-mnemon-lab: 1\r\nconnection: close\r\n\r\n",
+        "HTTP/1.1 {status}\r\ncontent-type: {kind}\r\ncontent-security-policy: {CONSOLE_POLICY}\r\ncache-control: no-store\r\ncontent-length: {}\r\nx-mnemon-lab: 1\r\nconnection: close\r\n\r\n",
         body.len()
     );
-    client.write_all((head + &body).as_bytes())
+    client.write_all((head + body).as_bytes())
 }
 
 /// `GET /api/v1/lab`, and `POST /api/v1/lab/nodes/NAME/kill`, `start` or `restart`.
@@ -188,8 +197,7 @@ fn lab(head: &Head, board: &Mutex<Board>, cluster: &Weak<Mutex<Cluster>>) -> (&'
     else {
         return refuse("404 Not Found", "NOPATH", "the lab lists its nodes, kills, starts and restarts them");
     };
-    let number = name.trim_start_matches('n');
-    let run = |verb: &str| cluster.lock().run(&format!("{verb} {number}"));
+    let run = |verb: &str| cluster.lock().run(&format!("{verb} {name}"));
     let done = if verb == "restart" { run("stop").and_then(|_| run("start")) } else { run(verb) };
     match done {
         Ok(_) => ("200 OK", json!({ "name": name })),

@@ -138,6 +138,10 @@ impl Machine {
         Err(CliError::Refused(format!("n{} has not started: {last}", self.number)))
     }
 
+    pub(super) fn pid(&self) -> Option<u32> {
+        self.process.as_ref().map(Child::id)
+    }
+
     fn process(&mut self) -> Result<&mut Child, CliError> {
         let (number, state) = (self.number, self.state);
         self.process

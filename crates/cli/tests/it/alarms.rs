@@ -96,10 +96,23 @@ fn a_user_of_the_lab_kills_a_node_sees_what_that_means_starts_it_and_finds_it_in
     lab.run("stop 1 2 3");
     wait_until(|| lab.states() == ["stopped"; 3]);
     assert_eq!(lab.ask("GET /api/v1/status").1["error"], "NONODE");
-    lab.run("start 1 2 3");
+    assert!(lab.ask("GET /").0 && lab.ask("GET /console/lab.js").0, "the page can be loaded to start them");
+    lab.run("start n1 n2 n3");
     wait_until(|| lab.states() == ["running"; 3]);
     let after = entry(&lab).expect("it outlives the nodes");
     assert_eq!((&after["raised_ms"], &after["text"]), (&before["raised_ms"], &before["text"]));
+}
+
+#[test]
+fn a_lab_that_is_terminated_ends_its_nodes() {
+    let mut lab = Lab::start();
+    let nodes = lab.ask("GET /api/v1/nodes").1["nodes"].as_array().cloned().expect("a list");
+    let pid = lab.child.id().to_string();
+    assert!(finished(std::process::Command::new("kill").arg(&pid)).status.success());
+    assert_eq!(lab.child.wait().expect("it ends").code(), Some(143));
+    for node in nodes {
+        wait_until(|| TcpStream::connect(node["address"].as_str().expect("an address")).is_err());
+    }
 }
 
 fn ctl(node: &Running, words: &[&str]) -> (Option<i32>, String) {

@@ -27,7 +27,7 @@ impl Node {
         for _ in 0..seconds {
             self.now_ms += SECOND;
             let times = (self.now_ms, self.now_ms);
-            self.log.change(|state| state.look(self.name, conditions, times));
+            self.log.change(|state| state.look(self.name, conditions, false, times));
         }
     }
 
@@ -96,6 +96,19 @@ fn an_alarm_that_goes_on_outlives_the_node_and_is_cleared_by_the_next_start() {
     let past = [("node_down n2".to_owned(), 2, Some(221))];
     assert_eq!(node.past(), past);
     assert_eq!(Node::open("n1", &directory, 0).past(), past);
+}
+
+#[test]
+fn a_node_that_has_just_started_clears_what_it_knows_to_be_over() {
+    let directory = place("just-started");
+    let mut node = Node::open("n1", &directory, 0);
+    node.pass(3, &[down()]);
+    node.pass(2, &[]);
+    assert_eq!(node.past(), [("node_down n2".to_owned(), 2, Some(5))]);
+    node.pass(3, &[down()]);
+    let node = Node::open("n1", &directory, 100 * SECOND);
+    node.log.change(|state| state.look("n1", &[], true, (101 * SECOND, 0)));
+    assert_eq!(node.past()[1].2, Some(101), "all nodes are up");
 }
 
 #[test]

@@ -31,8 +31,8 @@ function complain(text) {
 
 /** Asks who is logged in, and says so. */
 async function meet() {
-  Object.assign(session, await ask("session"));
-  lab();
+  // A lab answers also when none of its nodes does.
+  Object.assign(session, await ask("session").finally(() => void lab()));
   user.textContent = session.protected ? `${session.user} (${session.role})` : "";
   logout.hidden = !session.protected;
 }

@@ -8,6 +8,8 @@ use parking_lot::Mutex;
 
 /// Splits that are remembered, the latest ones.
 const KEPT: usize = 100;
+/// How long a killed process may seem silent before its port is closed.
+const DYING_MS: u64 = 2_000;
 
 struct Split {
     nodes: BTreeSet<String>,
@@ -76,6 +78,20 @@ impl Splits {
         }
     }
 
+    /// Forgets a split that has just begun if its nodes turn out to have stopped: a process that is being killed answers nothing for a moment.
+    pub(super) fn withdraw(&self, is_stopped: impl Fn(&str) -> bool, now: &Moment) {
+        let mut splits = self.0.lock();
+        let is_young = |split: &Split| {
+            split.lasted_ms.is_none() && now.monotonic_ms.saturating_sub(split.since_ms) < DYING_MS
+        };
+        if splits
+            .back()
+            .is_some_and(|split| is_young(split) && split.nodes.iter().all(|name| is_stopped(name)))
+        {
+            splits.pop_back();
+        }
+    }
+
     /// Those known, the latest last.
     pub(super) fn list(&self, now: &Moment) -> Vec<api::Split> {
         let show = |split: &Split| api::Split {
@@ -101,6 +117,17 @@ impl Split {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_that_was_silent_only_while_it_died_is_no_split() {
+        let at = |monotonic_ms| Moment { now_ms: 0, monotonic_ms, refused: 0 };
+        for (stopped_at_ms, kept) in [(200, 0), (DYING_MS, 1)] {
+            let splits = Splits::default();
+            splits.note(vec!["n2".to_owned()], &at(0));
+            splits.withdraw(|_| true, &at(stopped_at_ms));
+            assert_eq!(splits.list(&at(stopped_at_ms)).len(), kept);
+        }
+    }
 
     #[test]
     fn a_split_is_told_with_all_who_were_silent_and_what_was_refused() {
