@@ -124,9 +124,11 @@ impl Member {
         Ok(applied.is_ok())
     }
 
-    /// Lets the others know up to where entries were agreed on.
+    /// Lets the others know up to where entries were agreed on. By an empty append: a heartbeat tells a follower no more than it has acknowledged.
     pub(crate) fn announce_committed(&mut self) {
-        self.node.ping();
+        if self.is_leader() {
+            self.node.raft.bcast_append();
+        }
     }
 
     /// The last entry that was agreed on, as far as this member knows.
