@@ -352,10 +352,12 @@ impl Cluster {
     pub(crate) async fn hand_over(&self) {
         if *self.status.state.borrow() == State::In {
             self.status.controller.hand_on_only_copies().await;
+            self.status.controller.announce_stop().await;
         }
         for copy in self.status.copies.all() {
             hand_over(&copy).await;
         }
+        self.status.controller.finish_forwarded().await;
     }
 
     /// Ends the node's part. The members go on without it.

@@ -1,6 +1,7 @@
 //! Tables that some nodes of a cluster have: used from all, given to others, and there when their nodes go.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use redis::{Connection, Value};
 
@@ -334,4 +335,29 @@ fn a_leader_that_is_back_before_the_next_election_founds_no_second_table_in_ram(
         let found: Vec<String> = ask(&mut cluster.client(at), &["T.READ", "sessions", "1", "2"]).unwrap();
         assert_eq!(found.len(), 2, "n{}: {found:?}", at + 1);
     }
+}
+
+#[test]
+fn a_node_that_stops_in_order_fails_no_write_that_was_forwarded_to_it() {
+    let mut cluster = Cluster::found("stop_while_forwarding", &[]);
+    (0..3).for_each(|_| _ = cluster.join());
+    let create = ["T.CREATE", "hits", "ATTRS", "id:string,n:int", "COPIES", "n1,n2,n3"];
+    ask::<()>(&mut cluster.client(0), &create).unwrap();
+    wait_until(|| ask::<Value>(&mut cluster.client(3), &["T.READ", "hits", "a"]).is_ok());
+    let is_over = AtomicBool::new(false);
+    let counted: usize = std::thread::scope(|scope| {
+        let count = |mut client: Connection| {
+            let running = std::iter::repeat(()).take_while(|()| !is_over.load(Ordering::SeqCst));
+            running.map(|()| ask::<i64>(&mut client, &["T.COUNTER", "hits", "a", "n", "1"]).unwrap()).count()
+        };
+        let writers = [3; 4].map(|at| cluster.client(at)).map(|client| scope.spawn(move || count(client)));
+        let restarts = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+            cluster.stop(0);
+            cluster.restart(0);
+        }));
+        is_over.store(true, Ordering::SeqCst);
+        restarts.unwrap();
+        writers.into_iter().map(|writer| writer.join().unwrap()).sum()
+    });
+    assert_eq!(ask::<usize>(&mut cluster.client(3), &["T.COUNTER", "hits", "a", "n", "0"]).unwrap(), counted);
 }

@@ -13,6 +13,7 @@ use mnemon_resp::Host;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::client_ports::ClientPorts;
@@ -23,6 +24,7 @@ use super::eventual::EventualReplicas;
 use super::group_links::Numbers;
 use super::service::{decode, encode};
 use super::sightings::{SIGHTINGS, Seen, Sightings};
+use super::stopping::FORWARDED_MAX;
 
 /// The last byte of a message says what it is: one of a group, whose number stands before it, [`Published`], or one for processes.
 pub(super) const CONSENSUS: u8 = 1;
@@ -76,6 +78,8 @@ pub(crate) struct Peers {
     processes: OnceLock<Processes>,
     /// Nodes that are about to leave the cluster, by their own word.
     pub(super) leaving: Departures,
+    /// Each request that another node has forwarded holds a permit while it runs.
+    pub(super) forwarded: Semaphore,
     pub(super) stopping: Departures,
     pub(super) client_ports: ClientPorts,
     /// What others say of nodes with which this one has no connection.
@@ -104,6 +108,7 @@ impl Peers {
             clients: OnceLock::new(),
             processes: OnceLock::new(),
             leaving: Departures::default(),
+            forwarded: Semaphore::new(FORWARDED_MAX as usize),
             stopping: Departures::default(),
             client_ports: ClientPorts::default(),
             sightings: Sightings::default(),

@@ -42,7 +42,10 @@ impl ClusterTables {
     pub(super) fn reachable(&self, group: u32) -> Vec<NodeId> {
         let nodes = self.controller.nodes_of(group).unwrap_or_default();
         let others = nodes.into_iter().map(NodeId).filter(|node| *node != self.controller.peers.own());
-        others.filter(|node| self.controller.peers.can_reach(*node)).collect()
+        let mut nodes: Vec<NodeId> = others.filter(|node| self.controller.peers.can_reach(*node)).collect();
+        // A connection that ends under a request leaves its outcome unknown.
+        nodes.sort_by_key(|node| self.controller.peers.stopping.has(*node));
+        nodes
     }
 
     pub(super) fn refusal(&self, group: u32) -> String {

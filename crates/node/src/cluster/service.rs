@@ -236,7 +236,11 @@ impl Handler for Service {
                     place_table(&catalog, &table, &placement).await
                 }
                 Some(request @ (Request::Run(_) | Request::AskTable(_))) => {
-                    run_forwarded(&peers, &catalog, &request).await
+                    match peers.forwarded.try_acquire() {
+                        Ok(_running) => run_forwarded(&peers, &catalog, &request).await,
+                        // This node stops.
+                        Err(_) => Reply::NoCopy,
+                    }
                 }
                 Some(request) => match request.group().map(|group| copies.get(group)) {
                     Some(Some(copy)) => answer_of_group(&copies, &catalog, copy, request, &from).await,

@@ -1,12 +1,13 @@
-//! A node that stops in good order first hands on the partitions that would end with it: those in RAM that have one copy.
+//! What a node does that stops in good order, so that a rolling restart empties no cache and fails no request.
 //!
-//! So a rolling restart empties no cache. The node gets a share again when it is back.
+//! It hands on the partitions that would end with it, those in RAM with one copy, and gets a share again when it is back. It tells the other
+//! nodes to forward their requests elsewhere, and answers those that it has.
 
 use std::time::Duration;
 
 use mnemon_cluster::NodeId;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::eventual::EventualReplicas;
 use super::group_links::MAIN;
@@ -18,6 +19,10 @@ const ANNOUNCE_EVERY: Duration = Duration::from_millis(300);
 /// The node stops all the same when no partition has gone for so long, or no node has led the cluster.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(60);
 const LEADER_WITHIN_MS: u64 = 3_000;
+/// How long forwarded requests are waited for.
+const FORWARDED_WITHIN: Duration = Duration::from_secs(2);
+/// More forwarded requests than can be under way.
+pub(super) const FORWARDED_MAX: u32 = 1 << 28;
 
 impl GroupController {
     /// How many such partitions this node has or is getting; `None`: the cluster has none.
@@ -33,20 +38,35 @@ impl GroupController {
         (!all.is_empty()).then(|| here + self.peers.eventual.get().map_or(0, EventualReplicas::handing_over))
     }
 
+    /// Tells the nodes that can be reached that this one stops. Gives them.
+    pub(super) async fn announce_stop(&self) -> Vec<NodeId> {
+        let peers = &self.peers;
+        let others: Vec<NodeId> =
+            peers.members.all().into_values().filter(|node| peers.can_reach(*node)).collect();
+        peers.stopping.add(peers.own());
+        let announce = |node: NodeId| {
+            let links = peers.links().clone();
+            async move { drop(links.call(node, encode(&Request::Stopping), ANNOUNCE_EVERY).await) }
+        };
+        others.iter().copied().map(announce).collect::<JoinSet<()>>().join_all().await;
+        others
+    }
+
+    /// Waits for the requests that other nodes have forwarded to this one, and takes no more: they go to another copy.
+    pub(super) async fn finish_forwarded(&self) {
+        if let Ok(all) = timeout(FORWARDED_WITHIN, self.peers.forwarded.acquire_many(FORWARDED_MAX)).await {
+            self.peers.forwarded.close();
+            drop(all);
+        }
+    }
+
     /// Waits until other nodes have these partitions, or cannot take them.
     pub(super) async fn hand_on_only_copies(&self) {
         let Some((main, mut least)) = self.copies.get(MAIN).zip(self.only_copies()) else { return };
         tracing::info!(partitions = least, "other nodes get the partitions that only this one has in RAM");
         let (peers, mut moved_at) = (&self.peers, Instant::now());
         loop {
-            let others: Vec<NodeId> =
-                peers.members.all().into_values().filter(|node| peers.can_reach(*node)).collect();
-            peers.stopping.add(peers.own());
-            let announce = |node: NodeId| {
-                let links = peers.links().clone();
-                async move { drop(links.call(node, encode(&Request::Stopping), ANNOUNCE_EVERY).await) }
-            };
-            others.iter().copied().map(announce).collect::<JoinSet<()>>().join_all().await;
+            let others = self.announce_stop().await;
             // A step towards this node may have been under way.
             sleep(ANNOUNCE_EVERY).await;
             let Some(left @ 1..) = self.only_copies() else { return };
