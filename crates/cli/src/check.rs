@@ -41,12 +41,10 @@ pub(crate) fn run(check: &Check) -> Result<ExitCode, CliError> {
             let tight = placement.groups.iter().filter(|group| group.spare().unwrap_or(0) == 0);
             let tight: String = tight.map(without_spare).collect();
             if !tight.is_empty() {
-                let start = if is_safe {
-                    "the cluster goes on without any one node, but not all tables do: "
-                } else {
-                    ""
-                };
-                text = format!("{start}{text}{tight}");
+                if is_safe {
+                    text = "the cluster goes on without any one node, but not all tables do:\n".to_owned();
+                }
+                text += &tight;
                 is_safe = false;
             } else if let Some(group) = placement.groups.iter().min_by_key(|group| group.spare()) {
                 let (spare, nodes) = (group.spare().unwrap_or(0), group.nodes.join(", "));

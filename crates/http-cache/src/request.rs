@@ -71,7 +71,13 @@ impl Asked {
 /// `BadUrl`.
 pub(crate) fn parse(url: &str) -> Result<Url, FetchError> {
     let bad = |cause: String| FetchError::BadUrl { url: url.to_owned(), cause };
-    let mut parsed = Url::parse(url).map_err(|cause| bad(cause.to_string()))?;
+    let mut parsed = Url::parse(url).map_err(|cause| {
+        bad(if url.contains("://") {
+            cause.to_string()
+        } else {
+            "begin it with http:// or https://".to_owned()
+        })
+    })?;
     if !matches!(parsed.scheme(), "http" | "https") {
         return Err(bad("only http and https are fetched".to_owned()));
     }

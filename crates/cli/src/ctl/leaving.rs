@@ -41,11 +41,16 @@ pub(super) fn run(if_scaled_down: bool, Options { output, target }: &Options) ->
 
 /// Has a node leave, however long its tables take to the other nodes.
 fn leave(target: &Target) -> Result<LetGo, CliError> {
+    let mut told = String::new();
     loop {
         let said = target.post("/api/v1/leave", b"{}")?;
-        let refused = serde_json::from_str::<Failure>(&said.text);
-        if !refused.is_ok_and(|refused| refused.error == "MOVING") {
+        let Some(moving) =
+            serde_json::from_str::<Failure>(&said.text).ok().filter(|refused| refused.error == "MOVING")
+        else {
             return target.understand(&said);
+        };
+        if std::mem::replace(&mut told, moving.message) != told {
+            crate::output::note(told.trim_end_matches("; ask again"));
         }
     }
 }

@@ -27,6 +27,8 @@ use crate::disc::random_uuid;
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// How often that is looked at again when nothing is known to have changed.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
+/// Every new group waits for its nodes for a moment, which is no cause for a warning.
+const WARN_AFTER: Duration = Duration::from_secs(3);
 /// For how long nobody has led a group when its member asks whether it is still one.
 const SILENCE_MS: u64 = 3_000;
 /// How long a node that starts waits for the groups that it has copies of.
@@ -71,15 +73,20 @@ impl GroupController {
     }
 
     async fn keep_group(self, main: Arc<RaftReplica>, group: u32) {
-        let (mut groups, mut told) = (main.groups(), String::new());
+        let (mut groups, mut told, mut failing_since) = (main.groups(), String::new(), None);
         loop {
             let placed = groups.borrow_and_update().get(&group).cloned();
             let copy = self.copies.get(group).map(|copy| copy.member);
             // What changes from here on is not missed.
             let status = copy.as_ref().map(|copy| copy.status());
-            if let Some(placed) = &placed
-                && let Err(cause) = self.tend(&main, group, placed).await
+            let failure = match &placed {
+                Some(placed) => self.tend(&main, group, placed).await.err(),
+                None => None,
+            };
+            failing_since = failure.as_ref().map(|_| failing_since.unwrap_or_else(Instant::now));
+            if let Some(cause) = failure
                 && cause != told
+                && failing_since.is_some_and(|since| since.elapsed() >= WARN_AFTER)
             {
                 tracing::warn!(group, cause, "a group of tables is not yet on the nodes that are to have it");
                 told = cause;

@@ -54,10 +54,9 @@ impl GroupController {
 
     /// Waits for the requests that other nodes have forwarded to this one, and takes no more: they go to another copy.
     pub(super) async fn finish_forwarded(&self) {
-        if let Ok(all) = timeout(FORWARDED_WITHIN, self.peers.forwarded.acquire_many(FORWARDED_MAX)).await {
-            self.peers.forwarded.close();
-            drop(all);
-        }
+        let all = timeout(FORWARDED_WITHIN, self.peers.forwarded.acquire_many(FORWARDED_MAX)).await;
+        self.peers.forwarded.close();
+        drop(all);
     }
 
     /// Waits until other nodes have these partitions, or cannot take them.

@@ -214,7 +214,7 @@ pub(super) fn copy(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture
 /// `T.PLACE table COPIES all|N|node,...`, `T.PLACE database CONSISTENCY eventual`
 pub(super) fn place(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let name = text(args, 1);
-    if is("PARTITIONS", arg(args, 2)) {
+    if args.skip(2).iter().step_by(2).any(|option| is("PARTITIONS", option)) {
         return divide(context, name, args.skip(2));
     }
     if is("CONSISTENCY", arg(args, 2)) && is("EVENTUAL", arg(args, 3)) && args.len() == 4 {

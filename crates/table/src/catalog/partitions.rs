@@ -23,8 +23,8 @@ use crate::schema::{AttributeType, Consistency, PARTITION, Placement, Schema, Sc
 use crate::table::Table;
 
 /// What a partitioned table answers to all that cannot be done with it.
-pub(crate) const NOT_IN_PARTITIONS: &str = "it is partitioned; transactions of programs, snapshots, subscriptions, fetch, `dirty_` operations and changes of its \
-                                            schema, storage or copies need a table that is not";
+pub(crate) const NOT_IN_PARTITIONS: &str = "it is partitioned; snapshots, searches in transactions, fetch, `dirty_` operations and changes of its \
+                                            schema, storage or copies need a table that is not. T.PLACE NAME COPIES N makes it whole";
 
 /// Slots that keys are divided into, as in Redis Cluster.
 pub const SLOTS: u16 = 16_384;
@@ -275,7 +275,10 @@ impl Catalog {
             return Err(bad(format!("1 copy or more, and the cluster has {has} nodes: {nodes}")));
         }
         let first = self.free_numbers(database, count).ok_or_else(|| {
-            bad(format!("1 partition or more, and all databases together can have {PARTITIONS_MAX}"))
+            let used: usize = self.partitioned.load().values().map(|of| of.names.len()).sum();
+            bad(format!(
+                "1 partition or more, and all databases together can have {PARTITIONS_MAX}; {used} are in use"
+            ))
         })?;
         let own = self.database(database).clone();
         if own.is_shared() {
