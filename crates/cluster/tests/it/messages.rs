@@ -163,8 +163,9 @@ async fn ten_nodes_of_one_process_talk_to_each_other_and_leave_nothing_behind() 
         got.sort_by_key(|(from, _)| *from);
         let numbers = (0..EACH).map(|message| message.to_be_bytes().to_vec()).cycle();
         assert!(got.into_iter().map(|(_, message)| message).eq(numbers.take(9 * EACH as usize)));
-        assert_eq!(node.links.connected().len(), 9);
     }
+    // Only now has each one's last message arrived, and so each has dialled all.
+    assert!(nodes.iter().all(|node| node.links.connected().len() == 9));
     drop(nodes);
     let tasks = tokio::runtime::Handle::current().metrics();
     let until = tokio::time::Instant::now() + SOON;
