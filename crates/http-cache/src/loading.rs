@@ -9,7 +9,7 @@ use crate::answer::{Answer, Source};
 use crate::answer_index::Fresh;
 use crate::cache::{HttpCache, Stale};
 use crate::error::FetchError;
-use crate::freshness::{LONGEST_FRESH, name_unchanged, renewed, stale_head, time_at};
+use crate::freshness::{LONGEST_FRESH, is_fresh, name_unchanged, renewed, stale_head, time_at};
 use crate::origin::Deadline;
 use crate::request::Asked;
 use crate::store::{CLAIM_TIME, Claim};
@@ -34,7 +34,7 @@ impl HttpCache {
                 return Ok(self.ask_origin(asked, stale, until).await?.0);
             };
             // Also for a cache that is alone: a request may have ended between this caller's miss and now.
-            if let Some(answer) = self.answer_of_another(asked, stale.as_ref()).await {
+            if let Some(answer) = self.answer_of_another(asked, stale.as_ref(), pause > LOOK_EVERY[0]).await {
                 if claim == Claim::Own {
                     self.release(&asked.key, true).await;
                 }
@@ -94,6 +94,7 @@ impl HttpCache {
         &self,
         asked: &Asked,
         stale: Option<&Stale>,
+        has_waited: bool,
     ) -> Option<Result<Answer, FetchError>> {
         let headers = asked.request.headers();
         let found = self.0.answer_index.find(asked.url.as_str(), headers).await.ok()??;
@@ -106,6 +107,10 @@ impl HttpCache {
             return (self.stale_for(&found) == Duration::ZERO).then_some(Err(failed));
         };
         let now_ms = self.0.time.now_ms();
+        // Else it may be an old answer that this caller could not read before.
+        if stale.is_none() && !has_waited && !is_fresh(&found, headers, now_ms) {
+            return None;
+        }
         // Not everything may be given to others than those who asked for it.
         stale_head(&policy, &asked.request, time_at(now_ms))?;
         Some(Ok(Answer::kept(found, policies, headers, Source::Cache, now_ms)))

@@ -38,6 +38,8 @@ const FILE_MAX: usize = 2 * KEPT;
 const GONE_MS: u64 = 2_000;
 /// How long after its start a node leaves alarms that it had raised before, unless it knows them to be over: some conditions take time to show.
 const SETTLE_MS: u64 = 20_000;
+/// How long a node that has just started may take to miss another one.
+const WHOLE_MS: u64 = 4_000;
 
 /// The alarms that a node knows of.
 #[derive(Default)]
@@ -57,6 +59,8 @@ struct State {
     seen: HashMap<Key, Seen>,
     /// When the node was first looked at, by its monotonic clock.
     began_ms: Option<u64>,
+    /// Since when it is in its cluster and misses no node.
+    whole_since_ms: Option<u64>,
     /// How often this node has changed a record.
     changes: u64,
 }
@@ -270,6 +274,9 @@ impl State {
         let gone = self.seen.extract_if(|_, seen| clock_ms.saturating_sub(seen.last_ms) >= GONE_MS);
         let gone: Vec<Key> = gone.map(|(key, _)| key).collect();
         let is_settled = clock_ms.saturating_sub(began_ms) >= SETTLE_MS;
+        self.whole_since_ms = is_whole.then(|| self.whole_since_ms.unwrap_or(clock_ms));
+        let is_whole =
+            self.whole_since_ms.is_some_and(|since_ms| clock_ms.saturating_sub(since_ms) >= WHOLE_MS);
         let seen = std::mem::take(&mut self.seen);
         lines.extend(self.change_open(|record| {
             let key = record.key();

@@ -145,7 +145,8 @@ fn risks(nodes: &[NodeToRestart], groups: &[Group], lag: u64, name: &str) -> Vec
             "without {name}, {left} of {voting} voting nodes are left, and {need} are needed: tables of several nodes cannot be used until it is back"
         ));
     }
-    let only = groups.iter().filter(|group| group.up.iter().any(|up| up == name) && group.spare() == Some(0));
+    let only =
+        groups.iter().filter(|group| group.up.iter().any(|up| up == name) && group.spare().unwrap_or(0) == 0);
     let tables: Vec<&str> = only.flat_map(|group| &group.tables).map(String::as_str).collect();
     if !tables.is_empty() {
         let more = tables.len().saturating_sub(NAMED);

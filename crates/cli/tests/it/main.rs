@@ -45,6 +45,8 @@ mod redis_cluster;
 mod redis_import;
 mod reference;
 mod repair;
+#[cfg(target_os = "linux")]
+mod scale;
 mod secure;
 mod serve;
 mod settings;

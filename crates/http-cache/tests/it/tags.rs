@@ -54,6 +54,10 @@ async fn a_caller_that_missed_just_before_the_answer_was_kept_makes_no_second_re
     store.is_late.store(true, Ordering::SeqCst);
     assert_eq!(cache.get(&origin.url("/fresh")).await.unwrap().body(), b"{}");
     assert_eq!(origin.hits(), 1);
+
+    cache.get(&origin.url("/tagged")).await.unwrap();
+    store.is_late.store(true, Ordering::SeqCst);
+    assert_eq!(cache.get(&origin.url("/tagged")).await.unwrap().source(), Source::Origin, "it is not fresh");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -107,8 +107,10 @@ fn a_node_that_has_just_started_clears_what_it_knows_to_be_over() {
     assert_eq!(node.past(), [("node_down n2".to_owned(), 2, Some(5))]);
     node.pass(3, &[down()]);
     let node = Node::open("n1", &directory, 100 * SECOND);
-    node.log.change(|state| state.look("n1", &[], true, (101 * SECOND, 0)));
-    assert_eq!(node.past()[1].2, Some(101), "all nodes are up");
+    for second in 101..110 {
+        node.log.change(|state| state.look("n1", &[], true, (second * SECOND, second * SECOND)));
+    }
+    assert_eq!(node.past()[1].2, Some(105), "all nodes are up");
 }
 
 #[test]

@@ -7,6 +7,7 @@ use mnemon_cluster::NodeId;
 use mnemon_http::api;
 use mnemon_replica::{Member, RaftReplica, VOTERS_MAX};
 use mnemon_table::Catalog;
+use mnemon_table::schema::Consistency;
 use tokio::sync::watch;
 
 use super::State;
@@ -96,7 +97,7 @@ impl ClusterStatus {
         let placed = member.map(|member| member.groups().borrow().clone()).unwrap_or_default();
         let strong = placed.into_iter().map(|(group, placed)| {
             let nodes = self.copies.names_of(&placed.nodes);
-            (needed_of(nodes.len()), nodes, self.catalog.tables_of_group(group))
+            (Consistency::Strong, nodes, self.catalog.tables_of_group(group))
         });
         // Each eventual partition is a group; those on the same nodes are shown together.
         let mut eventual = BTreeMap::<Vec<String>, Vec<String>>::new();
@@ -109,14 +110,13 @@ impl ClusterStatus {
         }
         let is_up =
             |name: &&String| self.copies.node_named(name).is_some_and(|node| self.peers.can_reach(node));
-        let show = |(needed, nodes, tables): (usize, Vec<String>, Vec<String>)| api::Group {
-            moving: tables.iter().filter_map(moving).collect(),
-            tables,
-            up: nodes.iter().filter(is_up).cloned().collect(),
-            needed,
-            nodes,
+        let show = |(consistency, nodes, tables): (Consistency, Vec<String>, Vec<String>)| {
+            let up: Vec<String> = nodes.iter().filter(is_up).cloned().collect();
+            let needed =
+                if consistency == Consistency::Strong { needed_of(nodes.len(), up.len()) } else { 1 };
+            api::Group { moving: tables.iter().filter_map(moving).collect(), tables, up, needed, nodes }
         };
-        let eventual = eventual.into_iter().map(|(nodes, tables)| (1, nodes, tables));
+        let eventual = eventual.into_iter().map(|(nodes, tables)| (Consistency::Eventual, nodes, tables));
         strong.chain(eventual).map(show).filter(|group| !group.tables.is_empty()).collect()
     }
 
@@ -150,6 +150,9 @@ impl ClusterStatus {
 }
 
 /// How many of the nodes of a strong group must be up. Of two, the group of all nodes lets either go on; of more, a majority of the voters has to be left.
-fn needed_of(copies: usize) -> usize {
-    if copies <= 2 { 1 } else { copies - (copies.min(VOTERS_MAX) - 1) / 2 }
+fn needed_of(copies: usize, up: usize) -> usize {
+    let voters = copies.min(VOTERS_MAX);
+    let (majority, learners) = (voters / 2 + 1, copies - voters);
+    // Those that are down may be learners or voters: as long as a majority may be up, the tables count as usable with no node to spare.
+    if copies <= 2 { 1 } else { up.clamp(majority, majority + learners) }
 }

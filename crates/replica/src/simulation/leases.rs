@@ -33,14 +33,14 @@ impl Storm {
             for at in ticking {
                 self.nodes[*at].running.as_mut().unwrap().tick();
             }
-            loop {
+            // An answer may wait for a sync, which comes with the next round.
+            let mut quiet_rounds = 0;
+            while quiet_rounds < 3 {
                 self.nodes.iter_mut().filter_map(|node| node.running.as_mut()).for_each(super::Running::sync);
                 self.work();
                 let next = self.frames.lock().iter().position(|(from, to, _)| reaches(*from, *to));
-                match next {
-                    Some(place) => self.deliver(place),
-                    None => break,
-                }
+                quiet_rounds = if next.is_some() { 0 } else { quiet_rounds + 1 };
+                next.into_iter().for_each(|place| self.deliver(place));
             }
         }
     }
