@@ -16,7 +16,7 @@ use crate::rows::{HashedKey, Rows};
 /// Keys that are fetched at once, at most: few enough that the first are still there when they are used.
 pub(crate) const KEYS_MAX: usize = 32;
 /// The rows of a smaller table are likely to be in a cache anyway.
-const ROWS_MIN: usize = 8 * 1024;
+pub(crate) const ROWS_MIN: usize = 8 * 1024;
 /// Bytes of a cache line.
 pub(crate) const LINE: usize = 64;
 
@@ -53,7 +53,7 @@ impl TableCopy {
         self.fetch(&places, HashRows::row_address);
     }
 
-    /// The same for fields of one row, 32 at most; where that is a large hash. O(fields).
+    /// The same for fields or members of one row, 32 at most; where that is a large hash, set or sorted set. O(fields).
     ///
     /// ```
     /// # use mnemon_store::{Kind, Store, StoreConfig, SystemClock, TableId, TableOptions};
@@ -66,9 +66,13 @@ impl TableCopy {
         let at = self.at(key);
         let shard = self.shard(at).read();
         let collection = shard.get(at).and_then(Row::as_collection);
-        if let Some(Collection::Hash(hash)) = collection.map(|collection| &**collection)
-            && hash.len() >= ROWS_MIN
-        {
+        let hash = match collection.map(|collection| &**collection) {
+            Some(Collection::Hash(hash)) => Some(hash),
+            Some(Collection::Set(set)) => Some(set.as_fields()),
+            Some(Collection::SortedSet(set)) => set.as_fields(),
+            _ => None,
+        };
+        if let Some(hash) = hash.filter(|hash| hash.len() >= ROWS_MIN) {
             hash.prefetch(fields.into_iter());
         }
     }
@@ -83,6 +87,13 @@ impl TableCopy {
             }
         }
     }
+}
+
+/// A hint that a slice will be searched: its lines then arrive together, and not one after the other.
+#[inline]
+pub(crate) fn fetch_all<T>(slice: &[T]) {
+    let start = slice.as_ptr().cast::<u8>();
+    (0..size_of_val(slice)).step_by(LINE).for_each(|offset| fetch_line(start.wrapping_add(offset)));
 }
 
 /// A hint that the cache line of an address, which may be any, will be read soon.

@@ -1,6 +1,6 @@
 //! Looks ahead in a pipeline: which keys, or fields of one hash, its commands are about.
 //!
-//! A guess, made without the parser: the first two arguments behind each name, or the first key of a script. Nothing but speed depends on it.
+//! A guess, made without the parser: the first two arguments behind each name, the member of `ZADD`, or the first key of a script. Nothing but speed depends on it.
 
 use super::Session;
 use crate::protocol::integer::parse_short_line;
@@ -73,6 +73,7 @@ fn command(bytes: &[u8]) -> Option<(Subject<'_>, &[u8])> {
             3 if name.eq_ignore_ascii_case(b"EVALSHA") => {
                 subject = Subject { key: Some(argument), field: None }
             }
+            3 if name.eq_ignore_ascii_case(b"ZADD") => subject.field = Some(argument),
             _ => {}
         }
         rest = rest.get(head + len + 2..)?;
@@ -118,6 +119,12 @@ mod tests {
         assert_eq!(common_key(&bytes), Some(&b"hash"[..]));
         assert!(fields(&bytes, b"hash").eq([&b"one"[..], b"two", b"three"]));
         assert_eq!(common_key(&pipeline(&[&["INCR", "one"], &["INCR", "one"]])), None);
+    }
+
+    #[test]
+    fn a_score_is_not_taken_for_a_member() {
+        let bytes = pipeline(&[&["ZADD", "z", "1", "one"], &["ZRANK", "z", "two"]]);
+        assert!(fields(&bytes, b"z").eq([b"one", b"two"]));
     }
 
     #[test]

@@ -10,6 +10,8 @@ use std::sync::Arc;
 
 use page::Page;
 
+use crate::prefetch::{ROWS_MIN, fetch_all};
+
 /// Children that a branch has at most.
 const FAN: usize = 32;
 /// What an element costs beside its bytes in a full page: its place, and its share of the page's header and of the branches above.
@@ -174,6 +176,9 @@ impl Sequence {
     fn search(&self, by_prefix: impl Fn(u64) -> Option<bool>, mut holds: impl FnMut(&[u8]) -> bool) -> usize {
         let (mut node, mut before) = (&self.root.node, 0);
         loop {
+            if self.len() >= ROWS_MIN {
+                node.prefetch();
+            }
             match node {
                 Node::Page(page) => return before + page.partition_point(holds),
                 Node::Branch(children) => {
@@ -212,6 +217,13 @@ fn prefix_of(element: &[u8]) -> u64 {
 }
 
 impl Node {
+    fn prefetch(&self) {
+        match self {
+            Self::Page(page) => page.prefetch(),
+            Self::Branch(children) => fetch_all(children),
+        }
+    }
+
     fn prefix(&self) -> u64 {
         match self {
             Self::Page(page) => page.get(0).map_or(0, prefix_of),

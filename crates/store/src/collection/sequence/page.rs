@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::Edge;
 use super::offsets::{Offsets, reserve, shrink};
+use crate::prefetch::fetch_all;
 
 /// Bytes that a page takes before it is divided; one element may be longer.
 pub(super) const BYTES: usize = 2_048;
@@ -38,6 +39,13 @@ impl Page {
     pub(super) fn get(&self, place: usize) -> Option<&[u8]> {
         let start = self.starts.get(self.gone + place)?;
         self.bytes.get(start..self.start(place + 1))
+    }
+
+    pub(super) fn prefetch(&self) {
+        if let Offsets::Short(starts) = &self.starts {
+            fetch_all(starts);
+        }
+        fetch_all(&self.bytes[..self.bytes.len().min(BYTES)]);
     }
 
     pub(super) fn partition_point(&self, mut holds: impl FnMut(&[u8]) -> bool) -> usize {
