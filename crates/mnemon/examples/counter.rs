@@ -77,12 +77,21 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
     if let Some((name, address)) = arguments.next().zip(arguments.next()) {
         let node = start(&name, &address, arguments.next()).await?;
-        loop {
-            if let Err(cause) = take_number(&node).await {
-                println!("{name}: {cause}");
+        let take_numbers = async {
+            loop {
+                if let Err(cause) = take_number(&node).await {
+                    println!("{name}: {cause}");
+                }
+                tokio::time::sleep(Duration::from_secs(1)).await;
             }
-            tokio::time::sleep(Duration::from_secs(1)).await;
+        };
+        tokio::select! {
+            () = take_numbers => {}
+            _ = tokio::signal::ctrl_c() => {}
         }
+        // Another node takes the server over at once.
+        node.shutdown().await;
+        return Ok(());
     }
     let first = start("oslo", "127.0.0.1:0", None).await?;
     let address = first.cluster_addr().map(|address| address.to_string());
