@@ -132,6 +132,16 @@ impl Cluster {
     }
 }
 
+impl Drop for Cluster {
+    /// Each group of each node reserves room for its log, which adds up to tens of gigabytes. A failed test keeps its files.
+    fn drop(&mut self) {
+        self.nodes.clear();
+        if !std::thread::panicking() {
+            drop(std::fs::remove_dir_all(&self.place));
+        }
+    }
+}
+
 fn start(data: &Path, name: &str, address: &str, flags: &[&str]) -> Running {
     start_in(Vec::new(), data, name, address, flags)
 }
