@@ -161,6 +161,17 @@ impl<'a> Change<'a> {
         written.map(|element| element.timestamp).chain(counted.map(|(_, share)| share.last)).max()
     }
 
+    /// The same with elements that were deleted; `None`: it names no element.
+    pub(crate) fn latest_element_or_deletion(&self) -> Option<HybridTimestamp> {
+        self.elements.iter().map(|element| element.timestamp).chain(self.latest_element()).max()
+    }
+
+    /// When the last node began to count in the value.
+    pub(crate) fn latest_counter(&self) -> Option<HybridTimestamp> {
+        let counted = self.shares.iter().filter(|(place, _)| *place == Place::Value);
+        counted.map(|(_, share)| share.begun).max()
+    }
+
     /// Whether it has any of the parts that are to be told.
     pub(crate) fn is_news(&self, told: Told<'_>) -> bool {
         self.whole.is_some() || !self.elements.is_empty() || !self.shares.is_empty() || told.has(self.expiry)

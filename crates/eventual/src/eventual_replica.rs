@@ -70,6 +70,13 @@ impl EventualReplica {
         self.peers.suspect_all();
     }
 
+    /// The other copies that have not confirmed all that was written here.
+    #[must_use]
+    pub fn lagging(&self) -> Vec<u64> {
+        self.collect();
+        self.peers.lagging()
+    }
+
     pub(crate) fn table(&self, id: TableId) -> Result<Arc<Table>, StoreError> {
         self.tables.load().get(&id).cloned().ok_or(StoreError::NoTable(id))
     }

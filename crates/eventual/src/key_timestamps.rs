@@ -62,10 +62,12 @@ pub(crate) enum Place {
     Field(#[serde(with = "serde_bytes")] Box<[u8]>),
 }
 
-/// What one node has counted in one place, since that was written.
+/// What one node has counted in one place, since that was written. It is known by its node and its first change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Share {
     pub(crate) node: u64,
+    /// The start of the node that changed it last.
+    pub(crate) start: u64,
     /// Its first and last change.
     pub(crate) begun: HybridTimestamp,
     pub(crate) last: HybridTimestamp,
@@ -159,6 +161,11 @@ impl Parts {
         elements.chain(shares).fold(self.rest, Ord::max)
     }
 
+    /// When the last node began to count in the value.
+    pub(crate) fn latest_counter(&self) -> Option<HybridTimestamp> {
+        self.shares.get(&Place::Value)?.iter().map(|share| share.begun).max()
+    }
+
     /// The whole is written or deleted now: all that is older ends.
     pub(crate) fn end_before(&mut self, timestamp: HybridTimestamp) {
         self.whole = timestamp;
@@ -195,22 +202,22 @@ impl Parts {
         (!is_there || self.is_lost) && !self.has_elements()
     }
 
-    /// Adds to what a node has counted.
-    pub(crate) fn count(&mut self, place: Place, node: u64, by: i64, timestamp: HybridTimestamp) {
+    /// Adds to what a node has counted. A share of an earlier start is continued only if this copy `is_complete`: else another copy may have a
+    /// later sum of it, which would be overwritten.
+    pub(crate) fn count(&mut self, place: Place, new: Share, is_complete: impl Fn() -> bool) {
         let shares = self.shares.entry(place).or_default();
-        match shares.iter_mut().find(|share| share.node == node) {
-            Some(share) => {
-                share.sum = share.sum.wrapping_add(by);
-                share.last = timestamp;
-            }
-            None => shares.push(Share { node, begun: timestamp, last: timestamp, sum: by }),
+        let own = shares.iter().position(|share| share.node == new.node && share.start == new.start);
+        let earlier = || shares.iter().position(|share| share.node == new.node).filter(|_| is_complete());
+        match own.or_else(earlier).map(|place| &mut shares[place]) {
+            Some(share) => *share = Share { begun: share.begun, sum: share.sum.wrapping_add(new.sum), ..new },
+            None => shares.push(new),
         }
     }
 
     /// Takes in what another node has counted. Gives by how much the sum changes; `None`: it was known.
     pub(crate) fn take_share(&mut self, place: &Place, share: Share) -> Option<i64> {
         let shares = self.shares.entry(place.clone()).or_default();
-        match shares.iter_mut().find(|own| own.node == share.node) {
+        match shares.iter_mut().find(|own| (own.node, own.begun) == (share.node, share.begun)) {
             Some(own) if own.last >= share.last => None,
             Some(own) => Some(share.sum.wrapping_sub(std::mem::replace(own, share).sum)),
             None => {

@@ -227,7 +227,7 @@ impl<'c> Merging<'c> {
             self.take_whole(*timestamp, body.as_deref());
             self.parts.is_lost |= is_newer && *is_lost;
         }
-        let deleted = self.choose_type(change);
+        let deleted = self.choose_counter_or_elements(change).max(self.choose_type(change));
         self.take_elements(&change.elements);
         change.shares.iter().for_each(|(place, share)| self.take_share(place, *share));
         if self.shape != Shape::Nothing && self.needs_expiry {
@@ -251,6 +251,19 @@ impl<'c> Merging<'c> {
             self.is_set = change.is_set;
         }
         deleted
+    }
+
+    /// The same for a key that one node counts in while another writes or deletes elements of it. Deleted elements must not just hide the
+    /// number: each node forgets them at a time of its own.
+    fn choose_counter_or_elements(&mut self, change: &Change<'_>) -> Option<HybridTimestamp> {
+        let (counter, element) = if self.parts.has_elements() {
+            (change.latest_counter()?, self.parts.latest_element())
+        } else {
+            (self.parts.latest_counter()?, change.latest_element_or_deletion()?)
+        };
+        let end = Some(counter.min(element).next()).filter(|end| *end > self.parts.whole)?;
+        self.take_whole(end, None);
+        Some(end)
     }
 
     fn take_whole(&mut self, timestamp: HybridTimestamp, body: Option<&'c [u8]>) {

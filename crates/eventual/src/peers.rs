@@ -84,6 +84,11 @@ impl Peer {
         self.suspicions += 1;
     }
 
+    /// Whether it has all news before this number, and no gap before them.
+    fn has_news(&self, end: u64) -> bool {
+        self.next >= end && self.confirmed >= self.told
+    }
+
     /// Something of what it has is missing here, or may be.
     fn is_incomplete(&self) -> bool {
         self.has_gap || self.has_survivor || self.suspicions > self.cleared
@@ -226,8 +231,8 @@ impl Peers {
     /// Notes which of its starts a node is in. After another one it has lost what only some may have heard of it, so all may lack something.
     pub(crate) fn meet(&self, number: u64, start: u64) {
         let mut state = self.state.lock();
-        let known = state.peers.get_mut(&number).map(|peer| std::mem::replace(&mut peer.start, start));
-        if known.is_some_and(|known| known != start) {
+        if let Some(peer) = state.peers.get_mut(&number).filter(|peer| peer.start != start) {
+            (peer.start, peer.confirmed) = (start, HybridTimestamp::ZERO);
             state.peers.values_mut().for_each(Peer::suspect);
         }
     }
@@ -385,6 +390,13 @@ impl Peers {
         state.peers.values().map(|peer| peer.knows).min().map_or(own, |others| others.min(own))
     }
 
+    /// The nodes that lack some of this one's writes.
+    pub(crate) fn lagging(&self) -> Vec<u64> {
+        let state = self.state.lock();
+        let lagging = state.peers.iter().filter(|(_, peer)| !peer.has_news(state.end()));
+        lagging.map(|(number, _)| *number).collect()
+    }
+
     /// The number that the next news will have.
     pub(crate) fn end(&self) -> u64 {
         self.state.lock().end()
@@ -398,7 +410,7 @@ impl Peers {
         within: Option<Duration>,
     ) -> usize {
         let mut answers = self.answers.subscribe();
-        let has = |peer: &&Peer| peer.next >= end;
+        let has = |peer: &&Peer| peer.has_news(end);
         let are_told = |_: &u64| {
             let state = self.state.lock();
             let told = state.peers.values().filter(has).count();

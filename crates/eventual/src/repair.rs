@@ -12,7 +12,7 @@ use crate::change::Told;
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
 use crate::key_timestamps::{KeyHash, Parts, Place};
-use crate::messages::{Answer, Item, LONG_MESSAGE, append};
+use crate::messages::{Answer, Item, LONG_MESSAGE, Message, append};
 use crate::table::{Locked, SHARDS, Table};
 
 /// Parts that the keys of all tables are divided into, by their hashes.
@@ -269,6 +269,12 @@ pub struct Repair {
 }
 
 impl Repair {
+    /// Whether a message is a request of a repair, which changes nothing where it is answered.
+    #[must_use]
+    pub fn is_request(message: &[u8]) -> bool {
+        matches!(postcard::take_from_bytes(message), Ok((Message::Digests | Message::Page(_), _)))
+    }
+
     /// Who is asked.
     #[must_use]
     pub fn peer(&self) -> u64 {

@@ -1,5 +1,6 @@
 //! Nodes that write at random, hear of each other late, twice or not at all, and must end equal.
 
+mod counters;
 mod last_write;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use mnemon_store::{
 use mnemon_term::{Record, Term};
 
 use crate::hybrid_clock::HybridTimestamp;
+use crate::key_timestamps::KeyTimestamps;
 use crate::table::Locked;
 use crate::{EventualReplica, Told};
 
@@ -86,6 +88,12 @@ impl Node {
         }
     }
 
+    fn known(&self, table: u32, key: &[u8]) -> Option<KeyTimestamps> {
+        let table = self.engine.table_numbered(table).unwrap();
+        let mut shard = table.lock(table.shard_of(key));
+        Locked::new(&table, key, &mut shard).known().cloned()
+    }
+
     fn rows(&self) -> BTreeMap<(u32, Vec<u8>), String> {
         let mut rows = BTreeMap::new();
         for copy in self.engine.store().copies() {
@@ -136,6 +144,16 @@ impl Cluster {
         let others = (0..self.nodes.len()).filter(|other| *other != place);
         let others = others.map(|other| (number(other), format!("n{other}"))).collect();
         self.nodes[place].engine.set_peers(others);
+    }
+
+    fn restart(&mut self, place: usize) {
+        self.starts += 1;
+        // It takes a while.
+        self.nodes.iter().for_each(|node| node.clock.advance(1));
+        let now_ms = self.nodes[place].clock.now_ms();
+        self.nodes[place] = Node::start(place, self.starts, now_ms);
+        self.introduce(place);
+        self.history.push(format!("{place} starts again"));
     }
 
     /// One message; the answer may be lost. Whether there was one.
@@ -247,15 +265,7 @@ impl Cluster {
                 self.nodes[place].engine.forget();
                 self.history.push(format!("{place} forgets"));
             }
-            18 if self.random.chance(10) => {
-                self.starts += 1;
-                // It takes a while.
-                self.nodes.iter().for_each(|node| node.clock.advance(1));
-                let now_ms = self.nodes[place].clock.now_ms();
-                self.nodes[place] = Node::start(place, self.starts, now_ms);
-                self.introduce(place);
-                self.history.push(format!("{place} starts again"));
-            }
+            18 if self.random.chance(10) => self.restart(place),
             _ => {
                 let by_ms = self.random.below(200);
                 self.history.push(format!("{by_ms} ms pass"));
@@ -301,12 +311,7 @@ impl Cluster {
                 let is_about =
                     |line: &&String| !line.contains("key:") || line.contains(&format!("key: {key:?}"));
                 let history: Vec<&str> = self.history.iter().filter(is_about).map(|line| &**line).collect();
-                let known = |node: &Node| {
-                    let table = node.engine.table_numbered(*table).unwrap();
-                    let mut shard = table.lock(table.shard_of(key));
-                    Locked::new(&table, key, &mut shard).known().cloned()
-                };
-                let known: Vec<_> = self.nodes.iter().map(known).collect();
+                let known: Vec<_> = self.nodes.iter().map(|node| node.known(*table, key)).collect();
                 return Some(format!(
                     "{name} in {table}: {one:?} and {other:?}, known as {known:?} after\n{}",
                     history.join("\n")

@@ -10,7 +10,7 @@ use mnemon_store::{Cause, Expiry, Kind, Op, OpError, Outcome, Row, StoreError, T
 use crate::change::value_of;
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
-use crate::key_timestamps::Place;
+use crate::key_timestamps::{Place, Share};
 use crate::table::Locked;
 
 /// The longest key and value together. Nodes send each other twice as much at once.
@@ -282,7 +282,9 @@ impl EventualReplica {
                     locked.tell(timestamp, None);
                     timestamp = self.clock.tick(time_ms);
                 }
-                parts.count(place, self.node, by, timestamp);
+                let (node, start) = (self.node, self.peers.start);
+                let share = Share { node, start, begun: timestamp, last: timestamp, sum: by };
+                parts.count(place, share, || self.peers.with_gaps().is_empty());
                 locked.keep(parts, row.is_some());
                 return locked.tell(timestamp, names);
             }

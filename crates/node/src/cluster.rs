@@ -362,9 +362,7 @@ impl Cluster {
 
     /// Ends the node's part. The members go on without it.
     pub(crate) async fn shutdown(mut self) {
-        if let Some(replicas) = self.status.peers.eventual.get() {
-            replicas.flush(&self.catalog).await;
-        }
+        self.status.controller.flush_eventual().await;
         self.tasks.iter().for_each(JoinHandle::abort);
         let copies = self.status.copies.clone();
         if let Err(stopped) = tokio::task::spawn_blocking(move || close_all(&copies)).await {

@@ -84,7 +84,6 @@ fn no_count_is_lost_or_doubled_while_single_copies_move_with_a_join_and_a_leave(
 }
 
 #[test]
-#[ignore = "fails in some runs, for a cause that is not known yet: `just all` runs it"]
 fn two_copies_outlive_a_restart_of_one_node_after_another() {
     let mut cluster = three("eventual-restarts", &[]);
     create(&cluster, "2");

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use mnemon_cluster::NodeId;
-use mnemon_eventual::EventualReplica;
+use mnemon_eventual::{EventualReplica, Repair};
 use mnemon_replica::{GroupClock, Member, RaftReplica};
 use mnemon_store::{Group, Replica as _, Store};
 use mnemon_table::Catalog;
@@ -36,7 +36,7 @@ const TIME_WITHIN: Duration = Duration::from_secs(5);
 /// How long a node that starts waits for the rows of the others.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(60);
 /// How long one that stops waits until the others have its last writes.
-const TELL_ALL_WITHIN: Duration = Duration::from_secs(2);
+const TELL_ALL_WITHIN: Duration = Duration::from_secs(5);
 /// For how long a refusal of this node's timestamps counts. While the cause lasts there is one each second.
 const REFUSAL_COUNTS: Duration = Duration::from_secs(3);
 
@@ -47,8 +47,9 @@ pub(super) struct EventualReplicas {
     name: String,
     /// The clock of the group of all nodes.
     clock: Arc<GroupClock>,
-    /// The time and the other members are known, and the node does not stop.
+    /// The time and the other members are known.
     is_started: AtomicBool,
+    is_stopping: AtomicBool,
     everywhere: Arc<EventualReplica>,
     /// By group.
     partitions: Mutex<BTreeMap<u32, LocalPartition>>,
@@ -71,12 +72,12 @@ impl EventualReplicas {
     pub(super) fn new(catalog: &Catalog, member: u64, name: String, clock: Arc<GroupClock>) -> Self {
         let everywhere = new_replica(catalog, (member, &name), &clock);
         catalog.add_eventual(everywhere.clone());
-        let is_started = AtomicBool::new(false);
         Self {
             member,
             name,
             clock,
-            is_started,
+            is_started: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
             everywhere,
             partitions: Mutex::default(),
             refused: Mutex::default(),
@@ -88,21 +89,11 @@ impl EventualReplicas {
         self.refused.lock().filter(|(at, _)| at.elapsed() < REFUSAL_COUNTS).map(|(_, by_ms)| by_ms)
     }
 
-    /// For a node that stops, after its clients have gone: waits until the others have what was written here last.
-    pub(super) async fn flush(&self, catalog: &Catalog) {
-        let mut replicas: Vec<_> = self.partitions.lock().values().map(|of| of.replica.clone()).collect();
-        // They must not confirm writes that they no longer take.
-        self.is_started.store(false, Ordering::SeqCst);
-        // What other nodes forward is refused from here on, and they try again elsewhere.
-        for replica in &replicas {
-            catalog.remove_group(&(replica.clone() as Arc<dyn Group>));
-            replica.refuse_writes();
-        }
-        replicas.extend(self.everywhere.is_used().then(|| self.everywhere.clone()));
-        let until = Instant::now() + TELL_ALL_WITHIN;
-        for replica in replicas {
-            replica.copied(None, Some(until.saturating_duration_since(Instant::now()))).await;
-        }
+    /// Whether a message of another replica is answered. A node that stops must not confirm writes that it no longer takes, but others may
+    /// still need its rows.
+    fn answers(&self, message: &[u8]) -> bool {
+        self.is_started.load(Ordering::SeqCst)
+            && (!self.is_stopping.load(Ordering::SeqCst) || Repair::is_request(message))
     }
 }
 
@@ -134,6 +125,39 @@ impl GroupController {
         tokio::join!(follow_members, self.keep_eventual_partitions(&main));
     }
 
+    /// For a node that stops, after its clients have gone: waits until the others have what was written here last. That includes nodes that
+    /// have just started and not answered yet.
+    pub(super) async fn flush_eventual(&self) {
+        let Some(replicas) = self.peers.eventual.get() else { return };
+        replicas.is_stopping.store(true, Ordering::SeqCst);
+        let partitions = replicas.partitions.lock().clone();
+        // What other nodes forward is refused from here on, and they try again elsewhere.
+        for LocalPartition { replica, .. } in partitions.values() {
+            self.catalog.remove_group(&(replica.clone() as Arc<dyn Group>));
+            replica.refuse_writes();
+        }
+        let everywhere = &replicas.everywhere;
+        let is_awaited = |node: NodeId| self.peers.can_reach(node) && !self.peers.stopping.has(node);
+        let lags_in = |(group, own): (&u32, &LocalPartition)| {
+            let lagging = own.replica.lagging();
+            self.own_and_others(*group).1.iter().any(|of| lagging.contains(&of.id) && is_awaited(of.node))
+        };
+        let lags_everywhere = || {
+            let nodes = everywhere.lagging().into_iter();
+            everywhere.is_used()
+                && nodes.filter_map(|number| self.peers.members.node_of(number)).any(is_awaited)
+        };
+        let until = Instant::now() + TELL_ALL_WITHIN;
+        while lags_everywhere() || partitions.iter().any(lags_in) {
+            if Instant::now() >= until {
+                return tracing::warn!(
+                    "not all nodes have confirmed this one's last writes to eventual tables"
+                );
+            }
+            sleep(PAUSE / 20).await;
+        }
+    }
+
     /// Waits until this node has the rows of all members that can be reached.
     pub(super) async fn eventual_caught_up(&self) {
         let Some(replicas) = self.peers.eventual.get() else { return };
@@ -157,7 +181,7 @@ impl GroupController {
 
 /// Answers another node's message about the tables of all nodes.
 pub(super) async fn answer(peers: &Peers, from: NodeId, message: Vec<u8>) -> Reply {
-    let replicas = peers.eventual.get().filter(|replicas| replicas.is_started.load(Ordering::SeqCst));
+    let replicas = peers.eventual.get().filter(|replicas| replicas.answers(&message));
     match peers.members.number_of(from).zip(replicas) {
         Some((number, replicas)) => answer_by(replicas.everywhere.clone(), number, message).await,
         None => Reply::Later("it has just started".to_owned()),

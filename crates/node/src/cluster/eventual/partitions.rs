@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mnemon_cluster::NodeId;
@@ -64,7 +63,8 @@ pub(in crate::cluster) enum PartitionRequest {
 impl PartitionRequest {
     pub(in crate::cluster) async fn answer(self, peers: &Peers) -> Reply {
         let (Self::Message { group, to: id, .. } | Self::HasRows { group, id, .. }) = self;
-        let replicas = peers.eventual.get().filter(|replicas| replicas.is_started.load(Ordering::SeqCst));
+        let message = if let Self::Message { message, .. } = &self { &message[..] } else { &[] };
+        let replicas = peers.eventual.get().filter(|replicas| replicas.answers(message));
         let found = replicas.and_then(|replicas| replicas.partitions.lock().get(&group).cloned());
         let Some(own) = found.filter(|own| own.id == id && own.phase != Phase::HandingOver) else {
             return Reply::NoCopy;
@@ -106,7 +106,7 @@ impl GroupController {
     }
 
     /// The id of the replica that this node is to have of a partition, and the other replicas. Neither when it was dropped.
-    fn own_and_others(&self, group: u32) -> (Option<u64>, Vec<Remote>) {
+    pub(super) fn own_and_others(&self, group: u32) -> (Option<u64>, Vec<Remote>) {
         let mut all =
             self.catalog.eventual_partition(group).map(|of| self.replicas_of(&of)).unwrap_or_default();
         let own = all.iter().position(|replica| replica.node == self.peers.own());

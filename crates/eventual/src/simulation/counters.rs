@@ -1,0 +1,91 @@
+//! Counters end with the sum of what was counted, through restarts and beside values of other types.
+
+use super::*;
+
+fn increment(by: i64) -> Op<'static> {
+    Op::Increment { key: b"k"[..].into(), by }
+}
+
+fn assert_all_show(cluster: &Cluster, sum: i64) {
+    let row = BTreeMap::from([((STRINGS, b"k".to_vec()), format!("{sum} until None"))]);
+    for node in &cluster.nodes {
+        assert_eq!(node.rows(), row, "after\n{}", cluster.history.join("\n"));
+    }
+}
+
+#[test]
+fn no_count_is_lost_when_a_node_counts_again_before_it_has_the_rows_of_all() {
+    let seed = Seed::of("no_count_is_lost_when_a_node_counts_again");
+    for round in 0..100 {
+        let (mut cluster, mut sum) = (Cluster::new(3, seed.random(round)), 1);
+        cluster.nodes[0].run(STRINGS, &increment(1)).unwrap();
+        for _ in 0..30 {
+            let place = cluster.random.below(3) as usize;
+            let other = (place + 1 + cluster.random.below(2) as usize) % 3;
+            let step = cluster.random.below(10);
+            cluster.history.push(format!("step {step} on {place} with {other}"));
+            match step {
+                0..5 => {
+                    cluster.nodes[place].run(STRINGS, &increment(1)).unwrap();
+                    sum += 1;
+                }
+                5..7 => drop(cluster.tell(place, other, true)),
+                7..9 => cluster.repair(place, other),
+                _ => {
+                    // Only one other copy has its last counts.
+                    cluster.repair(other, place);
+                    cluster.restart(place);
+                }
+            }
+        }
+        cluster.settle();
+        assert_all_show(&cluster, sum);
+    }
+}
+
+#[test]
+fn a_node_that_has_all_rows_continues_its_share_after_a_restart() {
+    let seed = Seed::of("a_node_that_has_all_rows_continues_its_share");
+    let mut cluster = Cluster::new(2, seed.random(0));
+    for _ in 0..5 {
+        cluster.nodes[0].run(STRINGS, &increment(1)).unwrap();
+        cluster.settle();
+        cluster.restart(0);
+        cluster.settle();
+    }
+    assert_all_show(&cluster, 5);
+    let known = cluster.nodes[1].known(STRINGS, b"k").unwrap().into_parts();
+    assert_eq!(known.shares.values().flatten().count(), 1);
+}
+
+#[test]
+fn a_counter_outlives_a_set_that_another_node_had_emptied_before() {
+    let seed = Seed::of("a_counter_outlives_a_set");
+    let cluster = Cluster::new(3, seed.random(0));
+    cluster.settle();
+    let member = || vec![b"m"[..].into()];
+    for step in [SetStep::Add(member()), SetStep::Remove(member())] {
+        cluster.nodes[0].run(STRINGS, &Op::ChangeSet { key: b"k"[..].into(), step }).unwrap();
+    }
+    cluster.nodes.iter().for_each(|node| node.clock.advance(1));
+    cluster.nodes[2].run(STRINGS, &increment(6)).unwrap();
+    cluster.settle();
+    assert_all_show(&cluster, 6);
+}
+
+#[test]
+fn a_node_that_has_started_again_lags_until_it_has_the_rows() {
+    let seed = Seed::of("a_node_that_has_started_again_lags");
+    let mut cluster = Cluster::new(2, seed.random(0));
+    for _ in 0..20 {
+        cluster.nodes[0].run(STRINGS, &increment(1)).unwrap();
+    }
+    cluster.settle();
+    assert_eq!(cluster.nodes[0].engine.lagging(), []);
+    cluster.restart(1);
+    cluster.tell(1, 0, true);
+    cluster.tell(0, 1, true);
+    assert_eq!(cluster.nodes[0].engine.lagging(), [number(1)]);
+    cluster.settle();
+    assert_eq!(cluster.nodes[0].engine.lagging(), []);
+}
