@@ -4,7 +4,7 @@ pub(crate) mod over_resp;
 
 use std::io::Write;
 
-use mnemon_store::{Kind, Op, Store, StoreConfig, SystemClock, TableCopy, TableId, TableOptions, When};
+use mnemon_store::{Kind, Op, Store, StoreConfig, SystemClock, TableId, TableOptions, TableReplica, When};
 
 use crate::clock;
 use crate::error::Error;
@@ -56,7 +56,7 @@ pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<
 }
 
 /// Nanoseconds a field, at random fields of a hash.
-fn sets(store: &Store, copy: &TableCopy, key: &[u8], fields: u64) -> Result<f64, Error> {
+fn sets(store: &Store, copy: &TableReplica, key: &[u8], fields: u64) -> Result<f64, Error> {
     let mut number = 1u64;
     let started = clock::now();
     for _ in 0..SETS {
@@ -66,7 +66,7 @@ fn sets(store: &Store, copy: &TableCopy, key: &[u8], fields: u64) -> Result<f64,
     Ok(started.elapsed().as_nanos() as f64 / SETS as f64)
 }
 
-fn set(store: &Store, copy: &TableCopy, key: &[u8], field: u64, value: &[u8]) -> Result<(), Error> {
+fn set(store: &Store, copy: &TableReplica, key: &[u8], field: u64, value: &[u8]) -> Result<(), Error> {
     let field = field.to_be_bytes();
     let fields = vec![(field[..].into(), value.into())];
     let op = Op::FieldPut { key: key.into(), fields, when: When::Always };

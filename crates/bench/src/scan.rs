@@ -17,7 +17,7 @@ use std::thread;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
-use mnemon_store::{Expiry, Op, Scan, Store, StoreConfig, SystemClock, TableCopy, TableId, When};
+use mnemon_store::{Expiry, Op, Scan, Store, StoreConfig, SystemClock, TableId, TableReplica, When};
 use mnemon_store::{Kind, TableOptions};
 use nix::sys::resource::{UsageWho, getrusage};
 use rustix::time::{ClockId, clock_gettime};
@@ -95,7 +95,7 @@ impl Times {
 }
 
 /// A filled table, and the times of its inserts.
-fn filled(kind: Kind, rows: u64) -> Result<(Store, Arc<TableCopy>, Times), Error> {
+fn filled(kind: Kind, rows: u64) -> Result<(Store, Arc<TableReplica>, Times), Error> {
     let store = Store::new(StoreConfig::new(Box::new(SystemClock)));
     let copy = store.create(TableId(1), TableOptions::new(kind))?;
     let mut times = Times::new()?;
@@ -109,7 +109,7 @@ fn filled(kind: Kind, rows: u64) -> Result<(Store, Arc<TableCopy>, Times), Error
 }
 
 /// The times of the pages of a scan over a snapshot.
-fn scanned(store: &Store, copy: &TableCopy) -> Result<Times, Error> {
+fn scanned(store: &Store, copy: &TableReplica) -> Result<Times, Error> {
     let snapshot = store.snapshot(SNAPSHOT_TTL_MS);
     let mut scan = Scan::all();
     let mut times = Times::new()?;
@@ -129,7 +129,7 @@ fn arithmetic() -> u64 {
 /// Wall times of a writer, alone or beside a thread that scans a snapshot again and again.
 fn writes(
     store: &Store,
-    copy: &TableCopy,
+    copy: &TableReplica,
     rows: u64,
     phase: Duration,
     scanning: bool,
@@ -170,7 +170,7 @@ fn writes(
     Ok(times)
 }
 
-fn put(store: &Store, copy: &TableCopy, number: u64) -> Result<(), Error> {
+fn put(store: &Store, copy: &TableReplica, number: u64) -> Result<(), Error> {
     let key = number.to_be_bytes();
     let op = Op::Put {
         key: key[..].into(),

@@ -12,7 +12,7 @@ use crate::deadline::millis;
 use crate::exposed::Exposed;
 use crate::functions::{Work, run};
 use crate::network::BoxFuture;
-use crate::wire::{Message, Refusal, Reply, Request, open, seal};
+use crate::wire::{Message, RemoteError, Reply, Request, open, seal};
 
 /// How long a function may run whose caller does not wait.
 const CAST_LIMIT: Duration = Duration::from_secs(24 * 3_600);
@@ -25,7 +25,7 @@ impl Cluster {
     pub fn answer(&self, request: &[u8]) -> BoxFuture<Vec<u8>> {
         let reply = match open(request) {
             Some(request) => self.reply(request),
-            None => Err(Refusal::Older),
+            None => Err(RemoteError::Older),
         };
         match reply {
             Ok(reply) => Box::pin(async move { seal(&reply.await.unwrap_or_else(Reply::Refused)) }),
@@ -33,7 +33,7 @@ impl Cluster {
         }
     }
 
-    fn reply(&self, request: Request<'_>) -> Result<BoxFuture<Result<Reply, Refusal>>, Refusal> {
+    fn reply(&self, request: Request<'_>) -> Result<BoxFuture<Result<Reply, RemoteError>>, RemoteError> {
         let system = self.0.system.clone();
         Ok(match request {
             Request::Ping => Box::pin(std::future::ready(Ok(Reply::Pong))),
@@ -49,7 +49,7 @@ impl Cluster {
                 Box::pin(async move { call.await.map(Reply::Value) })
             }
             Request::Watch { server } => {
-                let end = system.watch(self.process_of(server).ok_or(Refusal::Unknown)?);
+                let end = system.watch(self.process_of(server).ok_or(RemoteError::Unknown)?);
                 Box::pin(async move { Ok(Reply::Ended((&end.await).into())) })
             }
             Request::Members => {
@@ -86,7 +86,7 @@ impl Cluster {
                 self.note_change(from, last, change.as_ref());
                 None
             }
-            None => Some(("a message of a newer version", Refusal::Older)),
+            None => Some(("a message of a newer version", RemoteError::Older)),
         };
         if let Some((to, refusal)) = refused {
             tracing::warn!(from, to, ?refusal, "a cast of another node was dropped");
@@ -100,14 +100,14 @@ impl Cluster {
     }
 
     /// A server that other nodes may call, and its process.
-    fn server_of(&self, server: &str) -> Result<(Arc<dyn Exposed>, Pid), Refusal> {
-        let pid = self.process_of(server).ok_or(Refusal::Unknown)?;
+    fn server_of(&self, server: &str) -> Result<(Arc<dyn Exposed>, Pid), RemoteError> {
+        let pid = self.process_of(server).ok_or(RemoteError::Unknown)?;
         let exposed = self.0.servers.read().get(server).cloned();
-        Ok((exposed.or_else(|| self.0.groups.server(pid)).ok_or(Refusal::Unknown)?, pid))
+        Ok((exposed.or_else(|| self.0.groups.server(pid)).ok_or(RemoteError::Unknown)?, pid))
     }
 
-    fn call_of(&self, function: &str, argument: &[u8]) -> Result<Work, Refusal> {
-        let function = self.0.functions.read().get(function).cloned().ok_or(Refusal::Unknown)?;
+    fn call_of(&self, function: &str, argument: &[u8]) -> Result<Work, RemoteError> {
+        let function = self.0.functions.read().get(function).cloned().ok_or(RemoteError::Unknown)?;
         function(argument)
     }
 }

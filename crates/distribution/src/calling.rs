@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use crate::cluster::Cluster;
 use crate::deadline::{self, millis};
 use crate::error::Error;
-use crate::wire::{Message, Refusal, Reply, Request, decode, encode, open, seal};
+use crate::wire::{Message, RemoteError, Reply, Request, decode, encode, open, seal};
 
 /// What the nodes have answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,7 +149,7 @@ impl Cluster {
         let request = Request::Call { function, left_ms: millis(limit), argument };
         match self.ask(node, &request, limit).await? {
             Reply::Value(value) => Ok(value),
-            Reply::Refused(Refusal::Unknown) => {
+            Reply::Refused(RemoteError::Unknown) => {
                 Err(Error::NoFunction { node: node.to_owned(), function: function.to_owned() })
             }
             other => Err(refused(other, node, function, limit)),
@@ -172,7 +172,7 @@ impl Cluster {
                 None => return Err(self.unknown(node)),
             }
         };
-        Ok(open(&reply).unwrap_or(Reply::Refused(Refusal::Older)))
+        Ok(open(&reply).unwrap_or(Reply::Refused(RemoteError::Older)))
     }
 
     pub(crate) fn tell(&self, node: &str, message: &Message<'_>) -> Result<(), Error> {
@@ -203,21 +203,21 @@ pub(crate) fn refused(reply: Reply, node: &str, name: &str, within: Duration) ->
     let (node, name) = (node.to_owned(), name.to_owned());
     let mismatch = |what: String, cause: String| Error::Mismatch { what, cause };
     match reply {
-        Reply::Refused(Refusal::Argument(cause)) => {
+        Reply::Refused(RemoteError::Argument(cause)) => {
             mismatch(format!("what was sent to `{name}` on node `{node}`"), cause)
         }
-        Reply::Refused(Refusal::Result(cause)) => {
+        Reply::Refused(RemoteError::Result(cause)) => {
             mismatch(format!("what `{name}` on node `{node}` gave"), cause)
         }
-        Reply::Refused(Refusal::Busy) => Error::Busy { to: name },
-        Reply::Refused(Refusal::Late) => Error::Timeout { node, within },
-        Reply::Refused(Refusal::Exit(reason)) => Error::Exit { node, name, reason: reason.into() },
-        Reply::Refused(Refusal::Unknown) => Error::NoServer { node, server: name },
+        Reply::Refused(RemoteError::Busy) => Error::Busy { to: name },
+        Reply::Refused(RemoteError::Late) => Error::Timeout { node, within },
+        Reply::Refused(RemoteError::Exit(reason)) => Error::Exit { node, name, reason: reason.into() },
+        Reply::Refused(RemoteError::Unknown) => Error::NoServer { node, server: name },
         Reply::Pong
         | Reply::Value(_)
         | Reply::Ended(_)
         | Reply::Members { .. }
-        | Reply::Refused(Refusal::Older) => mismatch(
+        | Reply::Refused(RemoteError::Older) => mismatch(
             format!("the request to node `{node}`"),
             "its version of Mnemon does not know it".to_owned(),
         ),

@@ -8,13 +8,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::functions::Work;
-use crate::wire::{Refusal, decode, encode};
+use crate::wire::{RemoteError, decode, encode};
 
 /// A type of servers behind the bytes of its calls and casts.
 pub(crate) trait Exposed: Send + Sync {
-    fn call(&self, system: &System, server: Pid, call: &[u8], within: Duration) -> Result<Work, Refusal>;
+    fn call(&self, system: &System, server: Pid, call: &[u8], within: Duration) -> Result<Work, RemoteError>;
 
-    fn cast(&self, system: &System, server: Pid, cast: &[u8]) -> Result<(), Refusal>;
+    fn cast(&self, system: &System, server: Pid, cast: &[u8]) -> Result<(), RemoteError>;
 }
 
 pub(crate) struct ServersOf<S>(PhantomData<fn() -> S>);
@@ -29,26 +29,26 @@ impl<S> Exposed for ServersOf<S>
 where
     S: GenServer<Call: DeserializeOwned, Cast: DeserializeOwned, Reply: Serialize>,
 {
-    fn call(&self, system: &System, server: Pid, call: &[u8], within: Duration) -> Result<Work, Refusal> {
+    fn call(&self, system: &System, server: Pid, call: &[u8], within: Duration) -> Result<Work, RemoteError> {
         let server = ServerRef::<S>::of(system, server).map_err(refusal)?;
-        let call = decode(call).map_err(Refusal::Argument)?;
+        let call = decode(call).map_err(RemoteError::Argument)?;
         Ok(Box::pin(async move {
             let reply = server.call_within(call, within).await.map_err(refusal)?;
-            encode(&reply).map_err(|cause| Refusal::Result(cause.to_string()))
+            encode(&reply).map_err(|cause| RemoteError::Result(cause.to_string()))
         }))
     }
 
-    fn cast(&self, system: &System, server: Pid, cast: &[u8]) -> Result<(), Refusal> {
+    fn cast(&self, system: &System, server: Pid, cast: &[u8]) -> Result<(), RemoteError> {
         let server = ServerRef::<S>::of(system, server).map_err(refusal)?;
-        server.cast(decode(cast).map_err(Refusal::Argument)?).map_err(refusal)
+        server.cast(decode(cast).map_err(RemoteError::Argument)?).map_err(refusal)
     }
 }
 
-fn refusal(error: OtpError) -> Refusal {
+fn refusal(error: OtpError) -> RemoteError {
     match error {
-        OtpError::NoProcess => Refusal::Unknown,
-        OtpError::MailboxFull { .. } => Refusal::Busy,
-        OtpError::Timeout(_) => Refusal::Late,
-        other => Refusal::Exit((&ExitReason::from(other)).into()),
+        OtpError::NoProcess => RemoteError::Unknown,
+        OtpError::MailboxFull { .. } => RemoteError::Busy,
+        OtpError::Timeout(_) => RemoteError::Late,
+        other => RemoteError::Exit((&ExitReason::from(other)).into()),
     }
 }

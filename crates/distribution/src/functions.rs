@@ -10,13 +10,13 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::deadline;
 use crate::network::BoxFuture;
-use crate::wire::{Refusal, decode, encode};
+use crate::wire::{RemoteError, decode, encode};
 
 /// A call that was not begun yet.
-pub(crate) type Work = BoxFuture<Result<Vec<u8>, Refusal>>;
+pub(crate) type Work = BoxFuture<Result<Vec<u8>, RemoteError>>;
 
 /// A function of the program behind its arguments' bytes.
-pub(crate) type Function = Arc<dyn Fn(&[u8]) -> Result<Work, Refusal> + Send + Sync>;
+pub(crate) type Function = Arc<dyn Fn(&[u8]) -> Result<Work, RemoteError> + Send + Sync>;
 
 pub(crate) fn function<A, R, F, Fut>(body: F) -> Function
 where
@@ -26,27 +26,29 @@ where
     Fut: Future<Output = R> + Send + 'static,
 {
     Arc::new(move |argument| {
-        let result = body(decode(argument).map_err(Refusal::Argument)?);
-        Ok(Box::pin(async move { encode(&result.await).map_err(|cause| Refusal::Result(cause.to_string())) }))
+        let result = body(decode(argument).map_err(RemoteError::Argument)?);
+        Ok(Box::pin(
+            async move { encode(&result.await).map_err(|cause| RemoteError::Result(cause.to_string())) },
+        ))
     })
 }
 
 /// Runs a call to its end, or until the caller waits no more.
-pub(crate) async fn run(system: &System, work: Work, until: Instant) -> Result<Vec<u8>, Refusal> {
+pub(crate) async fn run(system: &System, work: Work, until: Instant) -> Result<Vec<u8>, RemoteError> {
     let (begin, begun) = oneshot::channel::<()>();
     let (give, given) = oneshot::channel();
     let call = async move {
         // It begins when its end is watched.
         let _ = begun.await;
-        let _ =
-            give.send(timeout_at(until, deadline::until(until, work)).await.unwrap_or(Err(Refusal::Late)));
+        let _ = give
+            .send(timeout_at(until, deadline::until(until, work)).await.unwrap_or(Err(RemoteError::Late)));
     };
     let options = SpawnOptions::new().module("distribution::Call");
-    let pid = system.spawn_with(options, |_| call).map_err(|_| Refusal::Busy)?;
+    let pid = system.spawn_with(options, |_| call).map_err(|_| RemoteError::Busy)?;
     let end = system.watch(pid);
     let _ = begin.send(());
     match given.await {
         Ok(result) => result,
-        Err(_) => Err(Refusal::Exit((&end.await).into())),
+        Err(_) => Err(RemoteError::Exit((&end.await).into())),
     }
 }

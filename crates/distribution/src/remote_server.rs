@@ -15,7 +15,7 @@ use crate::calling::{refused, result};
 use crate::cluster::Cluster;
 use crate::deadline::{self, millis};
 use crate::error::Error;
-use crate::wire::{Message, Refusal, Reply, Request, encode};
+use crate::wire::{Message, RemoteError, Reply, Request, encode};
 
 /// No request waits longer; who watches for longer asks again.
 const WATCH_LIMIT: Duration = Duration::from_secs(30 * 24 * 3_600);
@@ -107,7 +107,7 @@ impl<S: 'static> RemoteServer<S> {
             let request = Request::Watch { server: &self.name };
             match self.cluster.ask(&self.node, &request, WATCH_LIMIT).await {
                 Ok(Reply::Ended(reason)) => return reason.into(),
-                Ok(Reply::Refused(Refusal::Unknown)) => return ExitReason::NoProcess,
+                Ok(Reply::Refused(RemoteError::Unknown)) => return ExitReason::NoProcess,
                 Err(Error::Timeout { .. }) => {}
                 Ok(_) | Err(_) => return ExitReason::NoConnection,
             }

@@ -71,7 +71,7 @@ pub(crate) enum Reply {
     Value(#[serde(with = "serde_bytes")] Vec<u8>),
     /// The watched server has ended.
     Ended(Reason),
-    Refused(Refusal),
+    Refused(RemoteError),
     /// The servers that are in groups, after this change.
     Members {
         last: ChangeNumber,
@@ -81,7 +81,7 @@ pub(crate) enum Reply {
 
 /// Why there is no value.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Refusal {
+pub(crate) enum RemoteError {
     /// No function or server of this name.
     Unknown,
     /// The argument cannot be read.

@@ -13,12 +13,12 @@ pub(crate) struct Answer(Vec<u8>);
 
 /// Why a request was refused: an atom to branch on, and a text for people.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub(crate) struct ErrorReply {
     pub(crate) reason: &'static str,
     pub(crate) text: String,
 }
 
-impl Refusal {
+impl ErrorReply {
     pub(crate) fn new(reason: &'static str, text: impl Into<String>) -> Self {
         Self { reason, text: text.into() }
     }
@@ -90,8 +90,8 @@ impl Answer {
     }
 }
 
-impl From<Refusal> for Answer {
-    fn from(refusal: Refusal) -> Self {
+impl From<ErrorReply> for Answer {
+    fn from(refusal: ErrorReply) -> Self {
         let mut encoded = Vec::with_capacity(32 + refusal.text.len());
         encoding::tuple(2, &mut encoded);
         encoding::atom("error", &mut encoded);
@@ -102,8 +102,8 @@ impl From<Refusal> for Answer {
     }
 }
 
-impl From<Result<Answer, Refusal>> for Answer {
-    fn from(result: Result<Answer, Refusal>) -> Self {
+impl From<Result<Answer, ErrorReply>> for Answer {
+    fn from(result: Result<Answer, ErrorReply>) -> Self {
         result.unwrap_or_else(Into::into)
     }
 }
@@ -119,8 +119,8 @@ fn ok_with(arity: usize) -> Vec<u8> {
 pub(crate) fn list<T>(
     elements: &[T],
     max_bytes: usize,
-    mut write: impl FnMut(&T, &mut Vec<u8>) -> Result<(), Refusal>,
-) -> Result<Vec<u8>, Refusal> {
+    mut write: impl FnMut(&T, &mut Vec<u8>) -> Result<(), ErrorReply>,
+) -> Result<Vec<u8>, ErrorReply> {
     let mut encoded = Vec::new();
     encoding::list(elements.len(), &mut encoded);
     for element in elements {
@@ -133,24 +133,24 @@ pub(crate) fn list<T>(
     Ok(encoded)
 }
 
-pub(crate) fn too_large(max_bytes: usize) -> Refusal {
+pub(crate) fn too_large(max_bytes: usize) -> ErrorReply {
     let text =
         format!("the answer has more than {max_bytes} bytes; ask for fewer records at once, with a limit");
-    Refusal::new("too_large", text)
+    ErrorReply::new("too_large", text)
 }
 
 /// A record as Mnesia has it: a tuple of the table's name and the attributes.
-pub(crate) fn record(table: &str, object: &Object, out: &mut Vec<u8>) -> Result<(), Refusal> {
+pub(crate) fn record(table: &str, object: &Object, out: &mut Vec<u8>) -> Result<(), ErrorReply> {
     let record = object.record();
     encoding::tuple(1 + record.arity(), out);
     encoding::atom(table, out);
     for value in record.iter() {
-        encode_bare(value, out).map_err(|cause| Refusal::new("bad_record", cause.to_string()))?;
+        encode_bare(value, out).map_err(|cause| ErrorReply::new("bad_record", cause.to_string()))?;
     }
     Ok(())
 }
 
-impl From<TableError> for Refusal {
+impl From<TableError> for ErrorReply {
     fn from(error: TableError) -> Self {
         Self::new(reason(&error), error.to_string())
     }
@@ -200,7 +200,7 @@ mod tests {
     fn answers_have_the_shapes_that_erlang_knows() {
         assert_eq!(read(&Answer::ok()), Term::atom("ok"));
         assert_eq!(read(&Answer::value(&Term::from(7))), Term::tuple([Term::atom("ok"), Term::from(7)]));
-        let refused = Answer::from(Refusal::from(TableError::NoTable("users".to_owned())));
+        let refused = Answer::from(ErrorReply::from(TableError::NoTable("users".to_owned())));
         let Term::Tuple(parts) = read(&refused) else { panic!("{refused:?}") };
         assert_eq!(parts[0], Term::atom("error"));
         assert!(matches!(&parts[1], Term::Tuple(parts) if parts[0] == Term::atom("no_table")));

@@ -7,7 +7,7 @@ use mnemon_etf::Reader;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use crate::answer::{Answer, Refusal};
+use crate::answer::{Answer, ErrorReply};
 use crate::encoding;
 use crate::envelope::Caller;
 use crate::outbox::{Outbox, Waiting};
@@ -86,7 +86,7 @@ impl Job {
         let Ok(thread) = service.long_requests.clone().acquire_owned().await else { return };
         let (runtime, room) = (Handle::current(), outbox.clone());
         let performed = tokio::task::spawn_blocking(move || {
-            (runtime.block_on(service.turns.in_turns(self.perform(&service, &room))), thread)
+            (runtime.block_on(service.permits.run(self.perform(&service, &room))), thread)
         });
         match performed.await {
             Ok((Some(frame), _thread)) => outbox.give(frame).await,
@@ -118,7 +118,7 @@ impl Job {
     }
 
     /// The answer that the request was not begun.
-    pub(crate) fn refuse(&self, service: &Service, refusal: Refusal) -> Option<Vec<u8>> {
+    pub(crate) fn refuse(&self, service: &Service, refusal: ErrorReply) -> Option<Vec<u8>> {
         let answer = Answer::from(refusal);
         match &self.wanted {
             Wanted::Answer(_, caller) => {

@@ -51,6 +51,7 @@ mod monitors;
 mod node_name;
 mod outbox;
 mod peer;
+mod permits;
 mod queue;
 mod read;
 mod registration;
@@ -63,7 +64,6 @@ mod service;
 mod signal;
 mod tables;
 mod transaction;
-mod turns;
 mod write;
 
 pub use client::Client;

@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::answer::Refusal;
+use crate::answer::ErrorReply;
 use crate::envelope::Envelope;
 use crate::frames::{Frame, Frames};
 use crate::job::{Call, Job, Wanted};
@@ -209,7 +209,7 @@ impl Peer {
                 let text = format!(
                     "the message has {length} bytes, which are more than the node takes; send less at once"
                 );
-                self.answer(job.refuse(&self.service, Refusal::new("too_large", text))).await;
+                self.answer(job.refuse(&self.service, ErrorReply::new("too_large", text))).await;
             }
         }
     }

@@ -13,7 +13,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::timeout;
 
-use crate::answer::Refusal;
+use crate::answer::ErrorReply;
 use crate::job::Job;
 use crate::outbox::Outbox;
 use crate::service::Service;
@@ -88,7 +88,7 @@ impl Queue {
                 continue;
             }
             let text = "more requests of this node wait than may; nothing was done, ask again later";
-            if let Some(frame) = job.refuse(&self.service, Refusal::new("overloaded", text)) {
+            if let Some(frame) = job.refuse(&self.service, ErrorReply::new("overloaded", text)) {
                 self.outbox.send(frame).await;
                 return Ok(());
             }

@@ -7,7 +7,7 @@ use mnemon_table::{Object, Table, TableError, Transaction};
 use mnemon_term::Term;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-use crate::answer::{self, Refusal};
+use crate::answer::{self, ErrorReply};
 use crate::encoding;
 use crate::search::Search;
 
@@ -24,7 +24,7 @@ impl Read {
     ///
     /// # Errors
     /// For a pattern or match specification that is not understood.
-    pub(crate) fn parse(table: &Table, verb: &str, args: &[Term]) -> Result<Option<Self>, Refusal> {
+    pub(crate) fn parse(table: &Table, verb: &str, args: &[Term]) -> Result<Option<Self>, ErrorReply> {
         let name = table.name();
         let schema = table.schema();
         Ok(Some(match (verb, args) {
@@ -78,7 +78,7 @@ impl Read {
         table: &Table,
         objects: &[Object],
         max_bytes: usize,
-    ) -> Result<Vec<u8>, Refusal> {
+    ) -> Result<Vec<u8>, ErrorReply> {
         let name = table.name();
         match self {
             Self::Search(search) => search.tell(&name, objects, max_bytes),
@@ -101,19 +101,21 @@ pub(crate) fn token(objects: &[Object]) -> Vec<u8> {
 }
 
 /// A name, which may be an atom or a binary.
-pub(crate) fn text_of(term: &Term, what: &str) -> Result<String, Refusal> {
+pub(crate) fn text_of(term: &Term, what: &str) -> Result<String, ErrorReply> {
     match term {
         Term::Atom(name) => Ok(name.as_str().to_owned()),
         _ => match term.as_str() {
             Some(text) => Ok(text.to_owned()),
-            None => {
-                Err(Refusal::request(format!("{term:.64?} is no name of {what}; write an atom or a string")))
-            }
+            None => Err(ErrorReply::request(format!(
+                "{term:.64?} is no name of {what}; write an atom or a string"
+            ))),
         },
     }
 }
 
-fn limit_of(term: &Term) -> Result<usize, Refusal> {
+fn limit_of(term: &Term) -> Result<usize, ErrorReply> {
     let limit = term.as_int().and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0);
-    limit.ok_or_else(|| Refusal::request(format!("a limit is a number of records above 0, not {term:.64?}")))
+    limit.ok_or_else(|| {
+        ErrorReply::request(format!("a limit is a number of records above 0, not {term:.64?}"))
+    })
 }

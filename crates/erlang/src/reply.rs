@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use mnemon_table::{Object, Table};
 
-use crate::answer::{Answer, Refusal};
+use crate::answer::{Answer, ErrorReply};
 use crate::read::Read;
 
 /// The answer to a request.
@@ -55,8 +55,8 @@ impl From<Answer> for Reply {
     }
 }
 
-impl From<Refusal> for Reply {
-    fn from(refusal: Refusal) -> Self {
+impl From<ErrorReply> for Reply {
+    fn from(refusal: ErrorReply) -> Self {
         Self::Ready(refusal.into())
     }
 }
@@ -67,8 +67,8 @@ impl From<Found> for Reply {
     }
 }
 
-impl From<Result<Reply, Refusal>> for Reply {
-    fn from(result: Result<Reply, Refusal>) -> Self {
+impl From<Result<Reply, ErrorReply>> for Reply {
+    fn from(result: Result<Reply, ErrorReply>) -> Self {
         result.unwrap_or_else(Into::into)
     }
 }

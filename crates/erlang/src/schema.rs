@@ -8,7 +8,7 @@ use mnemon_table::schema::{
 use mnemon_table::{Table, is_partition};
 use mnemon_term::Term;
 
-use crate::answer::{Answer, Refusal};
+use crate::answer::{Answer, ErrorReply};
 use crate::read::text_of;
 use crate::tables::Tables;
 
@@ -16,7 +16,11 @@ use crate::tables::Tables;
 ///
 /// # Errors
 /// What the caller is told.
-pub(crate) async fn request(tables: &Tables, verb: &str, args: &[Term]) -> Result<Option<Answer>, Refusal> {
+pub(crate) async fn request(
+    tables: &Tables,
+    verb: &str,
+    args: &[Term],
+) -> Result<Option<Answer>, ErrorReply> {
     let catalog = &tables.catalog;
     match (verb, args) {
         ("tables", []) => return Ok(Some(Answer::value(&names(tables)))),
@@ -53,7 +57,7 @@ fn names(tables: &Tables) -> Term {
     Term::list(names.into_iter().filter_map(|name| Term::try_atom(name).ok()))
 }
 
-async fn create(tables: &Tables, name: &Term, options: &Term) -> Result<(), Refusal> {
+async fn create(tables: &Tables, name: &Term, options: &Term) -> Result<(), ErrorReply> {
     let name = tables.writable_name(name)?;
     tables.check_memory()?;
     let builder = options_of(options)?
@@ -66,8 +70,8 @@ async fn create(tables: &Tables, name: &Term, options: &Term) -> Result<(), Refu
 }
 
 /// The options in a list of pairs or a map.
-fn options_of(options: &Term) -> Result<Vec<(String, &Term)>, Refusal> {
-    let refused = || Refusal::request("options are a list of {Name, Value}, or a map");
+fn options_of(options: &Term) -> Result<Vec<(String, &Term)>, ErrorReply> {
+    let refused = || ErrorReply::request("options are a list of {Name, Value}, or a map");
     match options {
         Term::Map(pairs) => {
             pairs.iter().map(|(name, value)| Ok((text_of(name, "an option")?, value))).collect()
@@ -91,7 +95,7 @@ fn options_of(options: &Term) -> Result<Vec<(String, &Term)>, Refusal> {
 const OPTIONS: &str = "type, attributes, index, access_mode, load_order, ram_copies, disc_copies, disc_only_copies, copies, storage, durability, \
                        consistency, ttl_ms, max_entries, max_bytes";
 
-fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<SchemaBuilder, Refusal> {
+fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<SchemaBuilder, ErrorReply> {
     let word = || match value {
         Term::Int(number) => Ok(number.to_string()),
         Term::List(names) => {
@@ -106,7 +110,7 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
         "attributes" => builder.attributes(attributes(value)?),
         "index" => {
             let Term::List(names) = value else {
-                return Err(Refusal::new("bad_schema", "index takes a list of attributes"));
+                return Err(ErrorReply::new("bad_schema", "index takes a list of attributes"));
             };
             let names = names.iter().map(|name| text_of(name, "an attribute"));
             names.collect::<Result<Vec<_>, _>>()?.into_iter().fold(builder, SchemaBuilder::index)
@@ -114,8 +118,9 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
         "access_mode" => builder.access(word()?.parse::<AccessMode>()?),
         "load_order" => {
             let order = value.as_int().and_then(|order| i32::try_from(order).ok());
-            builder
-                .load_order(order.ok_or_else(|| Refusal::new("bad_schema", "load_order takes an integer"))?)
+            builder.load_order(
+                order.ok_or_else(|| ErrorReply::new("bad_schema", "load_order takes an integer"))?,
+            )
         }
         "ram_copies" => builder.storage(Storage::Ram).placement(word()?.parse::<Placement>()?),
         "disc_copies" => builder.storage(Storage::Disc).placement(word()?.parse::<Placement>()?),
@@ -129,22 +134,22 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
         "max_bytes" => builder.max_bytes(bound()?),
         _ => {
             let text = format!("there is no option {option}; there are {OPTIONS}");
-            return Err(Refusal::new("bad_schema", text));
+            return Err(ErrorReply::new("bad_schema", text));
         }
     })
 }
 
-fn kind(word: &str) -> Result<Kind, Refusal> {
+fn kind(word: &str) -> Result<Kind, ErrorReply> {
     let found = Kind::ALL.into_iter().find(|kind| kind.as_str() == word);
     found.ok_or_else(|| {
-        Refusal::new("bad_schema", format!("unknown type {word:?}; it is set, ordered_set or bag"))
+        ErrorReply::new("bad_schema", format!("unknown type {word:?}; it is set, ordered_set or bag"))
     })
 }
 
 /// Attributes are names, or pairs of a name and a type.
-fn attributes(value: &Term) -> Result<Vec<Attribute>, Refusal> {
+fn attributes(value: &Term) -> Result<Vec<Attribute>, ErrorReply> {
     let Term::List(attributes) = value else {
-        return Err(Refusal::new("bad_schema", "attributes takes a list of names, or of {Name, Type}"));
+        return Err(ErrorReply::new("bad_schema", "attributes takes a list of names, or of {Name, Type}"));
     };
     let attribute = |attribute: &Term| match attribute {
         Term::Tuple(parts) => match &**parts {
@@ -152,16 +157,16 @@ fn attributes(value: &Term) -> Result<Vec<Attribute>, Refusal> {
                 let takes: AttributeType = text_of(takes, "a type")?.parse()?;
                 Ok(Attribute::new(text_of(name, "an attribute")?, takes))
             }
-            _ => Err(Refusal::new("bad_schema", "an attribute with a type is {Name, Type}")),
+            _ => Err(ErrorReply::new("bad_schema", "an attribute with a type is {Name, Type}")),
         },
         name => Ok(Attribute::new(text_of(name, "an attribute")?, AttributeType::Any)),
     };
     attributes.iter().map(attribute).collect()
 }
 
-fn natural(term: &Term, what: &str) -> Result<u64, Refusal> {
+fn natural(term: &Term, what: &str) -> Result<u64, ErrorReply> {
     let number = term.as_int().and_then(|number| u64::try_from(number).ok());
-    number.ok_or_else(|| Refusal::request(format!("{what} takes a number from 0, not {term:.64?}")))
+    number.ok_or_else(|| ErrorReply::request(format!("{what} takes a number from 0, not {term:.64?}")))
 }
 
 /// What `mnesia:table_info` tells, as a map.

@@ -12,7 +12,7 @@ use mnemon_table::query::{Condition, Pattern, Query, Slot};
 use mnemon_table::{Object, Table, TableError, Transaction};
 use mnemon_term::{Term, TermRef};
 
-use crate::answer::{self, Refusal};
+use crate::answer::{self, ErrorReply};
 use guard::Variables;
 use result::Shape;
 
@@ -53,7 +53,7 @@ impl Clause {
 
 impl Search {
     /// The records that match `{Table, Attribute, …}`, in which `'_'` and `'$1'` stand for anything.
-    pub(crate) fn of_pattern(table: &str, pattern: &Term, limit: Option<usize>) -> Result<Self, Refusal> {
+    pub(crate) fn of_pattern(table: &str, pattern: &Term, limit: Option<usize>) -> Result<Self, ErrorReply> {
         let clause = Clause { head: head(table, pattern)?, guard: Condition::all(), shape: Shape::record() };
         Self::of_clauses(vec![clause], limit)
     }
@@ -63,9 +63,9 @@ impl Search {
         table: &str,
         specs: &Term,
         limit: Option<usize>,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, ErrorReply> {
         const FORM: &str = "match specifications are a list of {Head, Guards, [Result]}";
-        let Term::List(specs) = specs else { return Err(Refusal::new("bad_query", FORM)) };
+        let Term::List(specs) = specs else { return Err(ErrorReply::new("bad_query", FORM)) };
         let clause = |spec: &Term| match spec {
             Term::Tuple(parts) => match &**parts {
                 [pattern, Term::List(guards), Term::List(results)] if results.len() == 1 => {
@@ -77,9 +77,9 @@ impl Search {
                         results.first().map_or_else(|| Ok(Shape::record()), |term| Shape::of(term, &head));
                     Ok(Clause { head, guard, shape: shape? })
                 }
-                _ => Err(Refusal::new("bad_query", FORM)),
+                _ => Err(ErrorReply::new("bad_query", FORM)),
             },
-            _ => Err(Refusal::new("bad_query", FORM)),
+            _ => Err(ErrorReply::new("bad_query", FORM)),
         };
         Self::of_clauses(specs.iter().map(clause).collect::<Result<_, _>>()?, limit)
     }
@@ -94,7 +94,7 @@ impl Search {
         Self { query: Query::all(), clauses: vec![clause], limit: None }
     }
 
-    fn of_clauses(clauses: Vec<Clause>, limit: Option<usize>) -> Result<Self, Refusal> {
+    fn of_clauses(clauses: Vec<Clause>, limit: Option<usize>) -> Result<Self, ErrorReply> {
         let wanted = |clause: &Clause| Condition::And(vec![clause.head.to_condition(), clause.guard.clone()]);
         let condition = match &*clauses {
             [clause] => wanted(clause),
@@ -140,7 +140,12 @@ impl Search {
     }
 
     /// What is told of the records: an encoded list.
-    pub(crate) fn tell(&self, table: &str, objects: &[Object], max_bytes: usize) -> Result<Vec<u8>, Refusal> {
+    pub(crate) fn tell(
+        &self,
+        table: &str,
+        objects: &[Object],
+        max_bytes: usize,
+    ) -> Result<Vec<u8>, ErrorReply> {
         let mut last_key = None;
         let wanted = objects.iter().filter_map(|object| {
             let record = object.record();
@@ -158,7 +163,7 @@ impl Search {
         let wanted: Vec<_> = wanted.take(self.limit.unwrap_or(MAX_RECORDS + 1)).collect();
         if self.limit.is_none() && wanted.len() > MAX_RECORDS {
             let text = format!("more than {MAX_RECORDS} records match; say a limit, or match fewer");
-            return Err(Refusal::new("too_large", text));
+            return Err(ErrorReply::new("too_large", text));
         }
         answer::list(&wanted, max_bytes, |(object, clause), out| {
             clause.shape.write(table, object, &clause.head, out)
@@ -167,9 +172,12 @@ impl Search {
 }
 
 /// The pattern of a record without the table's name at its beginning.
-fn head(table: &str, pattern: &Term) -> Result<Pattern, Refusal> {
+fn head(table: &str, pattern: &Term) -> Result<Pattern, ErrorReply> {
     let refused = |found: String| {
-        Refusal::new("bad_query", format!("a pattern is a tuple {{{table}, Attribute, ...}}, found {found}"))
+        ErrorReply::new(
+            "bad_query",
+            format!("a pattern is a tuple {{{table}, Attribute, ...}}, found {found}"),
+        )
     };
     let Term::Tuple(parts) = pattern else { return Err(refused(format!("{pattern:.64?}"))) };
     match parts.split_first() {

@@ -8,14 +8,14 @@ use mnemon_etf::{Error, Limits, Reader};
 use mnemon_term::Term;
 use tokio::sync::Semaphore;
 
-use crate::answer::{Answer, Refusal};
+use crate::answer::{Answer, ErrorReply};
 use crate::encoding;
 use crate::functions::Functions;
 use crate::handshake::Identity;
+use crate::permits::Permits;
 use crate::reply::Reply;
 use crate::signal::Name;
 use crate::tables::{Tables, verb_of};
-use crate::turns::Turns;
 
 /// The name for what concerns no single table, and the module of its functions.
 pub(crate) const MNEMON: &str = "mnemon";
@@ -35,7 +35,7 @@ pub(crate) struct Service {
     pub(crate) limits: Limits,
     /// A thread for each long request.
     pub(crate) long_requests: Arc<Semaphore>,
-    pub(crate) turns: Turns,
+    pub(crate) permits: Permits,
     /// The process that stands for the registered names where one has to be told.
     pub(crate) own: Vec<u8>,
     processes: AtomicU32,
@@ -52,8 +52,8 @@ impl Service {
         let own = encoding::pid(identity.name.as_str(), 1, identity.creation);
         let (long_requests, processes) =
             (Arc::new(Semaphore::new(LONG_REQUESTS)), AtomicU32::new(FIRST_PROCESS));
-        let turns = Turns::default();
-        Self { identity, tables, functions, limits, long_requests, turns, own, processes }
+        let permits = Permits::default();
+        Self { identity, tables, functions, limits, long_requests, permits, own, processes }
     }
 
     /// A process for the call of a function.
@@ -78,7 +78,7 @@ impl Service {
         };
         let answered = match (name.as_str(), verb_of(&request)) {
             (NET_KERNEL, Ok(("is_auth", [_]))) => return Answer::atom("yes").into(),
-            (NET_KERNEL, _) => Err(Refusal::request("net_kernel of this node answers is_auth only")),
+            (NET_KERNEL, _) => Err(ErrorReply::request("net_kernel of this node answers is_auth only")),
             (_, Err(refusal)) => Err(refusal),
             (MNEMON, Ok((verb, args))) => self.tables.request(verb, args).await,
             (table, Ok((verb, args))) => self.tables.request_to(&Term::from(table), verb, args).await,
@@ -124,7 +124,7 @@ impl Service {
         if module.as_str() == MNEMON {
             return Called::Returned(match read {
                 Ok(Term::List(arguments)) => self.tables.request(function.as_str(), &arguments).await.into(),
-                Ok(_) => Refusal::request("arguments are a list").into(),
+                Ok(_) => ErrorReply::request("arguments are a list").into(),
                 Err(cause) => unreadable(&cause).into(),
             });
         }
@@ -160,7 +160,7 @@ pub(crate) fn stack(module: &Name, function: &Name, arguments: &[u8], out: &mut 
     encoding::end_of_list(out);
 }
 
-fn unreadable(cause: &Error) -> Refusal {
+fn unreadable(cause: &Error) -> ErrorReply {
     let reason = if matches!(cause, Error::Foreign { .. }) { "unsupported_term" } else { "bad_request" };
-    Refusal::new(reason, cause.to_string())
+    ErrorReply::new(reason, cause.to_string())
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use mnemon_table::{Catalog, Table, TableError, check_whole};
 use mnemon_term::Term;
 
-use crate::answer::{Answer, Refusal};
+use crate::answer::{Answer, ErrorReply};
 use crate::read::{Read, text_of};
 use crate::reply::{Found, Reply};
 use crate::rights::Rights;
@@ -31,14 +31,14 @@ pub(crate) struct Tables {
 }
 
 /// The name of a request and what it is about: `{read, Key}`, or the name alone.
-pub(crate) fn verb_of(request: &Term) -> Result<(&str, &[Term]), Refusal> {
+pub(crate) fn verb_of(request: &Term) -> Result<(&str, &[Term]), ErrorReply> {
     match request {
         Term::Atom(verb) => Ok((verb.as_str(), &[])),
         Term::Tuple(parts) => match parts.split_first() {
             Some((Term::Atom(verb), args)) => Ok((verb.as_str(), args)),
-            _ => Err(Refusal::request("a request is a tuple that begins with its name, as {read, Key}")),
+            _ => Err(ErrorReply::request("a request is a tuple that begins with its name, as {read, Key}")),
         },
-        _ => Err(Refusal::request("a request is a tuple as {read, Key}, or an atom as first")),
+        _ => Err(ErrorReply::request("a request is a tuple as {read, Key}, or an atom as first")),
     }
 }
 
@@ -68,14 +68,14 @@ impl Tables {
     ///
     /// # Errors
     /// `no_permission`.
-    pub(crate) fn known_name(&self, table: &Term) -> Result<String, Refusal> {
+    pub(crate) fn known_name(&self, table: &Term) -> Result<String, ErrorReply> {
         let name = text_of(table, "a table")?;
         if self.may_know(&name) { Ok(name) } else { Err(forbidden("use", &name)) }
     }
 
     /// # Errors
     /// `no_permission`, `no_table`, `loading`.
-    pub(crate) fn readable(&self, table: &Term) -> Result<Arc<Table>, Refusal> {
+    pub(crate) fn readable(&self, table: &Term) -> Result<Arc<Table>, ErrorReply> {
         let name = text_of(table, "a table")?;
         if self.rights.may_read(&name) { self.open(&name) } else { Err(forbidden("read", &name)) }
     }
@@ -84,7 +84,7 @@ impl Tables {
     ///
     /// # Errors
     /// As [`Tables::readable`].
-    pub(crate) fn writable(&self, table: &Term, verb: &str) -> Result<Arc<Table>, Refusal> {
+    pub(crate) fn writable(&self, table: &Term, verb: &str) -> Result<Arc<Table>, ErrorReply> {
         let name = self.writable_name(table)?;
         if Write::tells(verb) { self.readable(table) } else { self.open(&name) }
     }
@@ -93,7 +93,12 @@ impl Tables {
     ///
     /// # Errors
     /// What is wrong with it; `no_memory`.
-    pub(crate) fn write(&self, table: &Table, verb: &str, args: &[Term]) -> Result<Option<Write>, Refusal> {
+    pub(crate) fn write(
+        &self,
+        table: &Table,
+        verb: &str,
+        args: &[Term],
+    ) -> Result<Option<Write>, ErrorReply> {
         let write = Write::parse(table, verb, args)?;
         if write.as_ref().is_some_and(Write::needs_memory) {
             self.check_memory()?;
@@ -103,17 +108,17 @@ impl Tables {
 
     /// # Errors
     /// `no_memory`.
-    pub(crate) fn check_memory(&self) -> Result<(), Refusal> {
+    pub(crate) fn check_memory(&self) -> Result<(), ErrorReply> {
         if self.rights.has_memory() {
             return Ok(());
         }
         let text = "the records take more memory than the setting max_memory allows; nothing was done, delete some first";
-        Err(Refusal::new("no_memory", text))
+        Err(ErrorReply::new("no_memory", text))
     }
 
     /// # Errors
     /// `no_permission`; `unsupported` for a partition.
-    pub(crate) fn writable_name(&self, table: &Term) -> Result<String, Refusal> {
+    pub(crate) fn writable_name(&self, table: &Term) -> Result<String, ErrorReply> {
         let name = text_of(table, "a table")?;
         if !self.rights.may_write(&name) {
             return Err(forbidden("write", &name));
@@ -122,7 +127,7 @@ impl Tables {
         Ok(name)
     }
 
-    fn open(&self, name: &str) -> Result<Arc<Table>, Refusal> {
+    fn open(&self, name: &str) -> Result<Arc<Table>, ErrorReply> {
         let table = self.catalog.table_anywhere(name)?;
         if table.is_database() {
             let cause = "the databases db0…db15 hold what Redis clients write, which are no records";
@@ -135,7 +140,7 @@ impl Tables {
     ///
     /// # Errors
     /// What the caller is told.
-    pub(crate) async fn request(&self, verb: &str, args: &[Term]) -> Result<Reply, Refusal> {
+    pub(crate) async fn request(&self, verb: &str, args: &[Term]) -> Result<Reply, ErrorReply> {
         match (verb, args) {
             ("transaction", [reads, writes]) => {
                 transaction::commit(self, reads, writes).await.map(Reply::from)
@@ -159,7 +164,12 @@ impl Tables {
     ///
     /// # Errors
     /// What the caller is told.
-    pub(crate) async fn request_to(&self, name: &Term, verb: &str, args: &[Term]) -> Result<Reply, Refusal> {
+    pub(crate) async fn request_to(
+        &self,
+        name: &Term,
+        verb: &str,
+        args: &[Term],
+    ) -> Result<Reply, ErrorReply> {
         let (verb, is_dirty) = match verb.strip_prefix("dirty_") {
             Some(verb) => (verb, true),
             None => (verb, false),
@@ -197,13 +207,13 @@ impl Tables {
     }
 }
 
-fn forbidden(what: &str, table: &str) -> Refusal {
+fn forbidden(what: &str, table: &str) -> ErrorReply {
     let text = format!(
         "Erlang nodes may not {what} the table {table:?}; the node's setting erlang_user names the user whose rights they have"
     );
-    Refusal::new("no_permission", text)
+    ErrorReply::new("no_permission", text)
 }
 
-fn unknown(verb: &str, count: usize, known: &str) -> Refusal {
-    Refusal::request(format!("there is no request {verb} with {count} arguments here; there are {known}"))
+fn unknown(verb: &str, count: usize, known: &str) -> ErrorReply {
+    ErrorReply::request(format!("there is no request {verb} with {count} arguments here; there are {known}"))
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use mnemon_table::{Table, TableError, Transaction};
 use mnemon_term::Term;
 
-use crate::answer::{Answer, Refusal};
+use crate::answer::{Answer, ErrorReply};
 use crate::read::{Read, token};
 use crate::reply::{Found, Reply};
 use crate::tables::{Tables, verb_of};
@@ -30,7 +30,7 @@ struct Step<'t> {
 
 /// Why a run that reads has no effect.
 enum Ended {
-    Failed(Refusal),
+    Failed(ErrorReply),
     /// The read was made; the writes before it are to be forgotten.
     Read(Reply),
 }
@@ -41,14 +41,14 @@ impl From<TableError> for Ended {
     }
 }
 
-impl From<Refusal> for Ended {
-    fn from(refusal: Refusal) -> Self {
+impl From<ErrorReply> for Ended {
+    fn from(refusal: ErrorReply) -> Self {
         Self::Failed(refusal)
     }
 }
 
 /// `{transaction, [{Table, Request, Token}], [{Table, Request}]}`: `{ok, Results}` of the writes.
-pub(crate) async fn commit(tables: &Tables, reads: &Term, writes: &Term) -> Result<Answer, Refusal> {
+pub(crate) async fn commit(tables: &Tables, reads: &Term, writes: &Term) -> Result<Answer, ErrorReply> {
     let (reads, writes) = (reads_of(tables, reads)?, writes_of(tables, writes)?);
     let body = |transaction: Transaction| {
         let (reads, writes) = (&reads, &writes);
@@ -67,7 +67,7 @@ pub(crate) async fn read(
     reads: &Term,
     writes: &Term,
     wanted: &Term,
-) -> Result<Reply, Refusal> {
+) -> Result<Reply, ErrorReply> {
     let (reads, writes) = (reads_of(tables, reads)?, writes_of(tables, writes)?);
     let wanted = match wanted {
         Term::Tuple(parts) => match &**parts {
@@ -101,23 +101,23 @@ pub(crate) async fn read(
 }
 
 impl Step<'_> {
-    fn read(&self) -> Result<Read, Refusal> {
+    fn read(&self) -> Result<Read, ErrorReply> {
         Read::parse(&self.table, self.verb, self.args)?.ok_or_else(|| {
             let text = format!("{} is no read that a transaction has; see the list of requests", self.verb);
-            Refusal::request(text)
+            ErrorReply::request(text)
         })
     }
 
-    fn write(&self, tables: &Tables) -> Result<Write, Refusal> {
+    fn write(&self, tables: &Tables) -> Result<Write, ErrorReply> {
         tables.write(&self.table, self.verb, self.args)?.ok_or_else(|| {
             let text = format!("{} is no write that a transaction has; see the list of requests", self.verb);
-            Refusal::request(text)
+            ErrorReply::request(text)
         })
     }
 }
 
 /// Refuses to go on when a read gives something else than it gave before.
-async fn check(transaction: &Transaction, reads: &[Step<'_>]) -> Result<(), Refusal> {
+async fn check(transaction: &Transaction, reads: &[Step<'_>]) -> Result<(), ErrorReply> {
     for step in reads {
         let found = step.read()?.run_within(transaction, &step.table).await?;
         if token(&found) != step.token {
@@ -125,7 +125,7 @@ async fn check(transaction: &Transaction, reads: &[Step<'_>]) -> Result<(), Refu
                 "what was read of table {:?} has changed; run the transaction again",
                 step.table.name()
             );
-            return Err(Refusal::new("conflict", text));
+            return Err(ErrorReply::new("conflict", text));
         }
     }
     Ok(())
@@ -135,7 +135,7 @@ async fn apply(
     tables: &Tables,
     transaction: &Transaction,
     writes: &[Step<'_>],
-) -> Result<Vec<Term>, Refusal> {
+) -> Result<Vec<Term>, ErrorReply> {
     let mut results = Vec::with_capacity(writes.len());
     for step in writes {
         results.push(step.write(tables)?.run_within(transaction, &step.table).await?.into());
@@ -143,14 +143,14 @@ async fn apply(
     Ok(results)
 }
 
-fn reads_of<'t>(tables: &Tables, reads: &'t Term) -> Result<Vec<Step<'t>>, Refusal> {
+fn reads_of<'t>(tables: &Tables, reads: &'t Term) -> Result<Vec<Step<'t>>, ErrorReply> {
     each(reads, |parts| match parts {
         [table, request, Term::Binary(token)] => step(tables.readable(table)?, request, token),
         _ => Err(malformed()),
     })
 }
 
-fn writes_of<'t>(tables: &Tables, writes: &'t Term) -> Result<Vec<Step<'t>>, Refusal> {
+fn writes_of<'t>(tables: &Tables, writes: &'t Term) -> Result<Vec<Step<'t>>, ErrorReply> {
     each(writes, |parts| match parts {
         [table, request] => step(tables.writable(table, verb_of(request)?.0)?, request, &[]),
         _ => Err(malformed()),
@@ -159,25 +159,25 @@ fn writes_of<'t>(tables: &Tables, writes: &'t Term) -> Result<Vec<Step<'t>>, Ref
 
 fn each<'t>(
     steps: &'t Term,
-    read: impl Fn(&'t [Term]) -> Result<Step<'t>, Refusal>,
-) -> Result<Vec<Step<'t>>, Refusal> {
+    read: impl Fn(&'t [Term]) -> Result<Step<'t>, ErrorReply>,
+) -> Result<Vec<Step<'t>>, ErrorReply> {
     let Term::List(steps) = steps else { return Err(malformed()) };
     if steps.len() > MAX_STEPS {
         let text =
             format!("a transaction has at most {MAX_STEPS} reads and as many writes; make several of it");
-        return Err(Refusal::new("too_large", text));
+        return Err(ErrorReply::new("too_large", text));
     }
     let read = |step: &'t Term| if let Term::Tuple(parts) = step { read(parts) } else { Err(malformed()) };
     steps.iter().map(read).collect()
 }
 
-fn step<'t>(table: Arc<Table>, request: &'t Term, token: &'t [u8]) -> Result<Step<'t>, Refusal> {
+fn step<'t>(table: Arc<Table>, request: &'t Term, token: &'t [u8]) -> Result<Step<'t>, ErrorReply> {
     let (verb, args) = verb_of(request)?;
     Ok(Step { table, verb, args, token })
 }
 
-fn malformed() -> Refusal {
-    Refusal::request(
+fn malformed() -> ErrorReply {
+    ErrorReply::request(
         "a transaction is {transaction, [{Table, Read, Token}], [{Table, Write}]}, a read in it {transaction_read, Reads, Writes, {Table, Read}}",
     )
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mnemon_table::{Prepared, Table, TableError, Transaction};
 use mnemon_term::{Record, Term};
 
-use crate::answer::{Answer, Refusal};
+use crate::answer::{Answer, ErrorReply};
 use crate::read::text_of;
 
 /// What is written to one table.
@@ -57,7 +57,7 @@ impl Write {
     ///
     /// # Errors
     /// For a record that is not of the table.
-    pub(crate) fn parse(table: &Table, verb: &str, args: &[Term]) -> Result<Option<Self>, Refusal> {
+    pub(crate) fn parse(table: &Table, verb: &str, args: &[Term]) -> Result<Option<Self>, ErrorReply> {
         let key = |key: &Term| table.schema().spell(0, key.clone());
         Ok(Some(match (verb, args) {
             ("write", [record]) => Self::Put(record_of(table, record)?),
@@ -66,7 +66,7 @@ impl Write {
                     .as_int()
                     .and_then(|ttl_ms| u64::try_from(ttl_ms).ok())
                     .filter(|ttl_ms| *ttl_ms > 0);
-                let refused = || Refusal::request("a time to live is a number of milliseconds above 0");
+                let refused = || ErrorReply::request("a time to live is a number of milliseconds above 0");
                 Self::PutFor(record_of(table, record)?, ttl_ms.ok_or_else(refused)?)
             }
             ("insert_new", [record]) => Self::PutNew(record_of(table, record)?),
@@ -83,7 +83,7 @@ impl Write {
                 let place = table.schema().place_of(&name).filter(|place| *place > 0).ok_or_else(|| {
                     let known = table.schema().attribute_names().split_off(1).join(", ");
                     let text = format!("there is no attribute {name:?} to count in; there are {known}");
-                    Refusal::new("bad_record", text)
+                    ErrorReply::new("bad_record", text)
                 })?;
                 Self::Count { key: key(counted), attribute: Prepared::new(epoch, place), by: increment(by)? }
             }
@@ -142,13 +142,13 @@ impl Write {
 }
 
 /// A record as Mnesia has it: a tuple of the table's name and the attributes.
-fn record_of(table: &Table, term: &Term) -> Result<Prepared<Record>, Refusal> {
+fn record_of(table: &Table, term: &Term) -> Result<Prepared<Record>, ErrorReply> {
     // Before the schema that the record is held against.
     let (epoch, schema) = (table.schema_epoch(), table.schema());
     let refused = |cause: String| {
         let attributes = schema.attribute_names().join(", ");
         let text = format!("a record of this table is {{{}, {attributes}}}, {cause}", schema.name());
-        Refusal::new("bad_record", text)
+        ErrorReply::new("bad_record", text)
     };
     let Term::Tuple(parts) = term else { return Err(refused(format!("found {term:.64?}"))) };
     let attributes = match parts.split_first() {
@@ -163,6 +163,6 @@ fn record_of(table: &Table, term: &Term) -> Result<Prepared<Record>, Refusal> {
     Ok(Prepared::new(epoch, schema.admit(record)?))
 }
 
-fn increment(term: &Term) -> Result<i64, Refusal> {
-    term.as_int().ok_or_else(|| Refusal::request(format!("an increment is an integer, not {term:.64?}")))
+fn increment(term: &Term) -> Result<i64, ErrorReply> {
+    term.as_int().ok_or_else(|| ErrorReply::request(format!("an increment is an integer, not {term:.64?}")))
 }

@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 use mnemon_store::group::EVENTUAL_GROUP;
 use mnemon_store::{
     Applied, Check, Commit, CommitResult, Conflicts, Group, Holders, NewTable, Occupied, Op, OpResult,
-    Precondition, Replica, SchemaChange, Store, StoreError, TableCopy, TableId, TableOp,
+    Precondition, Replica, SchemaChange, Store, StoreError, TableId, TableOp, TableReplica,
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -262,7 +262,7 @@ impl Replica for EventualReplica {
 
     fn commit_prepared(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         given: Precondition<'_>,
         time_ms: u64,
         op: &Op<'_>,

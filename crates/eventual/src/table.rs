@@ -8,7 +8,7 @@ use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use mnemon_store::{Row, TableCopy};
+use mnemon_store::{Row, TableReplica};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::change::value_of;
@@ -52,7 +52,7 @@ pub(crate) struct Shard {
 
 /// A table.
 pub(crate) struct Table {
-    pub(crate) copy: Arc<TableCopy>,
+    pub(crate) copy: Arc<TableReplica>,
     shards: Box<[Mutex<Shard>]>,
     seed: u64,
     /// The timestamp up to which all rows were deleted at once.
@@ -71,7 +71,7 @@ pub(crate) struct Locked<'t> {
 }
 
 impl Table {
-    pub(crate) fn new(copy: Arc<TableCopy>) -> Self {
+    pub(crate) fn new(copy: Arc<TableReplica>) -> Self {
         let seed = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0);
         let shards = (0..SHARDS).map(|_| Mutex::default()).collect();
         let (cleared, has_news) = (AtomicU64::new(0), AtomicBool::new(false));

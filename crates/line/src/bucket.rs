@@ -19,14 +19,14 @@ pub(crate) enum Bucket {
 
 /// Why a bucket did not do what was asked.
 #[derive(Debug)]
-pub(crate) enum Refusal {
+pub(crate) enum BucketError {
     /// It is not there, or no longer.
     NotFound,
     /// Anything else.
     Failed(String),
 }
 
-impl From<Error> for Refusal {
+impl From<Error> for BucketError {
     fn from(error: Error) -> Self {
         match error {
             Error::NoProcess => Self::NotFound,
@@ -35,7 +35,7 @@ impl From<Error> for Refusal {
     }
 }
 
-impl From<TableError> for Refusal {
+impl From<TableError> for BucketError {
     fn from(error: TableError) -> Self {
         match error {
             TableError::NoTable(_) => Self::NotFound,
@@ -44,18 +44,18 @@ impl From<TableError> for Refusal {
     }
 }
 
-impl From<mnemon_term::Error> for Refusal {
+impl From<mnemon_term::Error> for BucketError {
     fn from(error: mnemon_term::Error) -> Self {
         Self::Failed(error.to_string())
     }
 }
 
-fn full() -> Refusal {
-    Refusal::Failed("the bucket has as many keys as it may".to_owned())
+fn full() -> BucketError {
+    BucketError::Failed("the bucket has as many keys as it may".to_owned())
 }
 
 impl Bucket {
-    pub(crate) async fn put(&self, key: &[u8], value: &[u8]) -> Result<(), Refusal> {
+    pub(crate) async fn put(&self, key: &[u8], value: &[u8]) -> Result<(), BucketError> {
         match self {
             Self::Process(agent) => {
                 let (key, value) = (Bytes::from(key), Bytes::from(value));
@@ -72,7 +72,7 @@ impl Bucket {
         }
     }
 
-    pub(crate) async fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Refusal> {
+    pub(crate) async fn get(&self, key: &[u8]) -> Result<Option<Bytes>, BucketError> {
         match self {
             Self::Process(agent) => {
                 let key = Bytes::from(key);
@@ -85,7 +85,7 @@ impl Bucket {
         }
     }
 
-    pub(crate) async fn delete(&self, key: &[u8]) -> Result<(), Refusal> {
+    pub(crate) async fn delete(&self, key: &[u8]) -> Result<(), BucketError> {
         match self {
             Self::Process(agent) => {
                 let key = Bytes::from(key);
@@ -96,7 +96,7 @@ impl Bucket {
     }
 
     /// Changes from now on, of which at most `queue` wait.
-    pub(crate) async fn subscribe(&self, queue: usize) -> Result<Feed, Refusal> {
+    pub(crate) async fn subscribe(&self, queue: usize) -> Result<Feed, BucketError> {
         match self {
             Self::Process(agent) => {
                 Ok(agent.get_and_update(move |bucket_state| bucket_state.subscribe(queue)).await?)

@@ -9,7 +9,7 @@ use mnemon_otp::ExitReason;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::bucket::{Bucket, Refusal};
+use crate::bucket::{Bucket, BucketError};
 use crate::buckets::{Buckets, CreateError};
 use crate::command::Command;
 use crate::feed::{Change, Feed};
@@ -98,8 +98,8 @@ impl Connection {
             };
             match answered {
                 Ok(()) => {}
-                Err(Refusal::NotFound) => self.out.extend_from_slice(b"NOT FOUND\r\n"),
-                Err(Refusal::Failed(cause)) => {
+                Err(BucketError::NotFound) => self.out.extend_from_slice(b"NOT FOUND\r\n"),
+                Err(BucketError::Failed(cause)) => {
                     tracing::warn!(cause, "a line could not be carried out; its client is cut off");
                     self.out.extend_from_slice(b"ERROR\r\n");
                     return After::Close;
@@ -158,24 +158,28 @@ async fn subscribe(
     limits: &Limits,
     feeds: &mut Vec<(Box<[u8]>, Feed)>,
     name: &[u8],
-) -> Result<(), Refusal> {
-    let bucket = buckets.find(name).ok_or(Refusal::NotFound)?;
+) -> Result<(), BucketError> {
+    let bucket = buckets.find(name).ok_or(BucketError::NotFound)?;
     if feeds.iter().any(|(known, _)| **known == *name) {
         return Ok(());
     }
     if feeds.len() >= limits.max_subscriptions {
-        return Err(Refusal::Failed("the client follows as many buckets as it may".to_owned()));
+        return Err(BucketError::Failed("the client follows as many buckets as it may".to_owned()));
     }
     feeds.push((name.into(), bucket.subscribe(limits.subscriber_queue).await?));
     Ok(())
 }
 
 /// Carries out a command that answers at once.
-async fn execute(buckets: &Buckets, command: Command<'_>, out: &mut Vec<u8>) -> Result<(), Refusal> {
-    let find = |name: &[u8]| -> Result<Bucket, Refusal> { buckets.find(name).ok_or(Refusal::NotFound) };
+async fn execute(buckets: &Buckets, command: Command<'_>, out: &mut Vec<u8>) -> Result<(), BucketError> {
+    let find =
+        |name: &[u8]| -> Result<Bucket, BucketError> { buckets.find(name).ok_or(BucketError::NotFound) };
     match command {
         Command::Create { bucket } => {
-            buckets.create(bucket).await.map_err(|cause: CreateError| Refusal::Failed(cause.to_string()))?;
+            buckets
+                .create(bucket)
+                .await
+                .map_err(|cause: CreateError| BucketError::Failed(cause.to_string()))?;
         }
         Command::Put { bucket, key, value } => find(bucket)?.put(key, value).await?,
         Command::Get { bucket, key } => {

@@ -321,8 +321,8 @@ impl Node {
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use mnemon::Node;
     ///
-    /// enum Refusal { Poor, Store(mnemon::Error) }
-    /// impl From<mnemon::Error> for Refusal {
+    /// enum TransferError { Poor, Store(mnemon::Error) }
+    /// impl From<mnemon::Error> for TransferError {
     ///     fn from(error: mnemon::Error) -> Self { Self::Store(error) }
     /// }
     ///
@@ -335,7 +335,7 @@ impl Node {
     ///     node.transaction(async |tx| {
     ///         let (_, ada) = tx.read(&accounts, "ada").await?.unwrap_or_default();
     ///         let (_, bob) = tx.read(&accounts, "bob").await?.unwrap_or_default();
-    ///         let rest = ada.checked_sub(amount).ok_or(Refusal::Poor)?;
+    ///         let rest = ada.checked_sub(amount).ok_or(TransferError::Poor)?;
     ///         tx.write(&accounts, &("ada".into(), rest)).await?;
     ///         tx.write(&accounts, &("bob".into(), bob + amount)).await?;
     ///         Ok(())
@@ -343,7 +343,7 @@ impl Node {
     ///     .await
     /// };
     /// assert!(transfer(20).await.is_ok());
-    /// assert!(matches!(transfer(20).await, Err(Refusal::Poor)));
+    /// assert!(matches!(transfer(20).await, Err(TransferError::Poor)));
     /// assert_eq!(accounts.read("bob").await?, Some(("bob".into(), 20)));
     /// # Ok(()) }
     /// ```

@@ -11,7 +11,7 @@ use std::time::Duration;
 use mnemon_disc::log::{Committer, Workers};
 use mnemon_store::{
     Applied, Check, Commit, CommitResult, Op, OpResult, Precondition, Replica, SchemaChange, Store,
-    StoreError, TableCopy, TableOp,
+    StoreError, TableOp, TableReplica,
 };
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -333,7 +333,7 @@ impl Replica for RaftReplica {
 
     fn commit_prepared(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         given: Precondition<'_>,
         time_ms: u64,
         op: &Op<'_>,

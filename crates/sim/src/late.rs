@@ -13,7 +13,7 @@ use std::thread::ThreadId;
 
 use mnemon_store::{
     Applied, Check, Clock, Commit, CommitResult, LocalReplica, Op, OpResult, Precondition, Replica,
-    SchemaChange, Store, StoreConfig, StoreError, TableCopy, TableOp,
+    SchemaChange, Store, StoreConfig, StoreError, TableOp, TableReplica,
 };
 use mnemon_table::Catalog;
 use parking_lot::Mutex;
@@ -183,7 +183,7 @@ impl Replica for Late {
 
     fn commit_prepared(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         given: Precondition<'_>,
         time_ms: u64,
         op: &Op<'_>,

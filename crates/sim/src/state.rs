@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use mnemon_store::{Kind, Row, Scan, Source, Store, TableCopy, entry_keys};
+use mnemon_store::{Kind, Row, Scan, Source, Store, TableReplica, entry_keys};
 
 use crate::difference::{row_text, same_row};
 
@@ -23,7 +23,7 @@ impl TableState {
     /// # Panics
     /// When an `ordered_set` is out of order or an index cannot be read.
     #[must_use]
-    pub fn of(store: &Store, copy: &TableCopy) -> Self {
+    pub fn of(store: &Store, copy: &TableReplica) -> Self {
         let mut rows = scan(store, copy, Source::Rows);
         if copy.spec().kind == Kind::OrderedSet {
             let sorted = rows.windows(2).all(|pair| pair[0].key() < pair[1].key());
@@ -107,7 +107,7 @@ impl TableState {
     }
 }
 
-fn scan(store: &Store, copy: &TableCopy, source: Source) -> Vec<Row> {
+fn scan(store: &Store, copy: &TableReplica, source: Source) -> Vec<Row> {
     let mut scan = Scan::new(source, Bound::Unbounded, Bound::Unbounded, false);
     let mut rows = Vec::new();
     while let Some(page) = scan

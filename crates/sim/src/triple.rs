@@ -15,7 +15,7 @@ use std::sync::Arc;
 use mnemon_disc::testing::MemoryTrees;
 use mnemon_store::{
     Applied, Check, Clock, Commit, CommitResult, ManualClock, Op, OpResult, Precondition, Replica,
-    SchemaChange, Store, StoreConfig, StoreError, TableCopy, TableOp, TableOptions,
+    SchemaChange, Store, StoreConfig, StoreError, TableOp, TableOptions, TableReplica,
 };
 use mnemon_table::{Catalog, DATABASES};
 use parking_lot::Mutex;
@@ -267,7 +267,7 @@ impl Replica for Triple {
 
     fn commit_prepared(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         given: Precondition<'_>,
         time_ms: u64,
         op: &Op<'_>,

@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 use mnemon_sim::{Late, Triple};
 use mnemon_store::{
-    CommitResult, Expiry, Kind, ManualClock, Op, Outcome, Replica, SchemaChange, StoreConfig, TableCopy,
-    TableId, TableOptions, When,
+    CommitResult, Expiry, Kind, ManualClock, Op, Outcome, Replica, SchemaChange, StoreConfig, TableId,
+    TableOptions, TableReplica, When,
 };
 use mnemon_table::schema::Schema;
 use mnemon_term::{Record, Term};
 
 const TABLE: TableId = TableId(1);
 
-fn triple(make: fn(StoreConfig) -> Triple) -> (Triple, Arc<TableCopy>) {
+fn triple(make: fn(StoreConfig) -> Triple) -> (Triple, Arc<TableReplica>) {
     let triple = make(StoreConfig::new(Box::new(ManualClock::at(1_000))));
     let spec = TableOptions::new(Kind::Set);
     triple.change_schema(&SchemaChange::Create { table: TABLE, spec }).ready().unwrap().unwrap();

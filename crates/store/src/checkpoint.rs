@@ -12,7 +12,7 @@ use mnemon_disc::checkpoint::{CheckpointOptions, MAX_META_BYTES};
 use mnemon_disc::{CheckpointRef, DataDirectory, DiscError, StreamId};
 use serde::{Deserialize, Serialize};
 
-use crate::copy::{TableCopy, TableOptions};
+use crate::copy::{TableOptions, TableReplica};
 use crate::disc_only::DiscOnlyTable;
 use crate::encoding;
 use crate::error::StoreError;
@@ -68,7 +68,7 @@ struct ImageWithRows<T> {
 }
 
 impl TableImage {
-    pub(crate) fn of(copy: &TableCopy) -> Self {
+    pub(crate) fn of(copy: &TableReplica) -> Self {
         Self {
             table: copy.id(),
             spec: TableOptions { disc: copy.disc(), ..copy.spec().clone() },
@@ -190,7 +190,7 @@ impl Store {
         if let Some(loading) = self.copies().iter().find(|copy| copy.is_loading() && !copy.is_vacated()) {
             return Err(StoreError::Loading(loading.id()));
         }
-        let is_rewritten = |copy: &&Arc<TableCopy>| copy.disc().is_some() && copy.noting().is_none();
+        let is_rewritten = |copy: &&Arc<TableReplica>| copy.disc().is_some() && copy.noting().is_none();
         match self.copies().iter().find(is_rewritten) {
             Some(rewritten) => Err(StoreError::WriteLocked(rewritten.id())),
             None => Ok(()),
@@ -207,7 +207,7 @@ impl Store {
     ) -> Result<Published, StoreError> {
         let Some(journal) = self.journal() else { return Ok(Published::default()) };
         self.check_settled()?;
-        let kept = |copy: &TableCopy| match change {
+        let kept = |copy: &TableReplica| match change {
             Some(change) if change.table == copy.id() => change.disc,
             _ => copy.disc(),
         };
@@ -319,7 +319,7 @@ impl Store {
     fn write_rows(
         &self,
         directory: &DataDirectory,
-        copy: &TableCopy,
+        copy: &TableReplica,
         snapshot: &Snapshot,
         job: &SchemaJob,
     ) -> Result<CheckpointRef, StoreError> {
@@ -360,7 +360,7 @@ impl Store {
 
     /// What tables there are now: at least those that the log knew when the checkpoint began.
     fn image(&self, snapshot: &Snapshot, change: Option<&StorageChange>) -> StoreImage {
-        let image = |copy: &TableCopy| {
+        let image = |copy: &TableReplica| {
             let mut image = TableImage::of(copy);
             if let Some(change) = change.filter(|change| change.table == copy.id()) {
                 image.spec.disc = change.disc;
@@ -374,13 +374,13 @@ impl Store {
     }
 
     /// The same of one table alone.
-    fn image_of(&self, copy: &TableCopy, clock: u64) -> StoreImage {
+    fn image_of(&self, copy: &TableReplica, clock: u64) -> StoreImage {
         StoreImage { clock, time_ms: self.now_ms(), tables: vec![TableImage::of(copy)] }
     }
 }
 
 /// Whether a copy is damaged, once the commits have ended that stand in the log: one that clears it opens it.
-fn damage_of(copy: &TableCopy) -> Option<Arc<Damage>> {
+fn damage_of(copy: &TableReplica) -> Option<Arc<Damage>> {
     copy.damaged()?;
     copy.quiesce();
     copy.damaged()

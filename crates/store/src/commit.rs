@@ -52,7 +52,7 @@ pub enum Check<'a> {
     Swapped {
         /// The table.
         table: TableId,
-        /// What [`crate::TableCopy::swapped`] said.
+        /// What [`crate::TableReplica::swapped`] said.
         clock: u64,
     },
     /// What was prepared for the table by its schema may still be written there; else the commit is refused with `WriteLocked`.

@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 
 use crate::apply::apply;
 use crate::commit::{Applied, Check, Commit, TableOp};
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::disc_only::{DiscOnlyRows, LoadedKey};
 use crate::error::StoreError;
 use crate::event::{Change, TableId};
@@ -32,7 +32,7 @@ use crate::shard::ClearedShard;
 use crate::store::{Store, Tables};
 
 /// The copies of a commit, in the order of their numbers, which is the order of locking.
-type Copies<'c> = SmallVec<[&'c TableCopy; 2]>;
+type Copies<'c> = SmallVec<[&'c TableReplica; 2]>;
 
 /// Where an operation or a check of a commit has its row. Found once: hashing a key costs as much as comparing one.
 #[derive(Clone, Copy)]
@@ -53,7 +53,7 @@ struct RowLocations<'c> {
 
 /// A commit's locks.
 struct LockSet<'g, 'i> {
-    copies: &'g [&'g TableCopy],
+    copies: &'g [&'g TableReplica],
     shards: ShardLocks<'g>,
     /// By the place of the copy; empty when no table of the commit has an index.
     indexes: Vec<LockedIndexes<'i>>,
@@ -191,7 +191,7 @@ impl Store {
 }
 
 /// The indexes of each copy, to be locked when the shards are; nothing when there is none at all.
-fn index_lists(copies: &[&TableCopy]) -> Vec<Option<Arc<Vec<Arc<Index>>>>> {
+fn index_lists(copies: &[&TableReplica]) -> Vec<Option<Arc<Vec<Arc<Index>>>>> {
     if copies.iter().all(|copy| !copy.has_indexes()) {
         return Vec::new();
     }

@@ -68,7 +68,7 @@ impl TableOptions {
 }
 
 /// One copy of a table's rows. Found through [`crate::Store::copy`].
-pub struct TableCopy {
+pub struct TableReplica {
     id: TableId,
     spec: TableOptions,
     pub(crate) shards: Box<[CachePadded<RwLock<Shard>>]>,
@@ -110,7 +110,7 @@ pub struct TableCopy {
     pub(crate) disc_table: Option<Box<DiscOnlyTable>>,
 }
 
-impl TableCopy {
+impl TableReplica {
     pub(crate) fn new(
         id: TableId,
         spec: TableOptions,
@@ -394,7 +394,7 @@ impl TableCopy {
     }
 
     /// The row that the policy gives up to make room for `near`, from that key's shard or the next one that has any;
-    /// `near` itself only when there is no other. Who then does not remove the row must call [`TableCopy::keep`].
+    /// `near` itself only when there is no other. Who then does not remove the row must call [`TableReplica::keep`].
     #[must_use]
     pub fn victim(&self, near: &[u8]) -> Option<Row> {
         let near = self.at(near);
@@ -451,7 +451,7 @@ impl TableCopy {
     }
 }
 
-impl Drop for TableCopy {
+impl Drop for TableReplica {
     fn drop(&mut self) {
         let rows = self.shards.iter_mut().map(|shard| shard.get_mut().len()).sum();
         if self.disc_table.is_none() && freeing::is_large(rows) {
@@ -472,7 +472,7 @@ fn purge(mut page: impl FnMut(Option<&Position>) -> (Option<Position>, Dropped))
     }
 }
 
-impl TableCopy {
+impl TableReplica {
     /// The store's clock when the table was made, 0 if its rows were loaded. All its rows are younger.
     #[must_use]
     pub fn made_at(&self) -> u64 {
@@ -480,9 +480,9 @@ impl TableCopy {
     }
 }
 
-impl std::fmt::Debug for TableCopy {
+impl std::fmt::Debug for TableReplica {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("TableCopy").field("id", &self.id).field("spec", &self.spec).finish_non_exhaustive()
+        f.debug_struct("TableReplica").field("id", &self.id).field("spec", &self.spec).finish_non_exhaustive()
     }
 }
 

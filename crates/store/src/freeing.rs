@@ -71,7 +71,7 @@ mod tests {
 
     use super::*;
     use crate::collection::{Collection, Hash};
-    use crate::copy::{TableCopy, TableOptions};
+    use crate::copy::{TableOptions, TableReplica};
     use crate::kind::Kind;
     use crate::{ManualClock, Op, Row, Store, StoreConfig, TableId};
 
@@ -99,7 +99,7 @@ mod tests {
         assert_eq!(left(|| drop(small)), 0);
     }
 
-    fn fill(store: &Store, copy: &TableCopy, rows: usize) {
+    fn fill(store: &Store, copy: &TableReplica, rows: usize) {
         for key in 0..rows {
             let key = key.to_le_bytes();
             store.commit_one(copy, 1, &Op::Increment { key: key[..].into(), by: 1 }).unwrap().1.unwrap();

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::recovery::LoadProgress;
 
@@ -82,7 +82,7 @@ impl Drop for Gate {
     }
 }
 
-impl TableCopy {
+impl TableReplica {
     /// Whether the copy takes only commits that know its schema version.
     #[must_use]
     pub fn is_write_locked(&self) -> bool {

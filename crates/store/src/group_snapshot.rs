@@ -11,7 +11,7 @@ use mnemon_disc::{CheckpointRef, DataDirectory, Disc, NodeId};
 
 use crate::checkpoint::{StoreImage, TableImage, failed};
 use crate::commit::{Applied, Commit};
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::event::{Batch, Change, TableId};
 use crate::recovery::{Loading, TableLoad};
@@ -26,7 +26,7 @@ const SNAPSHOT_TTL_MS: u64 = 3_600_000;
 /// The tables of a group at one moment.
 pub struct GroupSnapshot {
     snapshot: Snapshot,
-    copies: Vec<Arc<TableCopy>>,
+    copies: Vec<Arc<TableReplica>>,
     tables: Vec<u8>,
 }
 
@@ -91,7 +91,7 @@ impl Store {
     fn write_table(
         &self,
         image: &GroupSnapshot,
-        copy: &TableCopy,
+        copy: &TableReplica,
         disc: &Arc<dyn Disc>,
         node: NodeId,
     ) -> Result<CheckpointRef, StoreError> {
@@ -153,7 +153,7 @@ impl Store {
     }
 
     /// Subscribers are told that they have missed something, as when tables are exchanged.
-    fn tell_of_new_rows(&self, copy: &TableCopy, clock: u64) {
+    fn tell_of_new_rows(&self, copy: &TableReplica, clock: u64) {
         let table: TableId = copy.id();
         if copy.is_subscribed() {
             self.tell(Batch { clock, changes: vec![Change::Swapped { table, with: table }] });

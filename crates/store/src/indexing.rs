@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use mnemon_disc::{DiscError, Purpose};
 
-use crate::copy::{TableCopy, borrowed};
+use crate::copy::{TableReplica, borrowed};
 use crate::error::StoreError;
 use crate::index::{self, Index};
 use crate::rows::{Rows, Span};
@@ -17,7 +17,7 @@ impl Store {
     ///
     /// # Errors
     /// `Exists`; of rows on disc `Disc`, `DiscFull`, `KeyTooLong`, then there is no index.
-    pub fn add_index(&self, copy: &TableCopy, attribute: u16) -> Result<(), StoreError> {
+    pub fn add_index(&self, copy: &TableReplica, attribute: u16) -> Result<(), StoreError> {
         self.build_index(copy, attribute, &SchemaJob::default())
     }
 
@@ -27,7 +27,7 @@ impl Store {
     /// As [`Store::add_index`], `Cancelled`.
     pub(crate) fn build_index(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         attribute: u16,
         job: &SchemaJob,
     ) -> Result<(), StoreError> {
@@ -55,7 +55,7 @@ impl Store {
     ///
     /// # Errors
     /// `NoIndex`.
-    pub fn del_index(&self, copy: &TableCopy, attribute: u16) -> Result<(), StoreError> {
+    pub fn del_index(&self, copy: &TableReplica, attribute: u16) -> Result<(), StoreError> {
         let _changing = self.changing_copies.lock();
         let mut all = Vec::clone(&copy.indexes());
         let place = all.iter().position(|index| index.attribute == attribute);
@@ -70,7 +70,7 @@ impl Store {
     }
 }
 
-impl TableCopy {
+impl TableReplica {
     /// Adds an index without entries, which commits keep up to date from here on.
     pub(crate) fn attach_index(&self, attribute: u16) -> Arc<Index> {
         let shard = self.shards.first().filter(|_| self.disc_table.is_some()).map(|shard| shard.write());

@@ -14,7 +14,7 @@ use smallvec::{SmallVec, smallvec};
 
 use crate::checkpoint::failed;
 use crate::commit::Commit;
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::durability::Durability;
 use crate::error::StoreError;
 use crate::event::Cause;
@@ -39,7 +39,7 @@ pub(crate) struct Journal {
 pub(crate) struct PendingEntry<'j> {
     journal: &'j Journal,
     /// The tables that it is of.
-    copies: SmallVec<[&'j TableCopy; 2]>,
+    copies: SmallVec<[&'j TableReplica; 2]>,
     reservation: Reservation<'j>,
     bytes: Vec<u8>,
     durability: Durability,
@@ -62,8 +62,8 @@ impl Journal {
     pub(crate) fn pending_entry<'j>(
         &'j self,
         commit: &Commit<'_>,
-        copies: impl Iterator<Item = &'j TableCopy>,
-        all: &[&'j TableCopy],
+        copies: impl Iterator<Item = &'j TableReplica>,
+        all: &[&'j TableReplica],
     ) -> Result<Option<PendingEntry<'j>>, StoreError> {
         let mut ops = Vec::new();
         let mut kept = SmallVec::new();
@@ -90,7 +90,7 @@ impl Journal {
     /// `DiscFull`, `Disc`.
     pub(crate) fn begin_one<'j>(
         &'j self,
-        copy: &'j TableCopy,
+        copy: &'j TableReplica,
         time_ms: u64,
         op: &Op<'_>,
     ) -> Result<Option<PendingEntry<'j>>, StoreError> {
@@ -114,7 +114,7 @@ impl Journal {
 
     fn reserve<'j>(
         &'j self,
-        copies: SmallVec<[&'j TableCopy; 2]>,
+        copies: SmallVec<[&'j TableReplica; 2]>,
         entry: &EntryRef<'_, '_>,
         durability: Durability,
         purpose: Purpose,
@@ -183,7 +183,7 @@ impl Store {
 
 impl PendingEntry<'_> {
     /// Whether the entry holds what the commit does to this copy.
-    pub(crate) fn is_of(&self, copy: &TableCopy) -> bool {
+    pub(crate) fn is_of(&self, copy: &TableReplica) -> bool {
         self.copies.iter().any(|own| own.id() == copy.id())
     }
 

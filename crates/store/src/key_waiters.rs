@@ -12,7 +12,7 @@ use std::task::{Poll, Waker};
 
 use parking_lot::Mutex;
 
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 
 /// Those who wait for keys of one copy.
 #[derive(Default)]
@@ -93,7 +93,7 @@ impl KeyWaiters {
     }
 }
 
-impl TableCopy {
+impl TableReplica {
     /// Takes a place among the clients that wait for elements under these keys.
     #[must_use]
     pub fn expect(&self, keys: Vec<Box<[u8]>>) -> KeyWaiter {

@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::event::Cause;
 use crate::op::Op;
 
 /// The right to fill an absent row. Given up when it is dropped.
 #[derive(Debug)]
 pub struct Lease {
-    copy: Arc<TableCopy>,
+    copy: Arc<TableReplica>,
     key: Box<[u8]>,
     number: u64,
 }
@@ -44,7 +44,7 @@ impl Leases {
     }
 }
 
-impl TableCopy {
+impl TableReplica {
     /// Takes the lease of a key, and ends the one that another reader has. Look at the row after this, not before.
     #[must_use]
     pub fn lease(self: &Arc<Self>, key: &[u8]) -> Lease {
@@ -57,7 +57,7 @@ impl TableCopy {
 impl Lease {
     /// The copy that it was taken of.
     #[must_use]
-    pub fn copy(&self) -> &Arc<TableCopy> {
+    pub fn copy(&self) -> &Arc<TableReplica> {
         &self.copy
     }
 

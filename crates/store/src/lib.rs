@@ -87,7 +87,7 @@ pub use clock::{Clock, ClockEvent, ClockStatus, ManualClock, SystemClock};
 pub use collection::Collection;
 pub use commit::{Applied, Before, Check, Commit, Seen, TableOp};
 pub use config::{Counters, StoreConfig};
-pub use copy::{TableCopy, TableOptions};
+pub use copy::{TableOptions, TableReplica};
 pub use disc_only::{FlushReport, MAX_KEY_BYTES, SHORT_RECORD_BYTES};
 pub use durability::Durability;
 pub use error::StoreError;

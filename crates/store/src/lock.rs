@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
 use smallvec::SmallVec;
 
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::index::Index;
 use crate::row_guard::{LockedIndex, LockedIndexes};
 use crate::shard::Shard;
@@ -49,7 +49,7 @@ pub(crate) struct ShardLocks<'g> {
 
 impl<'g> ShardLocks<'g> {
     /// Locks what is needed; `copies` are in the order of their numbers.
-    pub(crate) fn take(copies: &'g [&'g TableCopy], mut needs: SmallVec<[LockRequest; 4]>) -> Self {
+    pub(crate) fn take(copies: &'g [&'g TableReplica], mut needs: SmallVec<[LockRequest; 4]>) -> Self {
         needs.sort_unstable();
         // A shard that is read and written is locked for writing.
         needs.dedup_by(|later, kept| {

@@ -1,9 +1,9 @@
 //! A copy whose rows have been moved to another one: what the new one has to know, and what becomes of the old one.
 
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::shard::Shard;
 
-impl TableCopy {
+impl TableReplica {
     /// Notes that any row may have been removed up to this clock, elsewhere: an absence here is as young as that.
     pub fn note_removals(&self, clock: u64) {
         for shard in &self.shards {

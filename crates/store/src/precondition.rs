@@ -8,7 +8,7 @@
 use std::sync::atomic::Ordering;
 
 use crate::commit::Check;
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::lease::Lease;
 use crate::shard::Shard;
@@ -35,7 +35,7 @@ impl Precondition<'_> {
 
     /// To be asked under the lock of the row's shard, after the gate.
     #[inline]
-    pub(crate) fn check(&self, copy: &TableCopy, shard: &Shard, key: &[u8]) -> Result<(), StoreError> {
+    pub(crate) fn check(&self, copy: &TableReplica, shard: &Shard, key: &[u8]) -> Result<(), StoreError> {
         copy.check_epoch(self.schema_epoch)?;
         match self.lease {
             Some(lease) if !shard.leases.holds(lease) => {
@@ -57,18 +57,18 @@ impl Store {
 
     /// From here on the table refuses operations that were prepared earlier, with `WriteLocked`. What they must not rely on any more
     /// has to be changed before. Waits for the commits under way.
-    pub fn begin_schema_epoch(&self, copy: &TableCopy) {
+    pub fn begin_schema_epoch(&self, copy: &TableReplica) {
         self.advance_schema_epoch(copy);
         copy.quiesce();
     }
 
-    pub(crate) fn advance_schema_epoch(&self, copy: &TableCopy) {
+    pub(crate) fn advance_schema_epoch(&self, copy: &TableReplica) {
         let epoch = self.counters.schema_epoch.fetch_add(1, Ordering::SeqCst) + 1;
         copy.gate.prepared_since.fetch_max(epoch, Ordering::SeqCst);
     }
 }
 
-impl TableCopy {
+impl TableReplica {
     /// To be asked where nobody else writes; a commit has it asked under its locks.
     ///
     /// # Errors
@@ -83,9 +83,9 @@ impl TableCopy {
 }
 
 impl Check<'_> {
-    /// As [`TableCopy::check_epoch`], for a check of that.
+    /// As [`TableReplica::check_epoch`], for a check of that.
     #[inline]
-    pub(crate) fn check_epoch(&self, copy: &TableCopy) -> Result<(), StoreError> {
+    pub(crate) fn check_epoch(&self, copy: &TableReplica) -> Result<(), StoreError> {
         if let Self::SchemaEpoch { epoch, .. } = self { copy.check_epoch(*epoch) } else { Ok(()) }
     }
 }

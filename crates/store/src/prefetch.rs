@@ -7,7 +7,7 @@
 use smallvec::SmallVec;
 
 use crate::collection::Collection;
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::hash_rows::HashRows;
 use crate::kind::Kind;
 use crate::row::Row;
@@ -20,7 +20,7 @@ pub(crate) const ROWS_MIN: usize = 8 * 1024;
 /// Bytes of a cache line.
 pub(crate) const LINE: usize = 64;
 
-impl TableCopy {
+impl TableReplica {
     /// Whether [`prefetch`](Self::prefetch) may be worth its while: rows are found by hash, in RAM, and are more than a cache
     /// holds. O(1), estimated.
     #[must_use]

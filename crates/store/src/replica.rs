@@ -13,7 +13,7 @@ use mnemon_disc::Synced;
 use serde::{Deserialize, Serialize};
 
 use crate::commit::{Applied, Commit};
-use crate::copy::{TableCopy, TableOptions};
+use crate::copy::{TableOptions, TableReplica};
 use crate::error::StoreError;
 use crate::event::TableId;
 use crate::journal::{Appended, Journal};
@@ -206,7 +206,7 @@ pub trait Replica: Send + Sync + 'static {
     /// the copy that it was taken of, which decides for the others.
     fn commit_prepared(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         given: Precondition<'_>,
         time_ms: u64,
         op: &Op<'_>,
@@ -215,7 +215,7 @@ pub trait Replica: Send + Sync + 'static {
     /// The same for an operation that relies on nothing.
     fn commit_one(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         time_ms: u64,
         op: &Op<'_>,
     ) -> CommitResult<Result<OpResult, StoreError>> {
@@ -262,7 +262,7 @@ impl Replica for LocalReplica {
 
     fn commit_prepared(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         given: Precondition<'_>,
         time_ms: u64,
         op: &Op<'_>,
@@ -315,7 +315,7 @@ impl Store {
 
     /// Refuses writes to a table that the change takes away, before that is in the log: a write behind it would be acknowledged and
     /// lost. Returns the table's copy and whether it refused them already.
-    fn close_leaving(&self, change: &SchemaChange) -> Option<(Arc<TableCopy>, bool)> {
+    fn close_leaving(&self, change: &SchemaChange) -> Option<(Arc<TableReplica>, bool)> {
         let (SchemaChange::Drop { table } | SchemaChange::Replace { replaces: table, .. }) = change else {
             return None;
         };

@@ -7,7 +7,7 @@ use parking_lot::RwLockWriteGuard;
 use smallvec::SmallVec;
 
 use crate::collection::Collection;
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::event::{Cause, Change, FieldChange};
 use crate::index::{self, Index};
 use crate::kind::Kind;
@@ -51,7 +51,7 @@ impl CommitContext {
 
 /// The place of one key, locked for writing.
 pub(crate) struct RowGuard<'c, 'g> {
-    pub(crate) copy: &'c TableCopy,
+    pub(crate) copy: &'c TableReplica,
     pub(crate) shard: &'c mut Shard,
     pub(crate) indexes: &'c mut [LockedIndex<'g>],
     pub(crate) at: HashedKey<'c>,

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use mnemon_disc::DiscError;
 use smallvec::SmallVec;
 
-use crate::copy::{TableCopy, borrowed};
+use crate::copy::{TableReplica, borrowed};
 use crate::disc_only::{Ahead, DiscLayer};
 use crate::error::StoreError;
 use crate::row::Row;
@@ -55,7 +55,7 @@ impl Scan {
     }
 
     /// A scan of the positions between two bounds: keys of an `ordered_set`, composite keys of an index, or what
-    /// [`TableCopy::position`] gives.
+    /// [`TableReplica::position`] gives.
     #[must_use]
     pub fn new(source: Source, from: Bound<&[u8]>, to: Bound<&[u8]>, reverse: bool) -> Self {
         let own = |bound: Bound<&[u8]>| bound.map(SmallVec::from_slice);
@@ -85,7 +85,7 @@ impl Scan {
     pub fn next_page(
         &mut self,
         store: &Store,
-        copy: &TableCopy,
+        copy: &TableReplica,
         at: Option<&Snapshot>,
     ) -> Result<Option<ScanPage>, StoreError> {
         if self.done {
@@ -165,7 +165,7 @@ impl Scan {
     /// Of rows on disc: what their tree has of the page, which no writer waits for.
     fn ahead_of(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         at: Option<&Snapshot>,
         disc_layer: impl FnOnce() -> Option<DiscLayer>,
     ) -> Result<Option<Ahead>, DiscError> {

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use mnemon_disc::DataDirectory;
 
 use crate::checkpoint::{CheckpointReport, Published, SYNC_WITHIN};
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::durability::Durability;
 use crate::error::StoreError;
 use crate::event::TableId;
@@ -72,7 +72,7 @@ impl Store {
     /// Ends a change that counts since its checkpoint was published: nothing here can undo it, so nothing here can refuse it.
     fn settle(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         change: StorageChange,
         pending_entry: PendingEntry<'_>,
         published: Published,
@@ -132,7 +132,7 @@ impl Store {
     }
 
     /// Whatever checkpoint there is, it does not hold what the copy holds.
-    fn note_all(&self, copy: &TableCopy) {
+    fn note_all(&self, copy: &TableReplica) {
         copy.last_logged.fetch_max(self.clock().max(1), Ordering::SeqCst);
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use crate::clock::{ClockEvent, ClockStatus, GroupTime};
 use crate::commit::{Before, Commit, TableOp};
 use crate::config::{Counters, StoreConfig};
-use crate::copy::{TableCopy, TableOptions};
+use crate::copy::{TableOptions, TableReplica};
 use crate::disc_only::{Found, WriteBuffer};
 use crate::error::StoreError;
 use crate::event::{Batch, Change, Sink, TableId};
@@ -32,7 +32,7 @@ const BEFORE_DEADLINE_MS: u64 = 60_000;
 const COMMITS_A_RECENT_CLOCK: u64 = 256;
 
 /// Copies by their tables' numbers. A change shares all but a few entries with the map before.
-pub(crate) type Tables = GenericHashMap<TableId, Arc<TableCopy>, Hasher, DefaultSharedPtr>;
+pub(crate) type Tables = GenericHashMap<TableId, Arc<TableReplica>, Hasher, DefaultSharedPtr>;
 
 /// Tables of one group with their commit clock.
 pub struct Store {
@@ -163,7 +163,7 @@ impl Store {
     ///
     /// # Errors
     /// `NoTable`.
-    pub fn copy(&self, table: TableId) -> Result<Arc<TableCopy>, StoreError> {
+    pub fn copy(&self, table: TableId) -> Result<Arc<TableReplica>, StoreError> {
         self.copies.load().get(&table).cloned().ok_or(StoreError::NoTable(table))
     }
 
@@ -186,7 +186,7 @@ impl Store {
 
     /// All copies, in no order.
     #[must_use]
-    pub fn copies(&self) -> Vec<Arc<TableCopy>> {
+    pub fn copies(&self) -> Vec<Arc<TableReplica>> {
         self.copies.load().values().cloned().collect()
     }
 
@@ -194,7 +194,7 @@ impl Store {
     ///
     /// # Errors
     /// `Exists`, `Disc` for a table on disc only where [`Store::set_rows`] was not called.
-    pub fn create(&self, table: TableId, spec: TableOptions) -> Result<Arc<TableCopy>, StoreError> {
+    pub fn create(&self, table: TableId, spec: TableOptions) -> Result<Arc<TableReplica>, StoreError> {
         self.create_over(table, spec, None)
     }
 
@@ -204,7 +204,7 @@ impl Store {
         table: TableId,
         spec: TableOptions,
         found: Option<&Found>,
-    ) -> Result<Arc<TableCopy>, StoreError> {
+    ) -> Result<Arc<TableReplica>, StoreError> {
         let _changing = self.changing_copies.lock();
         let mut copies = Tables::clone(&self.copies.load());
         if copies.contains_key(&table) {
@@ -213,9 +213,9 @@ impl Store {
         let hasher = self.hasher.clone();
         let copy = Arc::new(if spec.disc_only {
             let space = self.space()?;
-            TableCopy::disc_table(table, spec, hasher, &self.counters, (space, found))
+            TableReplica::disc_table(table, spec, hasher, &self.counters, (space, found))
         } else {
-            TableCopy::new(table, spec, self.shard_bits, hasher, &self.counters)
+            TableReplica::new(table, spec, self.shard_bits, hasher, &self.counters)
         });
         if copy.is_bounded() {
             self.any_bounded.store(true, Ordering::SeqCst);
@@ -240,7 +240,7 @@ impl Store {
     /// The live row of a key: one short lock, no allocation. For tables in memory: a row on disc that cannot be read is
     /// none here.
     #[must_use]
-    pub fn get(&self, copy: &TableCopy, key: &[u8]) -> Option<Row> {
+    pub fn get(&self, copy: &TableReplica, key: &[u8]) -> Option<Row> {
         self.live(copy.get(key).ok()?.0)
     }
 
@@ -249,7 +249,7 @@ impl Store {
     /// # Errors
     /// `Disc` for rows on disc.
     #[inline]
-    pub fn read(&self, copy: &TableCopy, key: &[u8]) -> Result<Option<Row>, StoreError> {
+    pub fn read(&self, copy: &TableReplica, key: &[u8]) -> Result<Option<Row>, StoreError> {
         Ok(self.live(copy.get(key)?.0))
     }
 
@@ -258,7 +258,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`Store::read`].
-    pub fn get_versioned(&self, copy: &TableCopy, key: &[u8]) -> Result<(Option<Row>, u64), StoreError> {
+    pub fn get_versioned(&self, copy: &TableReplica, key: &[u8]) -> Result<(Option<Row>, u64), StoreError> {
         let (row, last_removal) = copy.get(key)?;
         Ok((self.live(row), last_removal))
     }
@@ -267,7 +267,7 @@ impl Store {
     ///
     /// # Errors
     /// `SnapshotExpired`; `Disc` for rows on disc.
-    pub fn get_at(&self, copy: &TableCopy, key: &[u8], at: &Snapshot) -> Result<Option<Row>, StoreError> {
+    pub fn get_at(&self, copy: &TableReplica, key: &[u8], at: &Snapshot) -> Result<Option<Row>, StoreError> {
         let (clock, of) = (at.clock(), copy.at(key));
         let row = self.shard_as_of(copy, copy.shard_of(of), clock, |shard| {
             // The row of now: the policy knows no other, and one that was written since is used no less.
@@ -333,7 +333,7 @@ impl Store {
     ///
     /// # Errors
     /// `WriteLocked`, `Loading`, `Damaged`, `NoTable` for a `Clear`, which a damaged copy takes.
-    pub fn commit_one(&self, copy: &TableCopy, time_ms: u64, op: &Op<'_>) -> Result<OpResult, StoreError> {
+    pub fn commit_one(&self, copy: &TableReplica, time_ms: u64, op: &Op<'_>) -> Result<OpResult, StoreError> {
         self.commit_prepared(copy, Precondition::NONE, time_ms, op)
     }
 
@@ -343,7 +343,7 @@ impl Store {
     /// As `commit_one`; `WriteLocked` when its schema epoch is over, `Conflict` when its lease has ended.
     pub fn commit_prepared(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         given: Precondition<'_>,
         time_ms: u64,
         op: &Op<'_>,
@@ -353,7 +353,7 @@ impl Store {
 
     pub(crate) fn commit_one_logged(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         given: Precondition<'_>,
         time_ms: u64,
         op: &Op<'_>,
@@ -377,7 +377,7 @@ impl Store {
     /// An operation on a whole table, or on rows on disc.
     fn commit_alone(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         given: Precondition<'_>,
         time_ms: u64,
         op: &Op<'_>,
@@ -434,7 +434,7 @@ impl Store {
 
     /// Starts or stops reporting a table's changes. Returns the clock after which every commit is reported: all
     /// commits up to it have been applied, and those that began before have ended.
-    pub fn set_subscribed(&self, copy: &TableCopy, subscribed: bool) -> u64 {
+    pub fn set_subscribed(&self, copy: &TableReplica, subscribed: bool) -> u64 {
         if copy.subscribed.swap(subscribed, Ordering::SeqCst) != subscribed {
             let change = if subscribed { 1 } else { usize::MAX };
             self.counters.subscribed.fetch_add(change, Ordering::SeqCst);
@@ -445,7 +445,7 @@ impl Store {
 
     /// Notes that the table's schema has changed; commits that read it under the old one are refused from now on.
     /// A sealed copy takes only commits that have this version in their checks.
-    pub fn set_schema_version(&self, copy: &TableCopy, version: u64, sealed: bool) {
+    pub fn set_schema_version(&self, copy: &TableReplica, version: u64, sealed: bool) {
         // The caller that reads the version and then finds the copy open has not read that of a write lock, or not for long.
         if sealed {
             copy.seal(true);

@@ -1,7 +1,7 @@
 //! What the shards of a copy hold together, counted once and known until the next write. Thousands of idle tables are looked at many
 //! times a second: for expired rows, for the memory in use, for statistics.
 //!
-//! What must stay true: code that changes what a shard holds calls [`TableCopy::stir`] while the shard is locked. So a count either includes
+//! What must stay true: code that changes what a shard holds calls [`TableReplica::stir`] while the shard is locked. So a count either includes
 //! the change or is outdated the next time.
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use crate::config::Counters;
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::store::Store;
 
 /// Sums of all shards of a copy.
@@ -61,7 +61,7 @@ impl Store {
     }
 }
 
-impl TableCopy {
+impl TableReplica {
     /// To be called with a shard locked that is being changed. Reads one word of memory, mostly.
     #[inline]
     pub(crate) fn stir(&self) {

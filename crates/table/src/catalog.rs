@@ -47,7 +47,7 @@ use imbl::HashMap;
 use mnemon_store::group::FIRST_UNNUMBERED;
 use mnemon_store::{
     Clock, CommitResult, Durability, Group, LocalReplica, Recovered, Replica, SchemaChange, Sink, Store,
-    StoreConfig, TableCopy, TableId,
+    StoreConfig, TableId, TableReplica,
 };
 
 use parking_lot::Mutex;
@@ -185,7 +185,7 @@ impl Catalog {
 
     /// Gives a table in RAM alone, which is empty after a start, the indexes of its schema: the log has no entries of those that a
     /// transformation has changed.
-    fn adjust_indexes(&self, copy: &TableCopy, schema: &Schema) -> Result<(), TableError> {
+    fn adjust_indexes(&self, copy: &TableReplica, schema: &Schema) -> Result<(), TableError> {
         if schema.storage() != Storage::Ram {
             return Ok(());
         }

@@ -3,12 +3,12 @@
 //! What must stay true: nobody looks for the rows here. What is no [`Request`] is refused with `NoCopy`, never answered from an empty
 //! table. A request says by which schema it was made, and a node with another one does nothing but tell it.
 
-mod refusal;
+mod error;
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
 
-use mnemon_store::{Replica, Row, StoreError, TableCopy};
+use mnemon_store::{Replica, Row, StoreError, TableReplica};
 use mnemon_term::{Record, RecordRef, Term, from_record, to_record};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ use crate::row_transfer::rows_of_page;
 use crate::schema::Schema;
 use crate::table::{Shared, Table};
 use crate::table_version::TableVersion;
-pub(crate) use refusal::Refusal;
+pub(crate) use error::RemoteError;
 
 /// Where the rows of a table are that this node has no copy of.
 pub(crate) struct Remote {
@@ -162,7 +162,7 @@ pub(crate) enum Reply {
         schema: String,
         since: u64,
     },
-    Refused(Refusal),
+    Refused(RemoteError),
     /// Encoded rows.
     Rows(#[serde(with = "serde_bytes")] Vec<u8>),
     Events(Vec<EventImage>),
@@ -392,7 +392,7 @@ impl Table {
     pub(crate) fn remote(
         remote: Remote,
         schema: Schema,
-        (copy, replica): (Arc<TableCopy>, Arc<dyn Replica>),
+        (copy, replica): (Arc<TableReplica>, Arc<dyn Replica>),
         shared: Shared,
         before: Option<&Arc<Self>>,
     ) -> Arc<Self> {
@@ -418,7 +418,7 @@ impl Catalog {
     #[must_use]
     pub fn refuse_program(cause: String) -> Vec<u8> {
         // A text of this length is always a record.
-        to_record(&(Reply::Refused(Refusal::Other(cause)),)).map(Record::into_bytes).unwrap_or_default()
+        to_record(&(Reply::Refused(RemoteError::Other(cause)),)).map(Record::into_bytes).unwrap_or_default()
     }
 
     /// Does what a program on another node asks of a table. `None`: this node has no copy of it, and has done nothing. Whether the answer is
@@ -431,22 +431,25 @@ impl Catalog {
         let table = self.table(&question.table).ok()?;
         let (shape, schema) = (table.shape(), Arc::clone(&table.schema()));
         let reply = if shape % 2 == 1 {
-            Reply::Refused(Refusal::Transforming)
+            Reply::Refused(RemoteError::Transforming)
         } else if schema.version() != question.schema {
             match serde_json::to_string(&*schema) {
                 Ok(schema) => Reply::OtherSchema { schema, since: table.shape_since() },
-                Err(cause) => Reply::Refused(Refusal::Other(cause.to_string())),
+                Err(cause) => Reply::Refused(RemoteError::Other(cause.to_string())),
             }
         } else {
             match table.answer(question.request).await {
                 // The records that were read may be of either shape.
-                Ok(Reply::Records(_)) if table.shape() != shape => Reply::Refused(Refusal::Transforming),
+                Ok(Reply::Records(_)) if table.shape() != shape => Reply::Refused(RemoteError::Transforming),
                 Ok(reply) => reply,
                 Err(refused) => Reply::Refused(refused.into()),
             }
         };
-        let is_elsewhere = |refusal: &Refusal| {
-            matches!(refusal, Refusal::NoQuorum(_) | Refusal::Loading(_) | Refusal::SnapshotExpired)
+        let is_elsewhere = |refusal: &RemoteError| {
+            matches!(
+                refusal,
+                RemoteError::NoQuorum(_) | RemoteError::Loading(_) | RemoteError::SnapshotExpired
+            )
         };
         let is_final = !matches!(&reply, Reply::Refused(refusal) if is_elsewhere(refusal));
         let encoded = to_record(&(reply,)).map(Record::into_bytes);

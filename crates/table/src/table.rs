@@ -6,7 +6,7 @@
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock, Weak};
 
-use mnemon_store::{Replica, Row, Scan, Snapshot, StoreError, TableCopy, TableId};
+use mnemon_store::{Replica, Row, Scan, Snapshot, StoreError, TableId, TableReplica};
 
 use crate::error::TableError;
 use crate::feed::{Detail, Feed, Subscription};
@@ -61,7 +61,7 @@ impl Deref for Table {
 impl Table {
     pub(crate) fn new(
         schema: Schema,
-        copy: Arc<TableCopy>,
+        copy: Arc<TableReplica>,
         replica: Arc<dyn Replica>,
         shared: Shared,
     ) -> Arc<Self> {
@@ -77,7 +77,7 @@ impl Table {
     pub(crate) fn after(
         before: &Arc<Self>,
         schema: Schema,
-        copy: Arc<TableCopy>,
+        copy: Arc<TableReplica>,
         replica: Arc<dyn Replica>,
     ) -> Arc<Self> {
         Self::with_version(|table| TableVersion::after(before, schema, copy, replica, table))

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::{ArcSwap, Guard};
-use mnemon_store::{Durability, Expiry, KeyWaiter, Replica, Snapshot, Store, TableCopy, TableId};
+use mnemon_store::{Durability, Expiry, KeyWaiter, Replica, Snapshot, Store, TableId, TableReplica};
 use mnemon_term::key::{self, KeyBytes};
 use mnemon_term::{RecordRef, Term};
 use parking_lot::Mutex;
@@ -34,7 +34,7 @@ const NO_TTL: u64 = u64::MAX;
 /// A table as it stands, which a [`Table`] leads to: the caller that has looked at it sees it through, also when the rows are moved
 /// meanwhile. Then it reads what they were at the end, and its writes are refused with `Transforming`.
 pub struct TableVersion {
-    copy: Arc<TableCopy>,
+    copy: Arc<TableReplica>,
     replica: Arc<dyn Replica>,
     /// The handle that this is a part of.
     table: Weak<Table>,
@@ -98,7 +98,7 @@ pub struct TableInfo {
 impl TableVersion {
     pub(crate) fn new(
         schema: Schema,
-        copy: Arc<TableCopy>,
+        copy: Arc<TableReplica>,
         replica: Arc<dyn Replica>,
         (feed, retry_queues, moves): Shared,
         table: Weak<Table>,
@@ -142,7 +142,7 @@ impl TableVersion {
     pub(crate) fn after(
         before: &Arc<Table>,
         schema: Schema,
-        copy: Arc<TableCopy>,
+        copy: Arc<TableReplica>,
         replica: Arc<dyn Replica>,
         table: Weak<Table>,
     ) -> Self {
@@ -247,11 +247,11 @@ impl TableVersion {
     }
 
     /// This node's copy of the rows.
-    pub(crate) fn copy(&self) -> &TableCopy {
+    pub(crate) fn copy(&self) -> &TableReplica {
         &self.copy
     }
 
-    pub(crate) fn shared_copy(&self) -> &Arc<TableCopy> {
+    pub(crate) fn shared_copy(&self) -> &Arc<TableReplica> {
         &self.copy
     }
 

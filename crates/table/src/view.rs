@@ -3,7 +3,7 @@
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use mnemon_store::{Row, Scan, Snapshot, Source, Store, TableCopy};
+use mnemon_store::{Row, Scan, Snapshot, Source, Store, TableReplica};
 
 use crate::error::TableError;
 use crate::table_version::TableVersion;
@@ -63,7 +63,7 @@ pub(crate) struct AsOf<'a> {
     pub(crate) store: &'a Store,
     pub(crate) snapshot: &'a Snapshot,
     /// The rows to read instead of the table's own.
-    pub(crate) instead: Option<Arc<TableCopy>>,
+    pub(crate) instead: Option<Arc<TableReplica>>,
 }
 
 impl<'a> AsOf<'a> {
@@ -71,7 +71,7 @@ impl<'a> AsOf<'a> {
         Self { store, snapshot, instead: None }
     }
 
-    fn copy<'c>(&'c self, table: &'c TableVersion) -> &'c TableCopy {
+    fn copy<'c>(&'c self, table: &'c TableVersion) -> &'c TableReplica {
         self.instead.as_deref().unwrap_or(table.copy())
     }
 }
@@ -110,7 +110,7 @@ impl View for AsOf<'_> {
 pub(crate) fn walk_pages(
     store: &Store,
     table: &TableVersion,
-    copy: &TableCopy,
+    copy: &TableReplica,
     mut scan: Scan,
     at: Option<&Snapshot>,
     visit: &mut dyn FnMut(&Row) -> Walk,

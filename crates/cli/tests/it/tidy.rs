@@ -88,7 +88,7 @@ const ABOVE_TABLES: &[&str] = &["backup", "cli", "erlang", "http", "line", "mnem
 
 /// What is behind the tables: names of the crate `store`, and calls that lead there.
 const BEHIND_TABLES: (&[&str], &[&str]) =
-    (&["Store", "TableCopy", "Replica"], &[".local_store(", ".store()", ".copy()"]);
+    (&["Store", "TableReplica", "Replica"], &[".local_store(", ".store()", ".copy()"]);
 
 /// The files of `node` that may use the store of its own tables: the data directory is theirs.
 const LOCAL_STORE: &[&str] = &["crates/node/src/disc.rs", "crates/node/src/disc/rows.rs"];
@@ -312,7 +312,7 @@ fn what_is_behind_the_tables_is_refused_above_them_however_it_is_reached() {
     let listen_address = "crates/resp/src/session.rs";
     for reach in [
         "use mnemon_store::Store;",
-        "use mnemon_store::{\n    Op, Row,\n    TableCopy,\n};",
+        "use mnemon_store::{\n    Op, Row,\n    TableReplica,\n};",
         "fn f(store: &mnemon_store::Store) {}",
         "use mnemon_store::replica::{Replica, CommitResult};",
         "fn f() { catalog.local_store().clock(); }",

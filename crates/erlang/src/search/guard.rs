@@ -3,7 +3,7 @@
 use mnemon_table::query::{Condition, Pattern, Slot, Test};
 use mnemon_term::Term;
 
-use crate::answer::Refusal;
+use crate::answer::ErrorReply;
 
 /// At which attribute each variable of a head stands.
 pub(super) struct Variables(Vec<(u16, u16)>);
@@ -18,13 +18,13 @@ impl Variables {
     }
 
     /// A guard as a condition on records.
-    pub(super) fn condition(&self, guard: &Term) -> Result<Condition, Refusal> {
+    pub(super) fn condition(&self, guard: &Term) -> Result<Condition, ErrorReply> {
         let refused = || {
             let text = format!(
                 "the guard {guard:.100?} is not understood; there are ==, =:=, /=, =/=, <, =<, >, >= between a variable and a value, and \
                  andalso, orelse, not"
             );
-            Refusal::new("bad_query", text)
+            ErrorReply::new("bad_query", text)
         };
         let Term::Tuple(parts) = guard else { return Err(refused()) };
         let Some((Term::Atom(name), operands)) = parts.split_first() else { return Err(refused()) };
@@ -47,12 +47,12 @@ impl Variables {
     }
 
     /// The attribute of a variable; `None` for a value.
-    fn place(&self, term: &Term) -> Result<Option<u16>, Refusal> {
+    fn place(&self, term: &Term) -> Result<Option<u16>, ErrorReply> {
         let Some(variable) = variable(term) else { return Ok(None) };
         let known = self.0.iter().find(|(known, _)| *known == variable).map(|(_, place)| *place);
         known.map(Some).ok_or_else(|| {
             let text = format!("the guard uses '${variable}', which stands for no attribute in the head");
-            Refusal::new("bad_query", text)
+            ErrorReply::new("bad_query", text)
         })
     }
 }
@@ -65,7 +65,7 @@ pub(super) fn variable(term: &Term) -> Option<u16> {
 }
 
 /// A value as it is meant: `{const, Value}` is a value as it stands, `{{…}}` a tuple.
-pub(super) fn literal(term: &Term) -> Result<Term, Refusal> {
+pub(super) fn literal(term: &Term) -> Result<Term, ErrorReply> {
     match term {
         Term::Tuple(parts) => match &**parts {
             [Term::Atom(name), value] if name.as_str() == "const" => Ok(value.clone()),
@@ -76,7 +76,7 @@ pub(super) fn literal(term: &Term) -> Result<Term, Refusal> {
                 let text = format!(
                     "{term:.100?} is neither a value nor a call that is understood; write a tuple as {{{{...}}}}"
                 );
-                Err(Refusal::new("bad_query", text))
+                Err(ErrorReply::new("bad_query", text))
             }
         },
         value => Ok(value.clone()),

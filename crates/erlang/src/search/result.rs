@@ -5,7 +5,7 @@ use mnemon_table::query::Pattern;
 use mnemon_term::{Term, TermRef};
 
 use super::guard::variable;
-use crate::answer::{self, Refusal};
+use crate::answer::{self, ErrorReply};
 use crate::encoding;
 
 /// The result of a match specification.
@@ -42,7 +42,7 @@ impl Shape {
 
     /// # Errors
     /// For a call of a function, and for a variable that the head does not bind.
-    pub(super) fn of(term: &Term, head: &Pattern) -> Result<Self, Refusal> {
+    pub(super) fn of(term: &Term, head: &Pattern) -> Result<Self, ErrorReply> {
         let shape = Part::of(term)?;
         let mut unbound = None;
         shape.each_variable(&mut |variable| {
@@ -53,7 +53,7 @@ impl Shape {
         match unbound {
             Some(variable) => {
                 let text = format!("the result uses '${variable}', which the head does not bind");
-                Err(Refusal::new("bad_query", text))
+                Err(ErrorReply::new("bad_query", text))
             }
             None => Ok(Self(shape)),
         }
@@ -65,7 +65,7 @@ impl Shape {
         object: &Object,
         head: &Pattern,
         out: &mut Vec<u8>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ErrorReply> {
         // These need no variables, and most results are such.
         let is_whole = matches!(self.0, Part::Record | Part::Key);
         let bound = if is_whole { Vec::new() } else { head.bindings(object.record()).unwrap_or_default() };
@@ -83,7 +83,7 @@ fn binds(slot: &mnemon_table::query::Slot, variable: u16) -> bool {
 }
 
 impl Part {
-    fn of(term: &Term) -> Result<Self, Refusal> {
+    fn of(term: &Term) -> Result<Self, ErrorReply> {
         let parts = |terms: &[Term]| terms.iter().map(Self::of).collect::<Result<Vec<_>, _>>();
         if let Some(variable) = variable(term) {
             return Ok(Self::Variable(variable));
@@ -99,7 +99,7 @@ impl Part {
                     let text = format!(
                         "the result {term:.100?} is a call, which is not understood; write a tuple as {{{{...}}}}"
                     );
-                    return Err(Refusal::new("bad_query", text));
+                    return Err(ErrorReply::new("bad_query", text));
                 }
             },
             value => Self::Value(value.clone()),
@@ -120,7 +120,7 @@ impl Part {
         object: &Object,
         bound: &[(u16, Term)],
         out: &mut Vec<u8>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ErrorReply> {
         let each = |parts: &[Self], out: &mut Vec<u8>| {
             parts.iter().try_for_each(|part| part.write(table, object, bound, out))
         };

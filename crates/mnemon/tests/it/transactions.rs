@@ -7,12 +7,12 @@ use mnemon::{Error, Kind, Table, Transaction, TransactionOptions};
 use crate::{User, node, user};
 
 #[derive(Debug, PartialEq)]
-enum Refusal {
+enum TransferError {
     Poor,
     Store(Error),
 }
 
-impl From<Error> for Refusal {
+impl From<Error> for TransferError {
     fn from(error: Error) -> Self {
         Self::Store(error)
     }
@@ -20,11 +20,16 @@ impl From<Error> for Refusal {
 
 type Account = (u32, i64);
 
-async fn transfer(tx: &Transaction, accounts: &Table<Account>, from: u32, to: u32) -> Result<(), Refusal> {
-    let (_, left) = tx.read(accounts, &from).await?.ok_or(Refusal::Poor)?;
-    let (_, right) = tx.read(accounts, &to).await?.ok_or(Refusal::Poor)?;
+async fn transfer(
+    tx: &Transaction,
+    accounts: &Table<Account>,
+    from: u32,
+    to: u32,
+) -> Result<(), TransferError> {
+    let (_, left) = tx.read(accounts, &from).await?.ok_or(TransferError::Poor)?;
+    let (_, right) = tx.read(accounts, &to).await?.ok_or(TransferError::Poor)?;
     if left == 0 {
-        return Err(Refusal::Poor);
+        return Err(TransferError::Poor);
     }
     tx.write(accounts, &(from, left - 1)).await?;
     tx.write(accounts, &(to, right + 1)).await?;
@@ -46,7 +51,7 @@ async fn spawned_transfers_keep_the_sum() {
             for step in 0..250 {
                 let (from, to) = ((task + step) % 4, (task + step + 1 + step % 3) % 4);
                 let done = node.transaction(async |tx| transfer(&tx, &accounts, from, to).await).await;
-                assert!(matches!(done, Ok(()) | Err(Refusal::Poor)), "{done:?}");
+                assert!(matches!(done, Ok(()) | Err(TransferError::Poor)), "{done:?}");
                 let options = TransactionOptions { read_only: true, ..TransactionOptions::default() };
                 let sum = node
                     .transaction_with(options, async |tx| {
@@ -87,16 +92,16 @@ async fn an_error_of_ones_own_aborts_and_comes_back() {
     let node = node().await;
     let accounts = node.create_table::<Account>("accounts").await.unwrap();
     accounts.write(&(1, 5)).await.unwrap();
-    let answer: Result<(), Refusal> = node
+    let answer: Result<(), TransferError> = node
         .transaction(async |tx| {
             tx.write(&accounts, &(1, 0)).await?;
             tx.write(&accounts, &(2, 5)).await?;
             assert_eq!(tx.read(&accounts, &1).await?, Some((1, 0)), "a transaction sees its own writes");
             assert_eq!(accounts.read(&1).await?, Some((1, 5)), "others do not");
-            Err(Refusal::Poor)
+            Err(TransferError::Poor)
         })
         .await;
-    assert_eq!(answer, Err(Refusal::Poor));
+    assert_eq!(answer, Err(TransferError::Poor));
     assert_eq!(accounts.read(&1).await.unwrap(), Some((1, 5)));
     assert_eq!(accounts.size(), 1);
 }
@@ -109,17 +114,17 @@ async fn an_inner_abort_takes_back_the_inner_writes_only() {
         .transaction(async |tx| {
             tx.write(&accounts, &(1, 1)).await?;
             tx.nested(async |tx| tx.write(&accounts, &(2, 2)).await).await?;
-            let inner: Result<(), Refusal> = tx
+            let inner: Result<(), TransferError> = tx
                 .nested(async |tx| {
                     tx.write(&accounts, &(1, 9)).await?;
                     tx.write(&accounts, &(3, 3)).await?;
-                    Err(Refusal::Poor)
+                    Err(TransferError::Poor)
                 })
                 .await;
-            Ok::<_, Refusal>(inner)
+            Ok::<_, TransferError>(inner)
         })
         .await;
-    assert_eq!(inner, Ok(Err(Refusal::Poor)));
+    assert_eq!(inner, Ok(Err(TransferError::Poor)));
     let mut left = accounts.snapshot().await.unwrap().records;
     left.sort_unstable();
     assert_eq!(left, [(1, 1), (2, 2)]);

@@ -96,7 +96,7 @@ impl Hash {
         }
     }
 
-    /// See [`TableCopy::prefetch_fields`](crate::TableCopy::prefetch_fields).
+    /// See [`TableReplica::prefetch_fields`](crate::TableReplica::prefetch_fields).
     pub(crate) fn prefetch<'f>(&self, fields: impl Iterator<Item = &'f [u8]>) {
         if let Form::Large(pages) = &self.form {
             pages.prefetch(fields);

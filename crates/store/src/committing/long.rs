@@ -5,14 +5,14 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::Copies;
 use crate::config::Counters;
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::store::Store;
 
 /// So many operations take about a millisecond.
 const MANY: usize = 4096;
 
 /// A long commit under way; until it is dropped, its tables are held.
-pub(super) struct LongCommit<'c, 'i>(&'c Counters, &'i [&'c TableCopy]);
+pub(super) struct LongCommit<'c, 'i>(&'c Counters, &'i [&'c TableReplica]);
 
 impl<'c, 'i> LongCommit<'c, 'i> {
     /// To be called before the locks are taken. `None`: it is a short one.
@@ -37,7 +37,7 @@ impl Drop for LongCommit<'_, '_> {
     }
 }
 
-impl TableCopy {
+impl TableReplica {
     /// Whether a commit of thousands of operations is under way: access to the rows may block for a second or more.
     #[must_use]
     pub fn is_held(&self) -> bool {
@@ -46,7 +46,7 @@ impl TableCopy {
 }
 
 impl Store {
-    /// Whether any copy of the catalog is held: see [`TableCopy::is_held`]. One read of memory.
+    /// Whether any copy of the catalog is held: see [`TableReplica::is_held`]. One read of memory.
     #[must_use]
     pub fn has_long_commits(&self) -> bool {
         self.counters.long_commits.load(Relaxed) > 0

@@ -2,7 +2,7 @@
 
 use crate::apply::apply;
 use crate::commit::{Applied, Check, Commit};
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::journal::Appended;
 use crate::large::Large;
@@ -31,7 +31,7 @@ fn is_on_one_row(commit: &Commit<'_>) -> bool {
 }
 
 /// Whether what was read of a row, or what holds for its table, is still so. A scan takes more than that to tell.
-pub(super) fn still_holds(check: &Check<'_>, copy: &TableCopy, live: Option<&Row>) -> bool {
+pub(super) fn still_holds(check: &Check<'_>, copy: &TableReplica, live: Option<&Row>) -> bool {
     match check {
         Check::Key { version, .. } => live.map_or(0, Row::version) == *version,
         Check::Schema { version, .. } => copy.schema_version() == *version,
@@ -66,7 +66,7 @@ impl Store {
     /// Applies an operation on a row in memory, if the checks, all of this row or its table, still hold.
     pub(crate) fn commit_row(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         at: HashedKey<'_>,
         time_ms: u64,
         op: &Op<'_>,

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::{LockSet, RowLocations};
 use crate::commit::Commit;
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::event::{Change, TableId};
 use crate::kind::Kind;
@@ -94,7 +94,7 @@ impl Swaps {
     }
 }
 
-impl TableCopy {
+impl TableReplica {
     /// The clock of the commit that last exchanged the rows with those of another table; 0: none has. For
     /// [`crate::Check::Swapped`]; to be asked before the rows are read.
     #[must_use]
@@ -123,7 +123,7 @@ impl Store {
     /// `SnapshotExpired`.
     pub(crate) fn shard_as_of<R>(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         number: usize,
         clock: u64,
         read: impl FnOnce(&Shard) -> R,
@@ -139,11 +139,11 @@ impl Store {
         }
     }
 
-    /// As [`TableCopy::may_have_changed`], of a key that was absent at `clock`, across exchanges: whether a row may have been there since.
+    /// As [`TableReplica::may_have_changed`], of a key that was absent at `clock`, across exchanges: whether a row may have been there since.
     /// Never `false` when one was; `true` without cause only after many exchanges or removals, or when the rows that went away with
     /// an exchange got one of this key later.
     #[must_use]
-    pub fn may_have_been(&self, copy: &TableCopy, key: &[u8], clock: u64) -> bool {
+    pub fn may_have_been(&self, copy: &TableReplica, key: &[u8], clock: u64) -> bool {
         let Some(moments) = copy.swaps.since(clock) else { return true };
         if moments.is_empty() {
             return copy.may_have_changed(key, clock);
@@ -166,11 +166,11 @@ impl Store {
     /// Where the rows are that a copy held at a moment, and the clock of their last move; `None`: where they were.
     fn moved(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         mut moment: (u64, u32),
-    ) -> Result<Option<(Arc<TableCopy>, u64)>, StoreError> {
+    ) -> Result<Option<(Arc<TableReplica>, u64)>, StoreError> {
         let clock = moment.0;
-        let mut home: Option<Arc<TableCopy>> = None;
+        let mut home: Option<Arc<TableReplica>> = None;
         loop {
             let of = home.as_deref().unwrap_or(copy);
             let last = of.swapped();

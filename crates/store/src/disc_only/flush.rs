@@ -15,7 +15,7 @@ use mnemon_disc::rows::{Entries, RowChange, RowTree};
 use super::meta::{IndexMeta, META_KEY};
 use super::{Change, Changes, DiscOnlyRows, DiscOnlyTable, Holds, Meta, tree_key};
 use crate::checkpoint::failed;
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::index::Index;
 use crate::row::Row;
@@ -71,14 +71,14 @@ impl Store {
     ///
     /// # Errors
     /// `DiscFull`, `Disc`: the changes stay in memory and are tried again with the next flush.
-    pub fn flush_rows(&self, copy: &TableCopy) -> Result<FlushReport, StoreError> {
+    pub fn flush_rows(&self, copy: &TableReplica) -> Result<FlushReport, StoreError> {
         self.flush_up_to(copy, || self.clock())
     }
 
     /// The same with the clock up to which the copy holds all commits, asked for under its locks.
     pub(super) fn flush_up_to(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         clock: impl FnOnce() -> u64,
     ) -> Result<FlushReport, StoreError> {
         let Some(disc_table) = copy.disc_only_part() else { return Ok(FlushReport::default()) };
@@ -96,7 +96,7 @@ impl Store {
 
     fn write(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         disc_table: &DiscOnlyTable,
         flushing: &mut Flushing,
         report: &mut FlushReport,
@@ -202,7 +202,7 @@ fn value(holds: Holds, row: &Row) -> Vec<u8> {
     row_image::encode(row, Vec::new()).expect("bytes and numbers of known length can be encoded")
 }
 
-impl TableCopy {
+impl TableReplica {
     /// Sets aside what has changed. `None` when nothing has.
     fn set_aside(&self, disc_table: &DiscOnlyTable, clock: impl FnOnce() -> u64) -> Option<Batch> {
         let mut shard = self.shards.first()?.write();

@@ -13,7 +13,7 @@ use super::{
     DiscOnlyRows, Holds, LoadedRow, MAX_KEY_BYTES, Meta, Pending, Place, SHORT_RECORD_BYTES, WriteBuffer,
 };
 use crate::config::Counters;
-use crate::copy::{TableCopy, TableOptions};
+use crate::copy::{TableOptions, TableReplica};
 use crate::error::StoreError;
 use crate::event::TableId;
 use crate::hash_rows::Hasher;
@@ -132,7 +132,7 @@ pub(crate) struct LoadedKey<'k> {
     pub(crate) found_row: LoadedRow,
 }
 
-impl TableCopy {
+impl TableReplica {
     /// A copy whose rows are on disc: those of a tree that was found, or none.
     pub(crate) fn disc_table(
         id: TableId,

@@ -9,7 +9,7 @@ use mnemon_disc::Purpose;
 use mnemon_disc::rows::RowTrees;
 use parking_lot::{Condvar, Mutex, RwLock, RwLockReadGuard};
 
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::store::Store;
 
@@ -136,7 +136,7 @@ impl Store {
     }
 
     /// Counts the changes of a copy that has been moved no more among those that wait: readers hold them, no flush writes them.
-    pub fn forgo_pending(&self, moved: &TableCopy) {
+    pub fn forgo_pending(&self, moved: &TableReplica) {
         if let (Some(space), Some(disc_table)) = (self.space.get(), moved.disc_only_part()) {
             disc_table.pending.leave();
             space.tell_waiting();
@@ -148,7 +148,7 @@ impl Store {
     ///
     /// # Errors
     /// `Disc`.
-    pub(crate) fn flush_loading(&self, copy: &TableCopy, clock: u64) -> Result<(), StoreError> {
+    pub(crate) fn flush_loading(&self, copy: &TableReplica, clock: u64) -> Result<(), StoreError> {
         if !self.space.get().is_some_and(|space| space.is_over(1)) {
             return Ok(());
         }

@@ -16,7 +16,7 @@ use mnemon_disc::{CheckpointRef, DataDirectory, Disc, NodeId};
 use parking_lot::Mutex;
 
 use crate::checkpoint::failed;
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::event::TableId;
 use crate::gate::Damage;
@@ -68,7 +68,7 @@ impl fmt::Display for LoadFailure {
 
 /// What a table still has on the disc.
 pub(crate) struct TableLoad {
-    pub(super) copy: Arc<TableCopy>,
+    pub(super) copy: Arc<TableReplica>,
     pub(super) checkpoint: Option<CheckpointRef>,
     pub(super) logged: Vec<LoggedOp>,
     pub(super) indexes: BTreeSet<u16>,
@@ -81,7 +81,7 @@ pub(crate) struct TableLoad {
 impl TableLoad {
     /// A table of a snapshot, whose checkpoint holds all of it.
     pub(crate) fn of_image(
-        copy: Arc<TableCopy>,
+        copy: Arc<TableReplica>,
         checkpoint: Option<CheckpointRef>,
         indexes: Vec<u16>,
     ) -> Self {
@@ -393,7 +393,7 @@ fn read(reading: &Reading, number: usize) -> Result<(), StoreError> {
 }
 
 /// Applies what an entry does to the rows of this table, in whichever table they were, and gives its clock.
-fn apply(store: &Store, copy: &TableCopy, logged: &LoggedOp) -> Result<u64, StoreError> {
+fn apply(store: &Store, copy: &TableReplica, logged: &LoggedOp) -> Result<u64, StoreError> {
     let (clock, entry) = entry::decode(&logged.bytes)?;
     if let Entry::Commit { time_ms, ops } = entry {
         let mut home = logged.home;

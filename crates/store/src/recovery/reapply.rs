@@ -1,7 +1,7 @@
 //! Operations that were noted in the log, applied once more.
 
 use crate::apply::apply;
-use crate::copy::TableCopy;
+use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::lock::lock_indexes;
 use crate::op::Op;
@@ -18,7 +18,7 @@ impl Store {
     /// Of rows on disc, whose indexes are on disc as well and kept up to date.
     pub(crate) fn reapply(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         clock: u64,
         time_ms: u64,
         op: &Op<'_>,
@@ -56,7 +56,7 @@ impl Store {
     }
 }
 
-impl TableCopy {
+impl TableReplica {
     /// Puts a row in its place that comes from the disc.
     pub(crate) fn restore(&self, row: Row) {
         let mut shard = {

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use mnemon_sim::{Random, Seed, TableState, Triple};
 use mnemon_store::{
     Batch, Cause, Check, Commit, Expiry, Kind, ManualClock, Op, Replica, Scan, SchemaChange, Sink, Source,
-    Store, StoreConfig, StoreError, TableCopy, TableId, TableOp, TableOptions, When,
+    Store, StoreConfig, StoreError, TableId, TableOp, TableOptions, TableReplica, When,
 };
 use parking_lot::Mutex;
 
@@ -53,7 +53,7 @@ fn op(random: &mut Random) -> Op<'static> {
 }
 
 /// A commit of several rows, on the condition that some have not changed since they were read.
-fn checked(triple: &Triple, copy: &TableCopy, random: &mut Random) -> bool {
+fn checked(triple: &Triple, copy: &TableReplica, random: &mut Random) -> bool {
     let checks: Vec<Check<'static>> = (0..random.below(3))
         .map(|_| {
             let key = key(random.below(HOT_KEYS));
@@ -78,7 +78,7 @@ fn checked(triple: &Triple, copy: &TableCopy, random: &mut Random) -> bool {
     }
 }
 
-fn write(triple: &Triple, copy: &TableCopy, mut random: Random) {
+fn write(triple: &Triple, copy: &TableReplica, mut random: Random) {
     let mut done = 0;
     while done < COMMITS {
         if random.chance(50) {
@@ -93,7 +93,7 @@ fn write(triple: &Triple, copy: &TableCopy, mut random: Random) {
 
 fn rows(
     store: &Store,
-    copy: &TableCopy,
+    copy: &TableReplica,
     scan: &mut Scan,
     at: &mnemon_store::Snapshot,
 ) -> Vec<(Vec<u8>, ModelRow)> {
@@ -107,7 +107,13 @@ fn rows(
 }
 
 /// Reads snapshots in all ways until the writers are done. Whatever the way, a snapshot shows one state.
-fn read(store: &Store, copy: &TableCopy, mut random: Random, done: &AtomicBool, shown: &Mutex<Vec<Shown>>) {
+fn read(
+    store: &Store,
+    copy: &TableReplica,
+    mut random: Random,
+    done: &AtomicBool,
+    shown: &Mutex<Vec<Shown>>,
+) {
     loop {
         let last = done.load(Ordering::SeqCst);
         let snapshot = store.snapshot(60_000);
@@ -148,7 +154,7 @@ fn read(store: &Store, copy: &TableCopy, mut random: Random, done: &AtomicBool, 
 
 fn rest(
     store: &Store,
-    copy: &TableCopy,
+    copy: &TableReplica,
     scan: &mut Scan,
     at: &mnemon_store::Snapshot,
 ) -> Option<Vec<(Vec<u8>, ModelRow)>> {
@@ -181,7 +187,7 @@ fn tend(triple: &Triple, done: &AtomicBool) {
     triple.change_schema(&add).ready().expect("local").expect("it was dropped");
 }
 
-fn state(store: &Store, copy: &TableCopy) -> BTreeMap<Vec<u8>, ModelRow> {
+fn state(store: &Store, copy: &TableReplica) -> BTreeMap<Vec<u8>, ModelRow> {
     let state = TableState::of(store, copy);
     state.rows().iter().map(|row| (row.key().to_vec(), ModelRow::of(row))).collect()
 }
@@ -270,7 +276,7 @@ impl Sink for Ascending {
 }
 
 /// Plain writes of many threads, each with rows of its own; the clocks they were told.
-fn tick(store: &Store, copy: &TableCopy) -> Vec<u64> {
+fn tick(store: &Store, copy: &TableReplica) -> Vec<u64> {
     std::thread::scope(|threads| {
         let writers: Vec<_> = (0..WRITERS)
             .map(|writer| {

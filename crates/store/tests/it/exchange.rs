@@ -6,7 +6,7 @@ use std::sync::Arc;
 use mnemon_sim::{Random, Seed, Triple};
 use mnemon_store::{
     Cause, Check, Commit, Expiry, Kind, ManualClock, Op, Replica, Scan, SchemaChange, Snapshot, StoreConfig,
-    StoreError, TableCopy, TableId, TableOp, TableOptions, When,
+    StoreError, TableId, TableOp, TableOptions, TableReplica, When,
 };
 
 const TABLES: [TableId; 3] = [TableId(3), TableId(4), TableId(5)];
@@ -41,7 +41,7 @@ impl Machine {
         Self { triple, model: Default::default(), snapshots: Vec::new(), written: 0 }
     }
 
-    fn copy(&self, place: usize) -> Arc<TableCopy> {
+    fn copy(&self, place: usize) -> Arc<TableReplica> {
         self.triple.store().copy(TABLES[place]).unwrap()
     }
 

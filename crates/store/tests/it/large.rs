@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use mnemon_sim::{Random, Seed};
 use mnemon_store::{
-    Cause, Commit, Expiry, Kind, ManualClock, Op, Outcome, Row, Snapshot, Store, StoreConfig, TableCopy,
-    TableId, TableOp, TableOptions, When,
+    Cause, Commit, Expiry, Kind, ManualClock, Op, Outcome, Row, Snapshot, Store, StoreConfig, TableId,
+    TableOp, TableOptions, TableReplica, When,
 };
 
 const TABLE: TableId = TableId(1);
@@ -19,7 +19,7 @@ type Shown = Option<(Vec<u8>, u64, Option<u64>, u8)>;
 
 struct Side {
     store: Store,
-    copy: Arc<TableCopy>,
+    copy: Arc<TableReplica>,
     time: Arc<ManualClock>,
     snapshots: Vec<Snapshot>,
     /// A value for each byte. The same memory is written to several keys.

@@ -6,12 +6,12 @@ use mnemon_disc::testing::MemoryTrees;
 use mnemon_sim::{TableState, Triple};
 use mnemon_store::{
     Cause, Check, Commit, Expiry, Kind, ManualClock, Op, Replica, SchemaChange, StoreConfig, StoreError,
-    TableCopy, TableId, TableOp, TableOptions, When,
+    TableId, TableOp, TableOptions, TableReplica, When,
 };
 
 use crate::model::{Answer, Model, ModelRow, Rows, index, live};
 use crate::step::{CheckStep, START_MS, Step, record};
-use crate::truth::Refusal;
+use crate::truth::ExpectedError;
 use crate::walk::{Indexes, Opened, Route, Walk};
 use crate::watcher::Watcher;
 
@@ -34,7 +34,7 @@ pub(crate) struct Machine {
     pub(crate) shape: Shape,
     time: Arc<ManualClock>,
     triple: Triple,
-    copy: Arc<TableCopy>,
+    copy: Arc<TableReplica>,
     pub(crate) model: Model,
     clock: u64,
     pub(crate) now_ms: u64,
@@ -171,18 +171,18 @@ impl Machine {
 
     fn commit(&mut self, checks: &[CheckStep], ops: &[Op<'static>]) {
         let knows_schema = checks.iter().any(|check| matches!(check, CheckStep::Schema { .. }));
-        let (checks, truths): (Vec<Check<'static>>, Vec<Result<(), Refusal>>) =
+        let (checks, truths): (Vec<Check<'static>>, Vec<Result<(), ExpectedError>>) =
             checks.iter().map(|check| self.check(check)).unzip();
         let writes = ops.iter().any(|op| !op.is_read());
-        let barred = (self.sealed && writes && !knows_schema).then_some(Refusal::WriteLocked);
+        let barred = (self.sealed && writes && !knows_schema).then_some(ExpectedError::WriteLocked);
         let expected = truths.into_iter().find_map(Result::err).or(barred);
         let table_ops = ops.iter().map(|op| TableOp { table: TABLE, op: op.clone() });
         let commit = Commit { time_ms: self.now_ms, checks, ops: table_ops.collect(), with_before: false };
         let answer = self.triple.commit(&commit).ready().expect("local");
         match (answer, expected) {
-            (Err(StoreError::Conflict { .. }), Some(Refusal::Conflict))
-            | (Err(StoreError::NoIndex { .. }), Some(Refusal::NoIndex))
-            | (Err(StoreError::WriteLocked(_)), Some(Refusal::WriteLocked)) => {}
+            (Err(StoreError::Conflict { .. }), Some(ExpectedError::Conflict))
+            | (Err(StoreError::NoIndex { .. }), Some(ExpectedError::NoIndex))
+            | (Err(StoreError::WriteLocked(_)), Some(ExpectedError::WriteLocked)) => {}
             (Ok(applied), None) => {
                 if writes {
                     self.clock += 1;

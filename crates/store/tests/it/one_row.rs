@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use mnemon_sim::{Random, Seed, TableState};
 use mnemon_store::{
-    Cause, Check, Commit, Expiry, Kind, ManualClock, Op, Sink, Snapshot, Store, StoreConfig, TableCopy,
-    TableId, TableOp, TableOptions, When,
+    Cause, Check, Commit, Expiry, Kind, ManualClock, Op, Sink, Snapshot, Store, StoreConfig, TableId,
+    TableOp, TableOptions, TableReplica, When,
 };
 use mnemon_term::{Record, Term};
 
@@ -18,7 +18,7 @@ const KEYS: u64 = 4;
 
 struct Side {
     store: Store,
-    copy: Arc<TableCopy>,
+    copy: Arc<TableReplica>,
     inbox: Arc<Inbox>,
     time: Arc<ManualClock>,
     snapshots: Vec<Snapshot>,

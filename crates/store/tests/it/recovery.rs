@@ -19,7 +19,7 @@ use mnemon_store::collection::End;
 use mnemon_store::op::{ListStep, NewId, StreamStep};
 use mnemon_store::{
     Clock, Commit, Durability, Expiry, Kind, LocalReplica, Op, Replica, Row, SchemaChange, Store,
-    StoreConfig, StoreError, TableCopy, TableId, TableOp, TableOptions, When,
+    StoreConfig, StoreError, TableId, TableOp, TableOptions, TableReplica, When,
 };
 use parking_lot::{Mutex, RwLock};
 use proptest::prelude::*;
@@ -253,7 +253,7 @@ impl Clock for Interrupting {
 }
 
 impl Interrupting {
-    fn copy(&self) -> Arc<TableCopy> {
+    fn copy(&self) -> Arc<TableReplica> {
         self.store.get().unwrap().store().copy(TABLE).unwrap()
     }
 }
@@ -408,7 +408,7 @@ fn a_table_takes_the_place_of_another_at_one_moment_whenever_the_power_goes() {
             let Ok(node) = Node::start_over(&disc.restart(fate), &trees.restart(), 8) else {
                 panic!("step {step} {fate:?}")
             };
-            let defined = |copy: &Arc<TableCopy>| (copy.id(), copy.len());
+            let defined = |copy: &Arc<TableReplica>| (copy.id(), copy.len());
             let mut found: Vec<_> = node.store().copies().iter().map(defined).collect();
             found.sort_unstable();
             // Without a definition the new one is nobody's table: the catalog drops it.

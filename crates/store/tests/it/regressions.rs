@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use mnemon_sim::Triple;
 use mnemon_store::{
-    Commit, Expiry, Kind, ManualClock, Op, Replica, Scan, SchemaChange, Source, Store, StoreConfig,
-    TableCopy, TableId, TableOp, TableOptions, When,
+    Commit, Expiry, Kind, ManualClock, Op, Replica, Scan, SchemaChange, Source, Store, StoreConfig, TableId,
+    TableOp, TableOptions, TableReplica, When,
 };
 
 const TABLE: TableId = TableId(1);
@@ -15,7 +15,7 @@ fn put(key: &'static [u8], body: &'static [u8], expiry: Expiry) -> Op<'static> {
     Op::Put { key: key.into(), body: body.into(), expiry, when: When::Always, over_bytes_only: false }
 }
 
-fn table(kind: Kind) -> (Triple, Arc<TableCopy>, Arc<ManualClock>) {
+fn table(kind: Kind) -> (Triple, Arc<TableReplica>, Arc<ManualClock>) {
     let time = Arc::new(ManualClock::at(1_000));
     let triple = Triple::new(StoreConfig { shards: 8, ..StoreConfig::new(Box::new(time.clone())) });
     let spec = TableOptions::new(kind);

@@ -12,7 +12,7 @@ use crate::step::CheckStep;
 
 /// Why a commit must be refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum ExpectedError {
     Conflict,
     NoIndex,
     WriteLocked,
@@ -20,9 +20,9 @@ pub(crate) enum Refusal {
 
 impl Machine {
     /// A check, and how it must fail.
-    pub(crate) fn check(&self, check: &CheckStep) -> (Check<'static>, Result<(), Refusal>) {
+    pub(crate) fn check(&self, check: &CheckStep) -> (Check<'static>, Result<(), ExpectedError>) {
         let table = TABLE;
-        let result = |truth: bool| if truth { Ok(()) } else { Err(Refusal::Conflict) };
+        let result = |truth: bool| if truth { Ok(()) } else { Err(ExpectedError::Conflict) };
         match check {
             CheckStep::Key { key, truth } => {
                 let present = self.model.get(key, self.now_ms).map_or(0, |row| row.version);
@@ -76,7 +76,7 @@ impl Machine {
                     seen: falsified(seen, *truth),
                 };
                 let exists = self.indexes.contains_key(attribute);
-                (check, if exists { result(*truth) } else { Err(Refusal::NoIndex) })
+                (check, if exists { result(*truth) } else { Err(ExpectedError::NoIndex) })
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use mnemon_store::{Row, Scan, Snapshot, Source, Store, StoreError, TableCopy};
+use mnemon_store::{Row, Scan, Snapshot, Source, Store, StoreError, TableReplica};
 
 use crate::model::{ModelRow, Rows, directed, index, live};
 
@@ -72,7 +72,7 @@ impl Walk {
     /// Reads a page; whether the walk has ended. `opened`: the snapshot that it walks.
     pub(crate) fn advance(
         &mut self,
-        (store, copy): (&Store, &TableCopy),
+        (store, copy): (&Store, &TableReplica),
         opened: Option<&Opened>,
         indexes: &Indexes,
     ) -> bool {

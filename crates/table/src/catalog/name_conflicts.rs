@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_store::{Check, Commit, Occupied, Op, SchemaChange, Store, TableCopy, TableId, TableOp};
+use mnemon_store::{Check, Commit, Occupied, Op, SchemaChange, Store, TableId, TableOp, TableReplica};
 
 use super::placing::ASIDE;
 use super::{Catalog, DATABASES, database_number, definition};
@@ -117,7 +117,7 @@ impl Catalog {
     }
 
     /// Shows a table of a group that has opened, in the place of what this node has given up for it.
-    pub(super) fn take_in(&self, store: &Store, copy: Arc<TableCopy>, schema: Schema) {
+    pub(super) fn take_in(&self, store: &Store, copy: Arc<TableReplica>, schema: Schema) {
         let name = schema.name().to_owned();
         let groups = self.groups.load();
         let Some(group) = groups.iter().find(|group| std::ptr::eq(group.store(), store)) else { return };

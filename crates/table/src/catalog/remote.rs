@@ -3,7 +3,7 @@
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use mnemon_store::{Group, Replica, TableCopy};
+use mnemon_store::{Group, Replica, TableReplica};
 
 use super::placeholders::{PARTITIONS, Placeholder};
 use super::{Catalog, database_number, is_partition};
@@ -119,7 +119,7 @@ impl Catalog {
     }
 
     /// Shows this node's copy of a table of a group, which programs here may have used on other nodes until now.
-    pub(super) fn show_copy(&self, copy: Arc<TableCopy>, replica: Arc<dyn Replica>, schema: Schema) {
+    pub(super) fn show_copy(&self, copy: Arc<TableReplica>, replica: Arc<dyn Replica>, schema: Schema) {
         let name = schema.name().to_owned();
         let remote = self.places.lock().remote.remove(&name);
         let table = match &remote {

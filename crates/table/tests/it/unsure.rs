@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mnemon_store::{
     Applied, Commit, CommitResult, Group, Holders, LocalReplica, ManualClock, NewTable, Occupied, Op,
-    OpResult, Precondition, Replica, SchemaChange, SchemaWatcher, Store, StoreError, TableCopy, TableId,
+    OpResult, Precondition, Replica, SchemaChange, SchemaWatcher, Store, StoreError, TableId, TableReplica,
 };
 use mnemon_table::schema::{AttributeType, Placement, Schema, Storage};
 use mnemon_table::{Catalog, Reshape, TableError};
@@ -39,7 +39,7 @@ impl Replica for Unsure {
 
     fn commit_prepared(
         &self,
-        copy: &TableCopy,
+        copy: &TableReplica,
         given: Precondition<'_>,
         time_ms: u64,
         op: &Op<'_>,

@@ -16,8 +16,8 @@ use crate::wire;
 pub(crate) fn of<T: Serialize + ?Sized>(value: &T, keying: Keying) -> Result<KeyBytes> {
     match value.serialize(ScalarSerializer { target: Key(keying), atom: false }) {
         Ok(key) => Ok(key),
-        Err(Refusal::Failed(error)) => Err(error),
-        Err(Refusal::Compound | Refusal::Other) => {
+        Err(KeyError::Failed(error)) => Err(error),
+        Err(KeyError::Compound | KeyError::Other) => {
             let bytes = encoded(value)?;
             let (term, _) = wire::read(&bytes, 0).ok_or_else(unreadable)?;
             Ok(KeyBytes::of(term, keying))
@@ -37,7 +37,7 @@ trait Target {
     /// Whether nothing is made of text, so that it need not be formatted.
     const IS_NUMBER: bool = false;
 
-    fn make(self, term: TermRef<'_>) -> Result<Self::Made, Refusal>;
+    fn make(self, term: TermRef<'_>) -> Result<Self::Made, KeyError>;
 }
 
 /// Its key bytes.
@@ -46,7 +46,7 @@ struct Key(Keying);
 impl Target for Key {
     type Made = KeyBytes;
 
-    fn make(self, term: TermRef<'_>) -> Result<KeyBytes, Refusal> {
+    fn make(self, term: TermRef<'_>) -> Result<KeyBytes, KeyError> {
         Ok(KeyBytes::of(term, self.0))
     }
 }
@@ -60,26 +60,26 @@ impl Target for Int {
     const IS_NUMBER: bool = true;
 
     #[inline]
-    fn make(self, term: TermRef<'_>) -> Result<i64, Refusal> {
-        term.as_int().ok_or(Refusal::Other)
+    fn make(self, term: TermRef<'_>) -> Result<i64, KeyError> {
+        term.as_int().ok_or(KeyError::Other)
     }
 }
 
 /// Why nothing was made of a value.
 #[derive(Debug)]
-enum Refusal {
+enum KeyError {
     Compound,
     Other,
     Failed(Error),
 }
 
-impl From<Error> for Refusal {
+impl From<Error> for KeyError {
     fn from(error: Error) -> Self {
         Self::Failed(error)
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for KeyError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Compound => f.write_str("the value is compound"),
@@ -89,9 +89,9 @@ impl fmt::Display for Refusal {
     }
 }
 
-impl std::error::Error for Refusal {}
+impl std::error::Error for KeyError {}
 
-impl serde::ser::Error for Refusal {
+impl serde::ser::Error for KeyError {
     fn custom<T: fmt::Display>(message: T) -> Self {
         Self::Failed(serde::ser::Error::custom(message))
     }
@@ -104,11 +104,11 @@ struct ScalarSerializer<M> {
 }
 
 impl<M: Target> ScalarSerializer<M> {
-    fn put(self, term: TermRef<'_>) -> Result<M::Made, Refusal> {
+    fn put(self, term: TermRef<'_>) -> Result<M::Made, KeyError> {
         self.target.make(term)
     }
 
-    fn put_text(self, text: &str) -> Result<M::Made, Refusal> {
+    fn put_text(self, text: &str) -> Result<M::Made, KeyError> {
         if !self.atom {
             return self.put(TermRef::from(text));
         }
@@ -119,22 +119,22 @@ impl<M: Target> ScalarSerializer<M> {
 
 impl<M: Target> Serializer for ScalarSerializer<M> {
     type Ok = M::Made;
-    type Error = Refusal;
-    type SerializeSeq = Impossible<M::Made, Refusal>;
-    type SerializeTuple = Impossible<M::Made, Refusal>;
-    type SerializeTupleStruct = Impossible<M::Made, Refusal>;
-    type SerializeTupleVariant = Impossible<M::Made, Refusal>;
-    type SerializeMap = Impossible<M::Made, Refusal>;
-    type SerializeStruct = Impossible<M::Made, Refusal>;
-    type SerializeStructVariant = Impossible<M::Made, Refusal>;
+    type Error = KeyError;
+    type SerializeSeq = Impossible<M::Made, KeyError>;
+    type SerializeTuple = Impossible<M::Made, KeyError>;
+    type SerializeTupleStruct = Impossible<M::Made, KeyError>;
+    type SerializeTupleVariant = Impossible<M::Made, KeyError>;
+    type SerializeMap = Impossible<M::Made, KeyError>;
+    type SerializeStruct = Impossible<M::Made, KeyError>;
+    type SerializeStructVariant = Impossible<M::Made, KeyError>;
 
     scalars!();
 
-    fn collect_str<T: fmt::Display + ?Sized>(self, value: &T) -> Result<M::Made, Refusal> {
-        if M::IS_NUMBER { Err(Refusal::Other) } else { self.serialize_str(&value.to_string()) }
+    fn collect_str<T: fmt::Display + ?Sized>(self, value: &T) -> Result<M::Made, KeyError> {
+        if M::IS_NUMBER { Err(KeyError::Other) } else { self.serialize_str(&value.to_string()) }
     }
 
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<M::Made, Refusal> {
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<M::Made, KeyError> {
         value.serialize(self)
     }
 
@@ -142,7 +142,7 @@ impl<M: Target> Serializer for ScalarSerializer<M> {
         self,
         name: &'static str,
         value: &T,
-    ) -> Result<M::Made, Refusal> {
+    ) -> Result<M::Made, KeyError> {
         value.serialize(ScalarSerializer { atom: name == ATOM, ..self })
     }
 
@@ -152,24 +152,24 @@ impl<M: Target> Serializer for ScalarSerializer<M> {
         _: u32,
         _: &'static str,
         _: &T,
-    ) -> Result<M::Made, Refusal> {
-        Err(Refusal::Compound)
+    ) -> Result<M::Made, KeyError> {
+        Err(KeyError::Compound)
     }
 
-    fn serialize_seq(self, _: Option<usize>) -> Result<Self::SerializeSeq, Refusal> {
-        Err(Refusal::Compound)
+    fn serialize_seq(self, _: Option<usize>) -> Result<Self::SerializeSeq, KeyError> {
+        Err(KeyError::Compound)
     }
 
-    fn serialize_tuple(self, _: usize) -> Result<Self::SerializeTuple, Refusal> {
-        Err(Refusal::Compound)
+    fn serialize_tuple(self, _: usize) -> Result<Self::SerializeTuple, KeyError> {
+        Err(KeyError::Compound)
     }
 
     fn serialize_tuple_struct(
         self,
         _: &'static str,
         _: usize,
-    ) -> Result<Self::SerializeTupleStruct, Refusal> {
-        Err(Refusal::Compound)
+    ) -> Result<Self::SerializeTupleStruct, KeyError> {
+        Err(KeyError::Compound)
     }
 
     fn serialize_tuple_variant(
@@ -178,16 +178,16 @@ impl<M: Target> Serializer for ScalarSerializer<M> {
         _: u32,
         _: &'static str,
         _: usize,
-    ) -> Result<Self::SerializeTupleVariant, Refusal> {
-        Err(Refusal::Compound)
+    ) -> Result<Self::SerializeTupleVariant, KeyError> {
+        Err(KeyError::Compound)
     }
 
-    fn serialize_map(self, _: Option<usize>) -> Result<Self::SerializeMap, Refusal> {
-        Err(Refusal::Compound)
+    fn serialize_map(self, _: Option<usize>) -> Result<Self::SerializeMap, KeyError> {
+        Err(KeyError::Compound)
     }
 
-    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self::SerializeStruct, Refusal> {
-        Err(Refusal::Compound)
+    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self::SerializeStruct, KeyError> {
+        Err(KeyError::Compound)
     }
 
     fn serialize_struct_variant(
@@ -196,7 +196,7 @@ impl<M: Target> Serializer for ScalarSerializer<M> {
         _: u32,
         _: &'static str,
         _: usize,
-    ) -> Result<Self::SerializeStructVariant, Refusal> {
-        Err(Refusal::Compound)
+    ) -> Result<Self::SerializeStructVariant, KeyError> {
+        Err(KeyError::Compound)
     }
 }

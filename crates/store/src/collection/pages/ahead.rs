@@ -12,7 +12,7 @@ use crate::prefetch::{KEYS_MAX, LINE, fetch_line};
 type Ways<T> = SmallVec<[T; KEYS_MAX]>;
 
 impl<R: Rank> Pages<R> {
-    /// As [`TableCopy::prefetch_fields`](crate::TableCopy::prefetch_fields). O(fields · log n).
+    /// As [`TableReplica::prefetch_fields`](crate::TableReplica::prefetch_fields). O(fields · log n).
     pub(crate) fn prefetch<'f>(&self, fields: impl Iterator<Item = &'f [u8]>) {
         let sought = fields.take(KEYS_MAX).map(Sought::new::<R>);
         let mut ways: Ways<(Sought<'_>, &Branch)> = sought.map(|sought| (sought, &self.root)).collect();

@@ -11,7 +11,7 @@ fn start(disc: &FaultyDisc) -> Result<Node, StoreError> {
 }
 
 impl Node {
-    fn table(&self, table: TableId) -> Arc<TableCopy> {
+    fn table(&self, table: TableId) -> Arc<TableReplica> {
         self.store().copy(table).unwrap()
     }
 

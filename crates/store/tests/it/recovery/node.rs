@@ -10,7 +10,7 @@ use mnemon_disc::{DataDirectory, DiscError, Log, LogConfig};
 use mnemon_sim::TableState;
 use mnemon_store::{
     Commit, Durability, Kind, LocalReplica, ManualClock, Recovered, Replica, SchemaChange, Store,
-    StoreConfig, StoreError, TableCopy, TableOp, TableOptions,
+    StoreConfig, StoreError, TableOp, TableOptions, TableReplica,
 };
 
 use super::{PENDING_BYTES, SYNC_WITHIN, TABLE};
@@ -83,7 +83,7 @@ impl Node {
         self.local.change_schema(&SchemaChange::create(TABLE, spec)).ready().unwrap()
     }
 
-    pub(super) fn copy(&self) -> Arc<TableCopy> {
+    pub(super) fn copy(&self) -> Arc<TableReplica> {
         self.store().copy(TABLE).unwrap()
     }
 

@@ -7,7 +7,7 @@ use crate::error::TableError;
 
 /// The errors that programs tell apart; the others are told by their text.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Refusal {
+pub(crate) enum RemoteError {
     NoTable,
     ReadOnly,
     Transforming,
@@ -24,7 +24,7 @@ pub(crate) enum Refusal {
     Conflict,
 }
 
-impl From<TableError> for Refusal {
+impl From<TableError> for RemoteError {
     fn from(error: TableError) -> Self {
         match error {
             TableError::NoTable(_) => Self::NoTable,
@@ -45,7 +45,7 @@ impl From<TableError> for Refusal {
     }
 }
 
-impl Refusal {
+impl RemoteError {
     pub(crate) fn into_error(self, table: String) -> TableError {
         match self {
             Self::NoTable => TableError::NoTable(table),
