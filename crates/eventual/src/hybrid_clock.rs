@@ -7,8 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::{Deserialize, Serialize};
 
-const NODE_BITS: u32 = 10;
-const COUNT_BITS: u32 = 12;
+/// Twice the node's number: an odd value is of no write.
+const NODE_BITS: u32 = 11;
+const NODE_MASK: u64 = (1 << NODE_BITS) - 1;
+const COUNT_BITS: u32 = 11;
 
 /// When something was written, and where. Two writes never have the same one, unless the cluster's nodes have numbers that are 1,024 apart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -30,17 +32,17 @@ impl HybridTimestamp {
     /// When something ends whose expiry was written at a time: all nodes find the same moment. It is after that write also if the expiry was in
     /// the past by then.
     pub(crate) fn end(written: Self, expires_at: u64) -> Self {
-        Self::at(expires_at).max(written.next())
+        Self::at(expires_at).max(written.just_after())
     }
 
-    /// The earliest timestamp after this one.
-    pub(crate) fn next(self) -> Self {
-        Self(self.0 + 1)
+    /// The earliest timestamp from this one on that no write has: for a deletion that all nodes derive from a write.
+    pub(crate) fn just_after(self) -> Self {
+        Self(self.0 | 1)
     }
 
     /// Whether it is of a write on this node.
     pub(crate) fn is_of(self, node: u64) -> bool {
-        self.0 % (1 << NODE_BITS) == node % (1 << NODE_BITS)
+        self.0 & NODE_MASK == (node << 1) & NODE_MASK
     }
 
     /// The time, in milliseconds since the epoch.
@@ -66,7 +68,7 @@ pub(crate) struct HybridClock {
 
 impl HybridClock {
     pub(crate) fn new(node: u64) -> Self {
-        Self { latest: AtomicU64::new(0), node: node % (1 << NODE_BITS) }
+        Self { latest: AtomicU64::new(0), node: (node << 1) & NODE_MASK }
     }
 
     /// A timestamp after all that this node has given or seen.
@@ -84,7 +86,7 @@ impl HybridClock {
 
     /// A timestamp that is not before any that was given so far, and before all that will be.
     pub(crate) fn limit(&self, now_ms: u64) -> HybridTimestamp {
-        HybridTimestamp(self.tick(now_ms).0 | ((1 << NODE_BITS) - 1))
+        HybridTimestamp(self.tick(now_ms).0 | NODE_MASK)
     }
 
     /// The time of the last timestamp that was given or seen.

@@ -243,7 +243,7 @@ impl<'c> Merging<'c> {
         let theirs = change.latest_element().filter(|_| change.is_set != self.is_set)?;
         let mut deleted = None;
         if self.shape == Shape::Elements {
-            let end = self.parts.latest_element().min(theirs).next();
+            let end = self.parts.latest_element().min(theirs).just_after();
             deleted = Some(end).filter(|end| *end > self.parts.whole);
             self.take_whole(end, None);
         }
@@ -261,7 +261,7 @@ impl<'c> Merging<'c> {
         } else {
             (self.parts.latest_counter()?, change.latest_element_or_deletion()?)
         };
-        let end = Some(counter.min(element).next()).filter(|end| *end > self.parts.whole)?;
+        let end = Some(counter.min(element).just_after()).filter(|end| *end > self.parts.whole)?;
         self.take_whole(end, None);
         Some(end)
     }

@@ -81,11 +81,25 @@ fn a_node_that_has_started_again_lags_until_it_has_the_rows() {
         cluster.nodes[0].run(STRINGS, &increment(1)).unwrap();
     }
     cluster.settle();
-    assert_eq!(cluster.nodes[0].engine.lagging(), []);
+    assert!(cluster.nodes[0].engine.lagging().is_empty());
     cluster.restart(1);
     cluster.tell(1, 0, true);
     cluster.tell(0, 1, true);
     assert_eq!(cluster.nodes[0].engine.lagging(), [number(1)]);
     cluster.settle();
-    assert_eq!(cluster.nodes[0].engine.lagging(), []);
+    assert!(cluster.nodes[0].engine.lagging().is_empty());
+}
+
+#[test]
+fn a_deletion_that_settles_a_conflict_of_types_is_not_taken_for_the_write_of_another_node() {
+    let seed = Seed::of("a_deletion_that_settles_a_conflict_of_types");
+    let cluster = Cluster::new(3, seed.random(0));
+    let add = Op::ChangeSet { key: b"k"[..].into(), step: SetStep::Add(vec![b"m"[..].into()]) };
+    cluster.nodes[1].run(STRINGS, &add).unwrap();
+    cluster.nodes[2].run(STRINGS, &put_until("k", "1", Expiry::Never)).unwrap();
+    cluster.nodes.iter().for_each(|node| node.clock.advance(1));
+    cluster.nodes[0].run(STRINGS, &increment(2)).unwrap();
+    cluster.tell(1, 0, true);
+    cluster.settle();
+    assert_all_show(&cluster, 3);
 }
