@@ -108,29 +108,54 @@ fn commits(
     };
     for clients in TASKS {
         let (mut own, mut others, mut mnesia) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut own_in_ram, mut mnesia_in_ram) = (Vec::new(), Vec::new());
         let mut name = String::new();
         for _ in 0..options.runs {
             own.push(ours.rate(false, clients, options.phase())?);
             if let Some(members) = &members {
                 others.push(members.rate(clients, options.phase())?);
             }
-            own_in_ram.push(ours.rate(true, clients, options.phase())?);
-            let Presence::Present(erlang) = erlang else { continue };
-            for (copies, commits) in [("disc_copies", &mut mnesia), ("ram_copies", &mut mnesia_in_ram)] {
-                if let Presence::Present((runtime, rate)) =
-                    erlang.mnesia_cluster(options.phase(), clients, copies)?
-                {
-                    name = runtime;
-                    commits.push(rate);
-                }
-            }
+            mnesia.extend(mnesia_rate(options, erlang, (clients, "disc_copies"), &mut name)?);
         }
         let figure = format!("commits, {clients} tasks");
         add(report, &figure, &own, "etcd, 3 members", &others)?;
-        add(report, &figure, &own, &format!("{name}, disc_copies on 3 nodes, transactions"), &mnesia)?;
-        let peer = format!("{name}, ram_copies on 3 nodes, transactions");
-        add(report, &format!("{figure}, tables in RAM"), &own_in_ram, &peer, &mnesia_in_ram)?;
+        add(report, &figure, &own, &name, &mnesia)?;
     }
     Ok(())
+}
+
+/// The same on a table in RAM.
+///
+/// # Errors
+/// When something fails, or results cannot be written.
+pub(crate) fn commits_in_ram(
+    options: &Options,
+    report: &mut Report<impl Write>,
+    mnemon: &Launch,
+    erlang: &Presence<Erlang>,
+) -> Result<(), Error> {
+    let ours = Embedded::start(mnemon)?;
+    for clients in TASKS {
+        let (mut own, mut mnesia, mut name) = (Vec::new(), Vec::new(), String::new());
+        for _ in 0..options.runs {
+            own.push(ours.rate(true, clients, options.phase())?);
+            mnesia.extend(mnesia_rate(options, erlang, (clients, "ram_copies"), &mut name)?);
+        }
+        add(report, &format!("commits, {clients} tasks, tables in RAM"), &own, &name, &mnesia)?;
+    }
+    Ok(())
+}
+
+/// Transactions a second of so many processes on such copies, if Erlang is installed. Sets the `name` of the peer.
+fn mnesia_rate(
+    options: &Options,
+    erlang: &Presence<Erlang>,
+    (clients, copies): (usize, &str),
+    name: &mut String,
+) -> Result<Option<f64>, Error> {
+    let Presence::Present(erlang) = erlang else { return Ok(None) };
+    let Presence::Present((runtime, rate)) = erlang.mnesia_cluster(options.phase(), clients, copies)? else {
+        return Ok(None);
+    };
+    *name = format!("{runtime}, {copies} on 3 nodes, transactions");
+    Ok(Some(rate))
 }

@@ -66,6 +66,8 @@ pub(crate) enum Bench {
     DiscOnly,
     /// Three nodes that share a database, beside Redis with replicas, etcd and Mnesia
     Cluster,
+    /// Commits to a table that three nodes have in RAM, beside Mnesia's `ram_copies`
+    ClusterRam,
     /// Documents of a slow HTTP service, cached, beside moka
     Fetch,
     /// Ten million rows: the longest operation, and writers beside a scan

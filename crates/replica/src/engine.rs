@@ -14,6 +14,7 @@ mod thrifty;
 mod timeouts;
 
 use std::collections::BTreeSet;
+use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -42,6 +43,7 @@ use crate::timing::Timing;
 use crate::wire::{Frame, encode_message};
 use announcing::Announcement;
 pub(crate) use driver::Driver;
+use driver::{Runner, is_short};
 use peer_activity::PeerActivity;
 use quiescence::Quiescence;
 use thrifty::Delayed;
@@ -143,6 +145,8 @@ pub(crate) struct Engine {
     answered: usize,
     /// Work that may take long, and has to be done before anything else.
     postponed: Option<Work>,
+    /// Entries that are committed. Only the task leaves any, and they are applied before anything else is done.
+    unapplied: VecDeque<raft::eraftpb::Entry>,
     ticks: u64,
     /// The tick from which on another member may be asked to lead as this one's disc is full.
     next_hand_over: u64,
@@ -197,6 +201,7 @@ impl Engine {
             delayed: Delayed::default(),
             answered: 0,
             postponed: None,
+            unapplied: VecDeque::new(),
             ticks: 0,
             next_hand_over: 0,
             next_write: 0,
@@ -311,12 +316,12 @@ impl Engine {
     /// # Errors
     /// Why this copy cannot go on.
     pub(crate) fn work(&mut self) -> Result<(), GroupError> {
-        self.work_on(|_| true)?;
+        self.work_on(Runner::Thread)?;
         self.make_snapshot()
     }
 
-    /// Proposes, sends and applies, up to the first work that `may_do` refuses. That is postponed.
-    fn work_on(&mut self, may_do: fn(&Work) -> bool) -> Result<(), GroupError> {
+    /// Proposes, sends and applies, up to the first work that is too long for `runner`.
+    fn work_on(&mut self, runner: Runner) -> Result<(), GroupError> {
         self.begin_start();
         self.end_lease_of_follower();
         loop {
@@ -324,12 +329,17 @@ impl Engine {
             let has_more = self.propose();
             self.announce(has_more);
             self.ask();
-            self.carry_out_all(may_do)?;
+            self.carry_out_all(runner)?;
             self.send_delayed();
-            if !std::mem::take(&mut self.has_committed) || self.postponed.is_some() {
+            if !std::mem::take(&mut self.has_committed) || self.is_interrupted() {
                 return Ok(());
             }
         }
+    }
+
+    /// Whether the task has left something for later.
+    fn is_interrupted(&self) -> bool {
+        self.postponed.is_some() || !self.unapplied.is_empty()
     }
 
     /// To be called before anything is sent: it may be a vote for the next leader.
@@ -339,14 +349,21 @@ impl Engine {
         }
     }
 
-    fn carry_out_all(&mut self, may_do: fn(&Work) -> bool) -> Result<(), GroupError> {
+    fn carry_out_all(&mut self, runner: Runner) -> Result<(), GroupError> {
         loop {
             while let Some(work) = self.member.work() {
-                if !may_do(&work) {
+                if runner == Runner::Task && !is_short(&work) {
                     self.postponed = Some(work);
                     return Ok(());
                 }
                 self.carry_out(work)?;
+                // A follower's task acknowledges first: the leader waits for that, and not for the rows.
+                if runner == Runner::Thread || self.member.is_leader() {
+                    self.apply_committed(runner)?;
+                    if self.is_interrupted() {
+                        return Ok(());
+                    }
+                }
             }
             self.write_log()?;
             let Some((number, term)) = self.journal.persisted(&self.around.waker)? else { return Ok(()) };
@@ -397,24 +414,8 @@ impl Engine {
         }
         self.around.shared.lease.note_committed(self.member.committed());
         self.send(messages);
-        let last = committed.last().map(|entry| entry.index);
         self.plan_announcement(&committed);
-        for entry in committed {
-            self.apply(entry)?;
-        }
-        if let Some(last) = last {
-            self.member.applied(last);
-            self.has_committed = self.member.is_leader();
-            self.around.shared.note_applied(last);
-            self.around.shared.note_machine(&self.machine);
-            let answered = self.around.shared.proposals.lock().take_answered();
-            self.answered += answered.len();
-            for (caller, answer) in answered {
-                // It may have gone.
-                let _ = caller.send(answer);
-            }
-            self.sent.moved_ms = self.now_ms();
-        }
+        self.unapplied.extend(committed);
         for (index, question) in reads {
             let asked_ms = self.reads.answered(&question, index);
             if let Some(asked_ms) = asked_ms.filter(|_| self.member.is_leader()) {

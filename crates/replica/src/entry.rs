@@ -1,6 +1,7 @@
 //! What an entry of a group's log holds: the proposals that waited at the leader, and its time.
 
 use mnemon_store::{Check, Commit, NewTable, Occupied, Op, SchemaChange, StoreError, TableId};
+use postcard::ser_flavors::Size;
 use serde::{Deserialize, Serialize};
 
 use crate::names::NameChange;
@@ -74,6 +75,9 @@ pub(crate) const LONGEST_PROPOSAL: usize = 32 << 20;
 /// Bytes of proposals after which no more of them go together.
 const ENOUGH: usize = 1 << 20;
 
+/// Room for what links append to a frame.
+const TRAILER: usize = 16;
+
 /// Divides proposals into parts, each of which fits into one message between nodes.
 pub(crate) fn in_parts(proposals: Vec<Proposal>) -> impl Iterator<Item = Vec<Proposal>> {
     let mut rest = proposals.into_iter().peekable();
@@ -89,34 +93,62 @@ pub(crate) fn in_parts(proposals: Vec<Proposal>) -> impl Iterator<Item = Vec<Pro
     })
 }
 
-/// Whether applying an entry takes a time that its length bounds, however large the tables and their values are.
-pub(crate) fn is_bounded(entry: &[u8]) -> bool {
-    let is_simple = |op: &Op<'_>| {
-        matches!(
-            op,
-            Op::Get { .. }
-                | Op::Put { .. }
-                | Op::Delete { .. }
-                | Op::Increment { .. }
-                | Op::Counter { .. }
-                | Op::ExpireAt { .. }
-                | Op::FieldPut { .. }
-                | Op::FieldDelete { .. }
-                | Op::FieldIncrement { .. }
-        )
-    };
-    let is_simple_commit = |proposal: &Proposal| match decode(&proposal.body) {
-        Ok(Body::Commit(Commit { checks, ops, .. })) => {
-            ops.iter().all(|op| is_simple(&op.op))
-                && !checks.iter().any(|check| matches!(check, Check::Scan { .. }))
-        }
-        _ => false,
-    };
-    decode(entry).is_ok_and(|entry: Entry| entry.proposals.iter().all(is_simple_commit))
+/// An entry as it is applied: with the bodies of its proposals read, which borrow from its bytes.
+pub(crate) struct DecodedEntry<'a> {
+    pub(crate) time_ms: u64,
+    pub(crate) proposals: Vec<(ProposalHead, Body<'a>)>,
 }
 
+/// The fields of a [`Proposal`] before its body.
+#[derive(Deserialize)]
+pub(crate) struct ProposalHead {
+    pub(crate) proposer: Proposer,
+    pub(crate) number: u64,
+    pub(crate) made_at: u64,
+}
+
+impl<'a> DecodedEntry<'a> {
+    /// Reads an [`Entry`].
+    pub(crate) fn of(bytes: &'a [u8]) -> Result<Self, StoreError> {
+        let (time_ms, encoded): (u64, Vec<(ProposalHead, &[u8])>) = decode(bytes)?;
+        let mut proposals = Vec::with_capacity(encoded.len());
+        for (head, body) in encoded {
+            proposals.push((head, decode(body)?));
+        }
+        Ok(Self { time_ms, proposals })
+    }
+
+    /// Whether applying it takes a time that its length bounds, however large the tables and their values are.
+    pub(crate) fn is_bounded(&self) -> bool {
+        let is_simple = |op: &Op<'_>| {
+            matches!(
+                op,
+                Op::Get { .. }
+                    | Op::Put { .. }
+                    | Op::Delete { .. }
+                    | Op::Increment { .. }
+                    | Op::Counter { .. }
+                    | Op::ExpireAt { .. }
+                    | Op::FieldPut { .. }
+                    | Op::FieldDelete { .. }
+                    | Op::FieldIncrement { .. }
+            )
+        };
+        self.proposals.iter().all(|(_, body)| match body {
+            Body::Commit(Commit { checks, ops, .. }) => {
+                ops.iter().all(|op| is_simple(&op.op))
+                    && !checks.iter().any(|check| matches!(check, Check::Scan { .. }))
+            }
+            _ => false,
+        })
+    }
+}
+
+/// Measures first: to grow the buffer step by step takes longer.
 pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, StoreError> {
-    postcard::to_stdvec(value).map_err(|cause| StoreError::Encoding(cause.to_string()))
+    let encoded = postcard::serialize_with_flavor(value, Size::default())
+        .and_then(|length| postcard::to_extend(value, Vec::with_capacity(length + TRAILER)));
+    encoded.map_err(|cause| StoreError::Encoding(cause.to_string()))
 }
 
 pub(crate) fn decode<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Result<T, StoreError> {

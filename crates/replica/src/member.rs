@@ -284,7 +284,7 @@ impl Member {
         self.node.advance_apply_to(index);
     }
 
-    /// What there is to be done now. The agreed entries must be [applied](Self::applied) before the next call.
+    /// What there is to be done now. The agreed entries are to be [applied](Self::applied) in their order.
     pub(crate) fn work(&mut self) -> Option<Work> {
         if !self.node.has_ready() {
             return None;

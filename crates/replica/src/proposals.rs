@@ -104,11 +104,6 @@ impl Proposals {
         self.waiting.is_empty()
     }
 
-    /// Whether the answer to this one is awaited here.
-    pub(crate) fn is_own(&self, proposal: &Proposal) -> bool {
-        proposal.proposer == self.proposer
-    }
-
     /// Notes the answer to the oldest one. Its caller is told later: see [`take_answered`](Self::take_answered).
     pub(crate) fn answer(&mut self, number: u64, answer: Answer) {
         if self.waiting.front().is_some_and(|waiting| waiting.proposal.number == number)

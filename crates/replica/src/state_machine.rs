@@ -8,11 +8,14 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::entry::{Body, Entry, Proposal, Proposer, decode};
+use crate::entry::{Body, DecodedEntry, ProposalHead, Proposer};
 use crate::members::{Member, MemberChange};
 use crate::names::{Claims, Names};
 use crate::placement::Groups;
 use crate::proposals::{Answer, Proposals};
+
+/// Proposals whose rows are fetched from memory together.
+const PREFETCHED: usize = 16;
 
 /// What a copy knows beside its rows: a part of every snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,6 +83,18 @@ impl Effects<'_> {
     }
 }
 
+/// Has the rows fetched that the next commits begin with, if they are of one table.
+fn prefetch(store: &Store, proposals: &[(ProposalHead, Body<'_>)]) {
+    let ops = proposals.iter().take(PREFETCHED).filter_map(|(_, body)| match body {
+        Body::Commit(commit) => commit.ops.first(),
+        _ => None,
+    });
+    let Some(second) = ops.clone().nth(1) else { return };
+    if let Some(copy) = store.copy(second.table).ok().filter(|copy| copy.outgrows_caches()) {
+        copy.prefetch(ops.filter(|op| op.table == second.table).filter_map(|op| op.op.key()));
+    }
+}
+
 impl StateMachine {
     /// That of a copy which knows nothing yet but its group and who the others are.
     pub(crate) fn knowing(group: u32, members: &[Member]) -> Self {
@@ -101,15 +116,21 @@ impl StateMachine {
     /// Applies an entry, and answers those of its proposals that were made here. Gives whether a member is reached elsewhere from now on.
     ///
     /// # Errors
-    /// `Encoding`: this copy does not understand the entry, and must not go on.
-    pub(crate) fn apply(&mut self, to: &Effects<'_>, index: u64, bytes: &[u8]) -> Result<bool, StoreError> {
-        let mut has_moved = false;
-        if bytes.is_empty() {
-            return Ok(has_moved);
-        }
-        let entry: Entry = decode(bytes)?;
+    /// Those of the store, after which this copy must not go on.
+    pub(crate) fn apply(
+        &mut self,
+        to: &Effects<'_>,
+        index: u64,
+        entry: DecodedEntry<'_>,
+    ) -> Result<bool, StoreError> {
+        let (mut has_moved, own) = (false, to.own.lock().proposer());
         self.time_ms = entry.time_ms;
-        for proposal in &entry.proposals {
+        let mut proposals = entry.proposals.into_iter();
+        for place in 0.. {
+            if place % PREFETCHED == 0 {
+                prefetch(to.store, proposals.as_slice());
+            }
+            let Some((ref proposal, body)) = proposals.next() else { break };
             if self
                 .applied
                 .get(&proposal.proposer.member)
@@ -124,8 +145,8 @@ impl StateMachine {
             }
             // Who led had applied that entry, and has told it to all who have got this one.
             self.confirmed = self.confirmed.max(proposal.made_at);
-            let is_own = to.own.lock().is_own(proposal);
-            let answer = match decode(&proposal.body)? {
+            let is_own = proposal.proposer == own;
+            let answer = match body {
                 Body::Address { member, address } => {
                     has_moved = true;
                     if let Some(member) = self.members.get_mut(&member) {
@@ -153,7 +174,7 @@ impl StateMachine {
     }
 
     /// Whether it is this proposal's turn; if so it has had it.
-    fn is_next(&mut self, proposal: &Proposal) -> bool {
+    fn is_next(&mut self, proposal: &ProposalHead) -> bool {
         let last = self.applied.entry(proposal.proposer.member).or_default();
         if last.0 < proposal.proposer.start {
             *last = (proposal.proposer.start, 0);
@@ -169,7 +190,7 @@ impl StateMachine {
         &mut self,
         to: &Effects<'_>,
         index: u64,
-        (proposal, body): (&Proposal, Body<'_>),
+        (proposal, body): (&ProposalHead, Body<'_>),
         is_own: bool,
     ) -> Result<Answer, StoreError> {
         Ok(match body {

@@ -2,25 +2,69 @@
 
 use raft::eraftpb::{Entry as LogEntry, EntryType};
 
+use super::driver::Runner;
 use super::{Engine, EngineContext};
+use crate::entry::DecodedEntry;
 use crate::error::GroupError;
 use crate::members::MemberChange;
 
 impl Engine {
-    pub(super) fn apply(&mut self, entry: LogEntry) -> Result<(), GroupError> {
-        #[cfg(test)]
-        self.history.push((
-            entry.index,
-            if entry.context.is_empty() { &entry.data } else { &entry.context }.to_vec(),
-        ));
-        if entry.get_entry_type() == EntryType::EntryNormal {
-            let EngineContext { shared, watcher, .. } = &self.around;
-            let to = shared.effects(watcher.as_deref());
-            if self.machine.apply(&to, entry.index, &entry.data)? {
-                self.tell_members();
+    /// Applies what was committed, and answers the callers. The task stops before an entry that may take long.
+    pub(super) fn apply_committed(&mut self, runner: Runner) -> Result<(), GroupError> {
+        let mut last = None;
+        while let Some(entry) = self.unapplied.pop_front() {
+            if !self.apply(&entry, runner)? {
+                self.unapplied.push_front(entry);
+                break;
             }
-            return Ok(());
+            #[cfg(test)]
+            self.history.push((
+                entry.index,
+                if entry.context.is_empty() { &entry.data } else { &entry.context }.to_vec(),
+            ));
+            last = Some(entry.index);
         }
+        let Some(last) = last else { return Ok(()) };
+        self.member.applied(last);
+        self.has_committed = self.member.is_leader();
+        self.around.shared.note_applied(last);
+        self.around.shared.note_machine(&self.machine);
+        let answered = self.around.shared.proposals.lock().take_answered();
+        self.answered += answered.len();
+        for (caller, answer) in answered {
+            // It may have gone.
+            let _ = caller.send(answer);
+        }
+        self.sent.moved_ms = self.now_ms();
+        self.reads.applied(last);
+        Ok(())
+    }
+
+    /// `false`: it is left to the thread.
+    fn apply(&mut self, entry: &LogEntry, runner: Runner) -> Result<bool, GroupError> {
+        if entry.get_entry_type() != EntryType::EntryNormal {
+            return if runner == Runner::Task {
+                Ok(false)
+            } else {
+                self.apply_member_change(entry).map(|()| true)
+            };
+        }
+        // A new leader begins with an empty one.
+        if entry.data.is_empty() {
+            return Ok(runner == Runner::Thread);
+        }
+        let decoded = DecodedEntry::of(&entry.data)?;
+        if runner == Runner::Task && !decoded.is_bounded() {
+            return Ok(false);
+        }
+        let EngineContext { shared, watcher, .. } = &self.around;
+        if self.machine.apply(&shared.effects(watcher.as_deref()), entry.index, decoded)? {
+            self.tell_members();
+        }
+        Ok(true)
+    }
+
+    fn apply_member_change(&mut self, entry: &LogEntry) -> Result<(), GroupError> {
         let change = MemberChange::from_entry(&entry.context)?;
         self.machine.changed_at = entry.index;
         if self.member.is_leader() {

@@ -12,14 +12,12 @@ use std::time::Duration;
 
 use mnemon_disc::log::Committer;
 use parking_lot::{Mutex, MutexGuard};
-use raft::eraftpb::EntryType;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::announcing::LINGER_MS;
 use super::quiescence::LONGEST_SLEEP_MS;
 use super::{Engine, Input};
-use crate::entry::is_bounded;
 use crate::error::GroupError;
 use crate::member::Work;
 
@@ -43,6 +41,13 @@ enum State {
     Ended,
 }
 
+/// Which of the two runs the engine.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Runner {
+    Thread,
+    Task,
+}
+
 /// How a turn of the task has ended.
 enum Progress {
     /// Whether something is to be sent soon.
@@ -51,15 +56,15 @@ enum Progress {
     },
     /// So many callers were answered, and nothing was proposed since.
     Answered(usize),
+    /// Entries are still to be applied, once what was sent has left.
+    Sent,
     LeftToThread,
     Ended,
 }
 
-fn is_short(work: &Work) -> bool {
-    let mut entries = work.committed.iter();
+pub(super) fn is_short(work: &Work) -> bool {
     work.snapshot.is_none()
-        && entries.clone().map(|entry| entry.data.len()).sum::<usize>() <= SHORT_BYTES
-        && entries.all(|entry| entry.get_entry_type() == EntryType::EntryNormal && is_bounded(&entry.data))
+        && work.committed.iter().map(|entry| entry.data.len()).sum::<usize>() <= SHORT_BYTES
 }
 
 /// The library panics on what it takes for impossible: that ends this copy, and no other.
@@ -110,8 +115,10 @@ impl Driver {
     fn serve(&self, state: &mut MutexGuard<'_, State>, inbox: &Receiver<Input>) -> Result<(), GroupError> {
         let (mut first, mut next_tick_ms) = (None, None);
         while let State::Running(engine) = &mut **state {
+            engine.apply_committed(Runner::Thread)?;
             if let Some(work) = engine.postponed.take() {
                 engine.carry_out(work)?;
+                engine.apply_committed(Runner::Thread)?;
             }
             // All that waits, so that it shares an entry and a message. The task's queue comes last: a `Resume` is sent after it was filled.
             for input in first.into_iter().chain(inbox.try_iter()) {
@@ -166,19 +173,24 @@ impl Driver {
                 () = self.queued.notified() => {}
                 () = &mut linger, if is_lingering => is_lingering = false,
             }
-            let mut progress = self.work_briefly(true);
-            if let Progress::Answered(callers) = progress {
-                self.gather(callers).await;
-                progress = self.work_briefly(false);
-            }
-            match progress {
-                Progress::Done { lingers } => {
-                    if lingers && !std::mem::replace(&mut is_lingering, true) {
-                        linger.as_mut().reset(Instant::now() + Duration::from_millis(LINGER_MS));
+            let mut may_gather = true;
+            let lingers = loop {
+                match self.work_briefly(may_gather) {
+                    Progress::Done { lingers } => break lingers,
+                    Progress::Answered(callers) => {
+                        may_gather = false;
+                        self.gather(callers).await;
                     }
+                    Progress::Sent => tokio::task::yield_now().await,
+                    Progress::LeftToThread => {
+                        drop(self.outlet.send(Input::Resume));
+                        break false;
+                    }
+                    Progress::Ended => return,
                 }
-                Progress::LeftToThread | Progress::Answered(_) => drop(self.outlet.send(Input::Resume)),
-                Progress::Ended => return,
+            };
+            if lingers && !std::mem::replace(&mut is_lingering, true) {
+                linger.as_mut().reset(Instant::now() + Duration::from_millis(LINGER_MS));
             }
         }
     }
@@ -203,30 +215,34 @@ impl Driver {
         if engine.is_asleep() || engine.postponed.is_some() {
             return Progress::LeftToThread;
         }
-        let answered = guarded(|| {
-            self.take_queued(engine)?;
+        let turn = guarded(|| {
             engine.answered = 0;
+            engine.apply_committed(Runner::Task)?;
+            if engine.is_interrupted() {
+                return Ok(Progress::LeftToThread);
+            }
+            self.take_queued(engine)?;
             engine.end_lease_of_follower();
-            engine.carry_out_all(is_short)?;
-            if engine.postponed.is_some() {
-                return Ok(None);
+            engine.carry_out_all(Runner::Task)?;
+            // A follower sends its own proposals also while entries wait: more may come all the time.
+            if engine.postponed.is_none() && (engine.unapplied.is_empty() || !engine.member.is_leader()) {
+                if may_gather && engine.answered > 0 && engine.answered + engine.waiting.len() > 1 {
+                    return Ok(Progress::Answered(engine.answered));
+                }
+                engine.work_on(Runner::Task)?;
             }
-            if may_gather && engine.answered > 0 && engine.answered + engine.waiting.len() > 1 {
-                return Ok(Some(engine.answered));
-            }
-            engine.work_on(is_short).map(|()| None)
+            let has_long_work = !engine.jobs.is_empty() || engine.member.log().is_snapshot_wanted();
+            Ok(if engine.postponed.is_some() || has_long_work {
+                Progress::LeftToThread
+            } else if engine.is_interrupted() {
+                Progress::Sent
+            } else {
+                Progress::Done { lingers: engine.next_send_ms().is_some() }
+            })
         });
-        match answered {
-            Ok(Some(callers)) => return Progress::Answered(callers),
-            Ok(None) => {}
-            Err(cause) => {
-                *state = State::Failed(cause);
-                return Progress::LeftToThread;
-            }
-        }
-        if engine.postponed.is_some() || !engine.jobs.is_empty() || engine.member.log().is_snapshot_wanted() {
-            return Progress::LeftToThread;
-        }
-        Progress::Done { lingers: engine.next_send_ms().is_some() }
+        turn.unwrap_or_else(|cause| {
+            *state = State::Failed(cause);
+            Progress::LeftToThread
+        })
     }
 }
