@@ -76,7 +76,7 @@ pub enum Answer {
     /// Any reply.
     Reply(Reply),
     /// An error that repeats bytes of the request; line breaks become spaces.
-    Refusal(Vec<u8>),
+    RawError(Vec<u8>),
     /// An array of answers.
     All(Vec<Answer>),
     /// Several answers one behind the other, as `SUBSCRIBE` gives one for each channel.
@@ -124,7 +124,7 @@ impl Answer {
     #[must_use]
     pub fn is_error(&self) -> bool {
         match self {
-            Self::Refusal(_) => true,
+            Self::RawError(_) => true,
             Self::Encoded(bytes) => bytes.first() == Some(&b'-'),
             Self::Reply(reply) => reply.is_error(),
             _ => false,
@@ -153,7 +153,7 @@ impl Answer {
             Self::Key(row) => row.key().len(),
             Self::Hash(row, _) => row.memory(),
             Self::Elements(row, part) => weigh_elements(row, part),
-            Self::Refusal(text) => text.len(),
+            Self::RawError(text) => text.len(),
             Self::All(answers) | Self::Several(answers) => {
                 answers.iter().fold(0, |sum, answer| sum.saturating_add(answer.weight()))
             }
@@ -175,7 +175,7 @@ impl Answer {
             Self::Elements(row, part) => write_elements(row, part, version, out),
             Self::Named(pairs) => write_named(pairs, version, out),
             Self::Reply(reply) => writer::write(reply, version, out),
-            Self::Refusal(text) => write_refusal(text, out),
+            Self::RawError(text) => write_refusal(text, out),
             Self::All(answers) => write_array(answers, version, out),
             Self::Several(answers) => write_each(answers, version, out),
             Self::Message(bytes) => write_message(bytes, version, out),
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn a_refusal_stays_one_line() {
-        assert_eq!(Answer::Refusal(b"ERR a\r\n\xff".to_vec()).to_bytes(Version::Resp2), b"-ERR a  \xff\r\n");
+        assert_eq!(Answer::RawError(b"ERR a\r\n\xff".to_vec()).to_bytes(Version::Resp2), b"-ERR a  \xff\r\n");
     }
 
     #[test]

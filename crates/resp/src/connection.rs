@@ -41,6 +41,22 @@ use pipeline::Awaited;
 const OUTPUT_HIGH: usize = 1 << 20;
 /// Bytes that are read of one client before others of its thread get their turn: long requests come in many reads.
 const TURN_BYTES: usize = 1 << 20;
+/// From so many commands on, a batch takes long enough for its client to fall asleep.
+const PIPELINE: u64 = 4;
+
+/// Goes behind the connections that are ready now, so that their answers leave together. To wake a client that sleeps costs as much as ten
+/// commands, and one that has many connections is then woken once. `yield_now` would wait for a look at all sockets.
+async fn let_others_run() {
+    let mut has_waited = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut has_waited, true) {
+            return std::task::Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        std::task::Poll::Pending
+    })
+    .await;
+}
 
 /// One client, over a socket or over TLS on a socket.
 pub(crate) struct Connection<S> {
@@ -146,11 +162,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let mut unshared = 0;
         loop {
             let first = self.output.end();
-            let turn = self.run_batch();
+            let (turn, commands) = self.run_batch();
             self.show();
             self.note_buffers();
             if !self.wait_until_durable(first).await? {
                 return self.say_goodbye().await;
+            }
+            if commands >= PIPELINE && matches!(turn, Turn::Starved(_)) {
+                let_others_run().await;
             }
             match turn {
                 Turn::Starved(hint) => match poll_fn(|context| self.poll_arrival(context, hint)).await? {
@@ -213,8 +232,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    /// Runs whole commands that have arrived.
-    fn run_batch(&mut self) -> Turn {
+    /// Runs whole commands that have arrived, and counts them.
+    fn run_batch(&mut self) -> (Turn, u64) {
         if self.epoch != self.host.tuning.epoch() {
             self.take_over_bounds();
         }
@@ -288,7 +307,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             ThreadStats::count(&stats.hits, lookups.hits);
             ThreadStats::count(&stats.misses, lookups.misses);
         }
-        turn
+        (turn, commands)
     }
 
     /// Takes over bounds that have changed.

@@ -109,5 +109,5 @@ pub(crate) fn quoting(before: &str, bytes: &[u8], after: &str) -> Answer {
     // Redis prints C strings of at most 128 bytes.
     let text = bytes.split(|&byte| byte == 0).next().unwrap_or_default();
     let text = text.get(..text.len().min(128)).unwrap_or_default();
-    Answer::Refusal([before.as_bytes(), text, after.as_bytes()].concat())
+    Answer::RawError([before.as_bytes(), text, after.as_bytes()].concat())
 }

@@ -14,6 +14,7 @@ mod listening;
 mod lookahead;
 mod lookups;
 mod moves;
+mod partition_pipeline;
 mod partition_transactions;
 mod partition_watches;
 mod partitioned_tables;
@@ -56,7 +57,8 @@ use guard::Decider;
 pub(crate) use guard::{GAVE_UP, origin};
 use listening::Listening;
 use lookups::Lookups;
-use partitions::{Alone, is_refusal};
+use partition_pipeline::InFlight;
+use partitions::is_refusal;
 use rejected_commands::check_subcommand;
 pub use replicated_tables::CatchingUp;
 use replicated_tables::Freshness;
@@ -128,8 +130,7 @@ pub struct Session {
     database: Arc<Table>,
     /// The partition of a database that is selected instead, for a command that was sent to it.
     partition: Option<Arc<str>>,
-    /// Of the last command on a partition.
-    alone: Alone,
+    in_flight: InFlight,
     /// Another node has sent the commands, which may be on partitions of tables.
     serves_node: bool,
     /// The client takes this node for one of Redis Cluster.
@@ -198,7 +199,7 @@ impl Session {
             special: !authenticated,
             database,
             partition: None,
-            alone: Alone::default(),
+            in_flight: InFlight::default(),
             serves_node: false,
             speaks_cluster: false,
             queue: None,
@@ -258,7 +259,7 @@ impl Session {
     fn perform(&mut self, found: Found, args: Args<'_>) -> Execution {
         let Some((place, command)) = found else { return self.refuse_unknown(args) };
         self.last = (place, None);
-        self.refused = false;
+        (self.refused, self.proposed) = (false, false);
         if !command.takes(args.len()) {
             return self.refuse(command, error_reply::arity(command.name));
         }

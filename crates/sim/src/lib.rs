@@ -2,6 +2,7 @@
 //!
 //! - [`Triple`] sends every commit as bytes to three stores that hash and shard differently, and compares them.
 //! - [`Late`] answers commits later, as a replica does whose nodes have to agree first.
+//! - [`run_again_late`] runs tests once more, over [`Late`].
 //! - [`TableState`] is all that a table shows to its readers, with a check that its indexes are in step with its rows.
 //! - [`History`] records what concurrent transactions saw and did; [`serializability::check`] tells whether that
 //!   could have happened one transaction after another.
@@ -19,6 +20,7 @@ mod pause;
 mod seed;
 pub mod serializability;
 mod state;
+mod suites;
 mod triple;
 
 pub use history::History;
@@ -27,4 +29,5 @@ pub use machine_clock::MachineClock;
 pub use pause::Pause;
 pub use seed::{Random, Seed, cases};
 pub use state::TableState;
+pub use suites::{catalog, run_again_late};
 pub use triple::Triple;

@@ -23,7 +23,7 @@ use crate::error::TableError;
 use crate::object::Object;
 use crate::query::{Condition, Query, Route};
 use crate::reading::{KeyRange, Step};
-use crate::remote::{Refusal, Reply, Request};
+use crate::remote::{RemoteError, Reply, Request};
 use crate::schema::partition_of;
 use crate::table_version::TableVersion;
 
@@ -285,7 +285,7 @@ impl TableVersion {
         match error {
             TableError::Unsupported { cause, .. } => TableError::Unsupported { table: self.name(), cause },
             kept @ (TableError::Term(_) | TableError::Aborted(_) | TableError::Store(_)) => kept,
-            other => Refusal::from(other).into_error(self.name()),
+            other => RemoteError::from(other).into_error(self.name()),
         }
     }
 }

@@ -37,6 +37,7 @@ mod mnesia_node;
 #[cfg(target_os = "linux")]
 mod nemesis;
 mod operator;
+mod partition_pipelines;
 mod partitioned_tables;
 mod partitioning;
 mod partitions;

@@ -68,7 +68,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("sim", &["disc", "store", "table", "term"]),
-    ("fuzz", &["etf", "rdb", "resp", "store", "table", "term"]),
+    ("fuzz", &["etf", "rdb", "resp", "script", "store", "table", "term"]),
     ("bench", &["allocator", "http-cache", "mnemon", "node", "otp", "resp", "table", "store", "term"]),
 ];
 
@@ -81,6 +81,8 @@ const SIDEWAYS_IN_TESTS: &[(&str, &str)] = &[
     ("sim", "resp"),
     // Groups are tried as their users have them: through a catalog.
     ("replica", "table"),
+    // Replies are compared with those of Redis on a whole cluster, too.
+    ("resp", "node"),
 ];
 
 /// Crates that ask the catalog and its tables for all they want to know of rows.

@@ -55,7 +55,7 @@ fn value_of_reply(reply: Reply) -> Value {
 pub(crate) fn answer_of(value: Value) -> Answer {
     match value {
         // Scripts may put any bytes into an error.
-        Value::Error(text) => Answer::Refusal(text),
+        Value::Error(text) => Answer::RawError(text),
         value => reply_of(value).into(),
     }
 }

@@ -82,15 +82,14 @@ pub(super) async fn accept(plan: Arc<Plan>, mut me: Context) -> ExitReason {
         }
     }
     drop(listeners);
-    say_goodbye(&plan.host, None).await;
+    say_goodbye(&plan.host).await;
     ExitReason::Shutdown
 }
 
-/// Has all clients leave once what has arrived of them is answered, and waits for those of a thread, or of all, for
-/// [`GOODBYE_WITHIN`] at most.
-pub(super) async fn say_goodbye(host: &Host, thread: Option<usize>) {
+/// Has all clients leave once what has arrived of them is answered, and waits for them for [`GOODBYE_WITHIN`] at most.
+pub(super) async fn say_goodbye(host: &Host) {
     host.client_registry.iter().for_each(|client| client.ask_to_leave());
-    drop(tokio::time::timeout(GOODBYE_WITHIN, host.vacated(thread)).await);
+    drop(tokio::time::timeout(GOODBYE_WITHIN, host.vacated()).await);
 }
 
 type Opened = (tokio::net::TcpListener, Transport);

@@ -42,15 +42,13 @@ impl Drop for ConnectionSlot {
 }
 
 impl Host {
-    /// Waits until nobody has a place with the thread of this number, or with any.
-    pub(crate) async fn vacated(&self, thread: Option<usize>) {
+    /// Waits until no client is connected.
+    pub(crate) async fn vacated(&self) {
         loop {
             let mut emptied = pin!(self.emptied.notified());
             // From here on no end of a place is missed.
             emptied.as_mut().enable();
-            let all = self.stats.threads().iter().enumerate();
-            let mut meant = all.filter(|(number, _)| thread.is_none_or(|thread| thread == *number));
-            if meant.all(|(_, stats)| stats.connected.load(SeqCst) == 0) {
+            if self.stats.threads().iter().all(|stats| stats.connected.load(SeqCst) == 0) {
                 return;
             }
             emptied.await;

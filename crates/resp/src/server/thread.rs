@@ -44,7 +44,8 @@ pub(super) fn start(
             let mut stopped = plan.stopped.clone();
             // Told to, or the server was dropped.
             drop(stopped.wait_for(|stopped| *stopped).await);
-            say_goodbye(&plan.host, Some(number)).await;
+            // Also for the clients of other threads: they are linked to the acceptor, which may run on this one.
+            say_goodbye(&plan.host).await;
         });
         runtime.shutdown_timeout(QUERIES_WITHIN);
         drop(alive);

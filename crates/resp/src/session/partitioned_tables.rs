@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use mnemon_table::{Partitioned, Table, check_whole};
 
+use super::partition_pipeline::OnPartition;
 use super::partitions::{Joined, is_passing, join};
 use super::{Execution, Session};
 use crate::answer::Answer;
@@ -36,15 +37,24 @@ pub(super) fn targets(
     table: &Table,
     args: Args<'_>,
 ) -> Result<Vec<usize>, Answer> {
+    Ok(slots(command, table, args)?.into_iter().map(|slot| of.of_slot(slot)).collect())
+}
+
+/// The same with their hash slots.
+fn slots(command: &Command, table: &Table, args: Args<'_>) -> Result<Vec<u16>, Answer> {
     let takes_one = matches!(command.name, "t.write" | "t.counter");
     let words = args.skip(2).iter().take(if takes_one { 1 } else { usize::MAX });
-    let partition = |word: &[u8]| -> Result<usize, Answer> {
+    let slot = |word: &[u8]| -> Result<u16, Answer> {
         Ok(match command.name {
-            "t.write" | "t.deleteobject" => of.of_key_bytes(&record::parse(table, word)?.0),
-            _ => of.of_key_bytes(&record::key_bytes(table, word)?),
+            "t.write" | "t.deleteobject" => Partitioned::slot_of_key_bytes(&record::parse(table, word)?.0),
+            _ => Partitioned::slot_of_key_bytes(&record::key_bytes(table, word)?),
         })
     };
-    words.map(partition).collect()
+    words.map(slot).collect()
+}
+
+fn is_on_keys(command: &Command) -> bool {
+    matches!(command.name, "t.write" | "t.counter" | "t.read" | "t.delete" | "t.deleteobject")
 }
 
 impl Session {
@@ -75,9 +85,7 @@ impl Session {
             Err(refused) => return Some(Execution::Done(error_reply::of_table(&refused))),
         };
         let answer = match command.name {
-            "t.write" | "t.counter" | "t.read" | "t.delete" | "t.deleteobject" => {
-                self.run_on_keys(command, &table, &of, args)
-            }
+            _ if is_on_keys(command) => self.run_on_keys(command, &table, &of, args),
             "t.clear" => {
                 let clear = |name: &String| self.ask(name, request(args, name, std::iter::empty()).as_args());
                 Ok(Execution::Later(join(of.names().iter().map(clear).collect(), Joined::Sum)))
@@ -98,11 +106,17 @@ impl Session {
         args: Args<'_>,
     ) -> Result<Execution, Answer> {
         let words: Vec<&[u8]> = args.skip(2).iter().collect();
-        let places = targets(of, command, table, args)?;
+        let slots = slots(command, table, args)?;
+        let places: Vec<usize> = slots.iter().map(|slot| of.of_slot(*slot)).collect();
         if places.iter().all(|place| *place == places[0]) {
             let partition = &of.names()[places[0]];
             let request = request(args, partition, words.into_iter());
-            return Ok(self.run_in_partition(command, partition, &request));
+            return Ok(self.run_in_partition(OnPartition {
+                command,
+                args: request.as_args(),
+                partition,
+                slots: &slots,
+            }));
         }
         if command.name == "t.read" {
             // One after the other, so that the records come in the order of the keys.
@@ -121,24 +135,18 @@ impl Session {
         Ok(Execution::Later(join(answers, Joined::Sum)))
     }
 
-    fn run_in_partition(
-        &mut self,
-        command: &'static Command,
-        partition: &str,
-        request: &ArgsBuf,
-    ) -> Execution {
-        let again = self.ask(partition, request.as_args());
-        if self.host.catalog.partition_here(partition).is_none() {
-            return Execution::Later(again);
+    fn run_in_partition(&mut self, on: OnPartition<'_>) -> Execution {
+        if self.host.catalog.partition_here(on.partition).is_none() {
+            return self.forward_first(on);
         }
-        match self.run_here(command, request.as_args()) {
-            Execution::Done(answer) if is_passing(&answer) => Execution::Later(again),
-            Execution::Later(answering) => Execution::Later(self.unless_passing(answering, again)),
+        match self.run_here(on.command, on.args) {
+            Execution::Done(answer) if is_passing(&answer) => self.forward_first(on),
+            Execution::Later(answering) => self.await_first(on, answering),
             done => done,
         }
     }
 
-    /// Submits a write to such a table behind others that are under way. The inner `None`: it waits for them; the outer one: it is on another
+    /// Begins a command on such a table behind others that are under way. The inner `None`: it waits for them; the outer one: it is on another
     /// table.
     pub(super) fn propose_partitioned(
         &mut self,
@@ -147,14 +155,16 @@ impl Session {
     ) -> Option<Option<Execution>> {
         let name = std::str::from_utf8(arg(args, 1)).ok().filter(|_| command.family == Family::Table)?;
         let of = self.host.catalog.partitioned_table(name)?;
-        let is_write = matches!(command.name, "t.write" | "t.counter" | "t.delete" | "t.deleteobject");
-        let table = self.host.catalog.table_anywhere(name).ok().filter(|_| is_write);
-        let places = table.and_then(|table| targets(&of, command, &table, args).ok()).unwrap_or_default();
-        let only = places.first().filter(|first| places.iter().all(|place| place == *first));
-        let here = only.map(|place| &of.names()[*place]);
-        let here = here.filter(|partition| self.host.catalog.partition_here(partition).is_some());
-        let Some(partition) = here.filter(|_| self.may_follow()) else { return Some(None) };
-        Some(self.propose(command, request(args, partition, args.skip(2).iter()).as_args()))
+        let table = self.host.catalog.table_anywhere(name).ok().filter(|_| is_on_keys(command));
+        let slots = table.and_then(|table| slots(command, &table, args).ok()).unwrap_or_default();
+        let mut places = slots.iter().map(|slot| of.of_slot(*slot));
+        let Some(only) = places.next().filter(|first| places.all(|place| place == *first)) else {
+            return Some(None);
+        };
+        let partition = &of.names()[only];
+        let request = request(args, partition, args.skip(2).iter());
+        let on = OnPartition { command, args: request.as_args(), partition, slots: &slots };
+        Some(self.begin_behind(on, |session| session.propose(command, on.args)))
     }
 }
 

@@ -1,17 +1,14 @@
 //! Commands on a database that is divided: each runs where the partition of its keys is, here or on another node.
 //!
-//! What must stay true:
-//! - A command that was refused because a partition is on its way to other nodes is run again, unless commands behind it were submitted
-//!   meanwhile: those would be applied before it.
-//! - A command with keys of several partitions runs only if its parts can be told apart and its answers put together.
+//! What must stay true: a command with keys of several partitions runs only if its parts can be told apart and its answers put together.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use mnemon_table::{Partitioned, Table, database_number, slot, table_of_partition};
 use tokio::time::{Instant, sleep};
 
+use super::partition_pipeline::OnPartition;
 use super::{Answering, Execution, Session};
 use crate::answer::Answer;
 use crate::command::argument::arg;
@@ -34,25 +31,6 @@ const CROSS_SLOT: Answer = Answer::error(
 
 /// Bits of a cursor of `SCAN`.
 const CURSOR_BITS: u32 = 53;
-
-/// Whether a command that is under way may be run again.
-#[derive(Debug, Default)]
-pub(super) struct Alone(Arc<AtomicU8>);
-
-const ALONE: u8 = 0;
-const FOLLOWED: u8 = 1;
-const AGAIN: u8 = 2;
-
-impl Alone {
-    /// Another command is about to be submitted behind it; `false`: it has to wait.
-    fn follow(&self) -> bool {
-        self.0.compare_exchange(ALONE, FOLLOWED, Ordering::SeqCst, Ordering::SeqCst) != Err(AGAIN)
-    }
-
-    fn run_again(&self) -> bool {
-        self.0.compare_exchange(ALONE, AGAIN, Ordering::SeqCst, Ordering::SeqCst).is_ok()
-    }
-}
 
 /// How the answers of several partitions become one.
 pub(super) enum Joined {
@@ -79,7 +57,7 @@ pub(super) fn is_refusal(answer: &Answer, words: &[&str]) -> bool {
 pub(super) fn refusal_text(answer: &Answer) -> Option<&[u8]> {
     match answer {
         Answer::Reply(Reply::Error(text)) => Some(text.as_bytes()),
-        Answer::Refusal(text) => Some(text),
+        Answer::RawError(text) => Some(text),
         Answer::Encoded(bytes) => bytes.strip_prefix(b"-"),
         _ => None,
     }
@@ -90,6 +68,10 @@ pub(super) fn only_partition(of: &Partitioned, command: &Command, args: Args<'_>
     let mut partitions = command.key_places(args).map(|place| of.of_key(arg(args, place)));
     let first = partitions.next()?;
     partitions.all(|other| other == first).then_some(first)
+}
+
+fn slots(command: &Command, args: Args<'_>) -> Vec<u16> {
+    command.key_places(args).map(|place| slot(arg(args, place))).collect()
 }
 
 impl Session {
@@ -157,15 +139,14 @@ impl Session {
             .collect()
     }
 
-    /// Submits a write behind others that are under way; `None`: it waits for them.
+    /// Begins a command behind others that are under way; `None`: it waits for them.
     pub(super) fn propose_divided(&mut self, command: &'static Command, args: Args<'_>) -> Option<Execution> {
         let of = self.divided(command)?;
-        let partition = only_partition(&of, command, args)?;
-        let table = self.host.catalog.partition_here(&of.names()[partition])?;
-        if !self.alone.follow() {
-            return None;
-        }
-        self.with_table(table, |session| session.propose(command, args))
+        let partition = &of.names()[only_partition(&of, command, args)?];
+        self.begin_behind(OnPartition { command, args, partition, slots: &slots(command, args) }, |session| {
+            let table = session.host.catalog.partition_here(partition)?;
+            session.with_table(table, |session| session.propose(command, args))
+        })
     }
 
     /// What `T.INFO` tells of a database that is divided.
@@ -202,40 +183,23 @@ impl Session {
     }
 
     fn run_on_partition(&mut self, command: &'static Command, name: &str, args: Args<'_>) -> Execution {
+        let on = OnPartition { command, args, partition: name, slots: &slots(command, args) };
         let Some(table) = self.host.catalog.partition_here(name) else {
             let moved = || self.sent_on(name, arg(args, command.key_places(args).next()?));
             return match moved() {
                 Some(elsewhere) if self.speaks_cluster => Execution::Done(elsewhere),
-                _ => Execution::Later(self.ask(name, args)),
+                _ => self.forward_first(on),
             };
         };
         match self.with_table(table.clone(), |session| session.run_here(command, args)) {
             // It has left this node while it was read.
-            _ if table.is_remote() && command.has(flag::READONLY) => Execution::Later(self.ask(name, args)),
+            _ if table.is_remote() && command.has(flag::READONLY) => self.forward_first(on),
             // An error of a script may read like a refusal, and what it has done stands.
             done if matches!(command.run, Run::Script(_)) => done,
-            Execution::Done(answer) if is_passing(&answer) => Execution::Later(self.ask(name, args)),
-            Execution::Later(answering) => {
-                let again = self.ask(name, args);
-                Execution::Later(self.unless_passing(answering, again))
-            }
+            Execution::Done(answer) if is_passing(&answer) => self.forward_first(on),
+            Execution::Later(answering) => self.await_first(on, answering),
             done => done,
         }
-    }
-
-    /// The answer to a command, or that to the same command again if it was refused because its partition has moved.
-    pub(super) fn unless_passing(&mut self, answering: Answering, again: Answering) -> Answering {
-        self.alone = Alone::default();
-        let alone = Alone(self.alone.0.clone());
-        Box::pin(async move {
-            let answer = answering.await;
-            if is_passing(&answer) && alone.run_again() { again.await } else { answer }
-        })
-    }
-
-    /// Another command is about to be submitted behind the last one; `false`: it has to wait.
-    pub(super) fn may_follow(&self) -> bool {
-        self.alone.follow()
     }
 
     /// Where a client of Redis Cluster has to ask for a key.

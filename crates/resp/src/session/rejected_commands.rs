@@ -83,7 +83,7 @@ fn unknown_command(args: Args<'_>) -> Answer {
     let mut after = b"', with args beginning with: ".to_vec();
     after.extend_from_slice(&shown);
     match error_reply::quoting("ERR unknown command '", args.name(), "") {
-        Answer::Refusal(text) => Answer::Refusal([text, after].concat()),
+        Answer::RawError(text) => Answer::RawError([text, after].concat()),
         other => other,
     }
 }

@@ -129,6 +129,9 @@ impl Session {
             }
             Plan::Many(target, ops, finish) => {
                 let read = self.host.catalog.read_here(ops);
+                if let Ok(applied) = &read {
+                    self.lookups.note_all(&applied.outcomes);
+                }
                 Ok(settle_many(self.table_of(target), args, CommitResult::Ready(read), finish))
             }
             other => Err(other),

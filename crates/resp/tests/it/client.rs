@@ -2,13 +2,11 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_resp::protocol::{DecodeLimits, Reply, decode, writer};
 use mnemon_resp::{Server, ServerConfig};
 use mnemon_store::SystemClock;
-use mnemon_table::Catalog;
 
 /// No answer takes longer than this, even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -103,5 +101,5 @@ pub(crate) fn is_closed(stream: &mut impl Read) -> bool {
 pub(crate) fn serve(change: impl FnOnce(&mut ServerConfig)) -> Server {
     let mut config = ServerConfig { addr: ([127, 0, 0, 1], 0).into(), ..ServerConfig::default() };
     change(&mut config);
-    Server::bind(config, Arc::new(Catalog::local(Box::new(SystemClock)))).unwrap()
+    Server::bind(config, mnemon_sim::catalog(Box::new(SystemClock))).unwrap()
 }

@@ -7,10 +7,15 @@ pub(crate) mod commands;
 mod redis;
 mod server_commands;
 
+use std::net::SocketAddr;
+use std::path::Path;
+
+use mnemon_node::Node;
 use mnemon_resp::protocol::Reply;
 use mnemon_resp::{Server, ServerConfig};
 use mnemon_sim::Late;
 use mnemon_store::SystemClock;
+use mnemon_table::schema::Placement;
 
 use crate::client::{Client, serve};
 use commands::Random;
@@ -26,12 +31,17 @@ struct Pair {
     history: Vec<String>,
     /// The commands of the transaction that is being built.
     queued: Vec<Command>,
+    is_cluster: bool,
 }
 
 type Command = Vec<Vec<u8>>;
 
 impl Pair {
     fn ask(&mut self, command: &Command) -> (Reply, Reply) {
+        if self.is_cluster && command[0].eq_ignore_ascii_case(b"SWAPDB") {
+            // Databases of several nodes refuse it.
+            return self.ask(&vec![b"PING".to_vec()]);
+        }
         let shown = command.iter().map(|arg| arg.escape_ascii().to_string()).collect::<Vec<_>>().join(" ");
         self.history.push(shown);
         self.ours.send(command);
@@ -158,17 +168,35 @@ fn from_env<T: std::str::FromStr>(name: &str) -> Option<T> {
 
 #[test]
 fn random_commands_get_the_replies_of_redis() {
-    compare_with_redis(&serve(|_| {}), COMMANDS);
+    compare_with_redis(serve(|_| {}).local_addr(), COMMANDS, false);
 }
 
 #[test]
 fn random_commands_get_the_replies_of_redis_where_commits_are_answered_later() {
     let config = ServerConfig { addr: ([127, 0, 0, 1], 0).into(), ..ServerConfig::default() };
     let (catalog, _) = Late::catalog(Box::new(SystemClock));
-    compare_with_redis(&Server::bind(config, catalog).unwrap(), COMMANDS / 2);
+    compare_with_redis(Server::bind(config, catalog).unwrap().local_addr(), COMMANDS / 2, false);
 }
 
-fn compare_with_redis(server: &Server, commands: usize) {
+#[test]
+fn random_commands_get_the_replies_of_redis_from_a_follower_of_three_nodes() {
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("differential-cluster");
+    drop(std::fs::remove_dir_all(&directory));
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
+    let mut nodes: Vec<Node> = Vec::new();
+    for name in ["n1", "n2", "n3"] {
+        let any = ([127, 0, 0, 1], 0).into();
+        let founder = nodes.first().and_then(Node::cluster_addr).map(|address| address.to_string());
+        let node = Node::builder().name(name).data(directory.join(name)).secret("of this test").resp(any);
+        let node = node.cluster(any).join(founder).default_copies(Placement::All);
+        nodes.push(runtime.block_on(node.start()).unwrap());
+    }
+    compare_with_redis(nodes[2].resp_addr().unwrap(), COMMANDS / 5, true);
+    nodes.into_iter().for_each(|node| runtime.block_on(node.shutdown()));
+    std::fs::remove_dir_all(directory).unwrap();
+}
+
+fn compare_with_redis(server: SocketAddr, commands: usize, is_cluster: bool) {
     let Some(redis) = Redis::start() else { return };
     let seed = from_env("MNEMON_SEED").unwrap_or_else(Random::seed);
     let commands: usize = from_env("MNEMON_COMMANDS").unwrap_or(commands);
@@ -176,10 +204,11 @@ fn compare_with_redis(server: &Server, commands: usize) {
     let mut random = Random::new(seed);
     for version in ["2", "3"] {
         let connect = || Pair {
-            ours: Client::connect(server.local_addr()),
+            ours: Client::connect(server),
             theirs: Client::connect(redis.addr),
             history: vec![format!("MNEMON_SEED={seed} HELLO {version}")],
             queued: Vec::new(),
+            is_cluster,
         };
         let (mut pair, mut other) = (connect(), connect());
         for client in [&mut pair.ours, &mut pair.theirs, &mut other.ours, &mut other.theirs] {

@@ -12,3 +12,8 @@ mod stopping;
 mod stream;
 mod stream_readers;
 mod waiting;
+
+#[test]
+fn servers_do_the_same_where_commits_are_answered_later() {
+    mnemon_sim::run_again_late(&["server::", "clients::redis_rs"], &[]);
+}

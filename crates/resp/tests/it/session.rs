@@ -22,21 +22,16 @@ mod transaction;
 mod users;
 mod walk;
 
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_resp::protocol::{ArgsBuf, Reply, Version};
 use mnemon_resp::{Execution, Host, Session, Settings};
-use mnemon_sim::Late;
 use mnemon_store::ManualClock;
 use mnemon_table::Catalog;
 
 /// The time at which tests begin, in milliseconds.
 const START_MS: u64 = 1_000_000;
-
-/// Set where these tests run on databases whose commits are answered later.
-const LATE: &str = "MNEMON_TEST_LATE";
 
 /// A server's inside with a clock that stands still.
 struct Node {
@@ -52,11 +47,7 @@ impl Node {
 
     fn with(settings: Settings) -> Self {
         let clock = Arc::new(ManualClock::at(START_MS));
-        let catalog = if std::env::var_os(LATE).is_some() {
-            Late::catalog(Box::new(clock.clone())).0
-        } else {
-            Arc::new(Catalog::local(Box::new(clock.clone())))
-        };
+        let catalog = mnemon_sim::catalog(Box::new(clock.clone()));
         Self { host: Arc::new(Host::new(catalog.clone(), settings)), clock, catalog }
     }
 
@@ -127,15 +118,9 @@ fn check(client: &mut Client, script: &[(&str, &str)]) {
 
 #[test]
 fn sessions_do_the_same_where_commits_are_answered_later() {
-    if std::env::var_os(LATE).is_some() {
-        return;
-    }
     // There all databases are made at the start, and a table may be over its bound by rows that are about to be deleted.
     let local = ["tables_are_listed_described_and_dropped", "a_bounded_table_stays_within_its_bound"];
-    let mut tests = Command::new(std::env::current_exe().unwrap());
-    tests.arg("session::").args(local.iter().flat_map(|test| ["--skip", test]));
-    let run = tests.env(LATE, "1").output().unwrap();
-    assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stdout));
+    mnemon_sim::run_again_late(&["session::"], &local);
 }
 
 #[test]

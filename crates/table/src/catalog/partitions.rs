@@ -107,18 +107,27 @@ impl Partitioned {
     /// The partition that a key belongs to.
     #[must_use]
     pub fn of_key(&self, key: &[u8]) -> usize {
-        usize::from(slot(key)) * self.names.len() / usize::from(SLOTS)
+        self.of_slot(slot(key))
     }
-}
 
-impl Partitioned {
-    /// The same for a key of a partitioned table, by the bytes that its row is found by. Texts are kept together by their tags, like the keys
+    /// The partition that a hash slot belongs to.
+    #[must_use]
+    pub fn of_slot(&self, slot: u16) -> usize {
+        usize::from(slot) * self.names.len() / usize::from(SLOTS)
+    }
+
+    /// The hash slot of a key of a partitioned table, by the bytes that its row is found by. Texts are kept together by their tags, like the keys
     /// of databases.
     #[must_use]
-    pub fn of_key_bytes(&self, key: &[u8]) -> usize {
+    pub fn slot_of_key_bytes(key: &[u8]) -> u16 {
         let text = key.strip_prefix(&[TEXT_KEY]).and_then(|text| text.strip_suffix(&[0]));
-        let slot = text.map_or_else(|| crc16(key) % SLOTS, slot);
-        usize::from(slot) * self.names.len() / usize::from(SLOTS)
+        text.map_or_else(|| crc16(key) % SLOTS, slot)
+    }
+
+    /// The partition of such a key.
+    #[must_use]
+    pub fn of_key_bytes(&self, key: &[u8]) -> usize {
+        self.of_slot(Self::slot_of_key_bytes(key))
     }
 
     /// The same for the key of a row of either.

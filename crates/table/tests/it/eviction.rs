@@ -49,7 +49,7 @@ async fn read_hot(catalog: &Catalog, table: &Arc<Table>, read: Read) {
                 table: table.id(),
                 op: Op::Get { key: table.key_bytes(&Term::Int(key)).into() },
             };
-            catalog.submit(Vec::new(), (0..HOT).map(get).collect()).ready().unwrap().unwrap();
+            catalog.submit(Vec::new(), (0..HOT).map(get).collect()).applied().await.unwrap();
         }
         Read::InTransaction => in_transaction(false).await,
         Read::OnSnapshot => in_transaction(true).await,
@@ -61,20 +61,26 @@ async fn read_hot(catalog: &Catalog, table: &Arc<Table>, read: Read) {
             let range = KeyRange { to, ..KeyRange::default() };
             assert_eq!(table.range(&range).await.unwrap().len(), HOT as usize);
         }
-        Read::Written => (0..HOT).for_each(|key| table.dirty_write(record(key).as_ref()).unwrap()),
+        Read::Written => write_hot(table).await,
         Read::Scan => drop(table.select(&Query::all()).await.unwrap()),
+    }
+}
+
+async fn write_hot(table: &Table) {
+    for key in 0..HOT {
+        table.write(record(key).as_ref()).await.unwrap();
     }
 }
 
 /// How many of the hot records are there after many others came, of which none was read.
 async fn left(kind: Kind, read: Read) -> i64 {
-    let catalog = Catalog::local(Box::new(ManualClock::at(1)));
+    let catalog = mnemon_sim::catalog(Box::new(ManualClock::at(1)));
     let schema = Schema::builder("cache").kind(kind).max_entries(BOUND as u64).index("group");
     let schema = schema.attribute("id", AttributeType::Any).attribute("group", AttributeType::Any);
     let table = catalog.create(schema.build().unwrap()).await.unwrap();
-    (0..HOT).for_each(|key| table.dirty_write(record(key).as_ref()).unwrap());
+    write_hot(&table).await;
     for key in HOT..20 * BOUND {
-        table.dirty_write(record(key).as_ref()).unwrap();
+        table.write(record(key).as_ref()).await.unwrap();
         if key % 5 == 0 {
             read_hot(&catalog, &table, read).await;
         }

@@ -18,9 +18,9 @@ fn key() -> Term {
     Term::from("/")
 }
 
-async fn pages(kind: Kind) -> (Catalog, Arc<Table>, Arc<ManualClock>) {
+async fn pages(kind: Kind) -> (Arc<Catalog>, Arc<Table>, Arc<ManualClock>) {
     let clock = Arc::new(ManualClock::at(1_000));
-    let catalog = Catalog::local(Box::new(clock.clone()));
+    let catalog = mnemon_sim::catalog(Box::new(clock.clone()));
     let schema = Schema::builder("pages").kind(kind).attribute("url", AttributeType::Any);
     let table = catalog.create(schema.attribute("body", AttributeType::Any).build().unwrap()).await.unwrap();
     (catalog, table, clock)
@@ -71,7 +71,7 @@ async fn what_was_deleted_does_not_come_back_with_an_older_load() {
                 1 => drop(table.clear().await.unwrap()),
                 2 => {
                     table.write(page("new").as_ref()).await.unwrap();
-                    assert!(table.dirty_delete(&key()).unwrap());
+                    assert!(table.delete(&key()).await.unwrap());
                 }
                 3 => {
                     table.write_with_ttl(page("new").as_ref(), 10).await.unwrap();
@@ -118,8 +118,8 @@ async fn a_load_is_kept_although_other_keys_change_and_the_expired_record_is_del
         assert_eq!(catalog.maintain(), 1);
         for number in 0..1_000 {
             let other = Record::new(&[Term::Int(number), Term::nil()]).unwrap();
-            table.dirty_write(other.as_ref()).unwrap();
-            table.dirty_delete(&Term::Int(number)).unwrap();
+            table.write(other.as_ref()).await.unwrap();
+            table.delete(&Term::Int(number)).await.unwrap();
         }
         end.send(page("new")).unwrap();
         assert_eq!(caller.await.unwrap(), Ok(page("new")));

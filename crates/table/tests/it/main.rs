@@ -32,6 +32,12 @@ use step::step;
 /// Held for writing by tests that set threads against each other, so that those really meet; for reading by others.
 static CORES: RwLock<()> = RwLock::new(());
 
+#[test]
+fn tables_do_the_same_where_commits_are_answered_later() {
+    let _beside_others = CORES.read();
+    mnemon_sim::run_again_late(&["changes::", "eviction::", "fetching::", "turns::"], &[]);
+}
+
 fn shape() -> impl Strategy<Value = Shape> {
     let ttl_ms = prop_oneof![2 => Just(None), 1 => Just(Some(30))];
     (ttl_ms, any::<bool>(), any::<bool>()).prop_map(|(ttl_ms, indexed, late)| Shape { ttl_ms, indexed, late })

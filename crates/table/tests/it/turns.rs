@@ -24,7 +24,7 @@ async fn value(tx: &Transaction, table: &Table, key: i64) -> Result<i64, TableEr
 }
 
 struct Rows {
-    catalog: Catalog,
+    catalog: Arc<Catalog>,
     table: Arc<Table>,
     clock: Arc<ManualClock>,
     done: AtomicBool,
@@ -37,7 +37,7 @@ struct Rows {
 impl Rows {
     async fn new(kind: Kind) -> Arc<Self> {
         let clock = Arc::new(ManualClock::at(1));
-        let catalog = Catalog::local(Box::new(clock.clone()));
+        let catalog = mnemon_sim::catalog(Box::new(clock.clone()));
         let table = catalog.create(Schema::builder("t").kind(kind).build().unwrap()).await.unwrap();
         let (done, runs, written) = (AtomicBool::new(false), AtomicU64::new(0), AtomicU64::new(0));
         Arc::new(Self { catalog, table, clock, done, runs, written })

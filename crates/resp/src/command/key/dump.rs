@@ -99,7 +99,7 @@ fn op<'a>(table: &Table, args: Args<'a>) -> Result<Op<'a>, Answer> {
     let at_ms = if is_absolute { ttl } else { now_ms.saturating_add(ttl) };
     let value = restore(arg(args, 3)).map_err(|cause| match cause {
         RdbError::Checksum => Answer::error("ERR DUMP payload version or checksum are wrong"),
-        RdbError::Unsupported(_) => Answer::Refusal(format!("ERR Bad data format: {cause}").into_bytes()),
+        RdbError::Unsupported(_) => Answer::RawError(format!("ERR Bad data format: {cause}").into_bytes()),
         _ => Answer::error("ERR Bad data format"),
     })?;
     let key = arg(args, 1).into();

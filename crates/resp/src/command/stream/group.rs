@@ -47,7 +47,7 @@ const HELP: &[&str] = &[
 
 /// The error for a group that is not there, in the words of most commands.
 fn no_group(key: &[u8], group: &[u8]) -> Answer {
-    Answer::Refusal([b"NOGROUP No such key '", key, b"' or consumer group '", group, b"'"].concat())
+    Answer::RawError([b"NOGROUP No such key '", key, b"' or consumer group '", group, b"'"].concat())
 }
 
 /// A name, or the last one for `$`.
@@ -108,7 +108,7 @@ pub(in crate::command) fn xgroup<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a
         ),
         Err(OpError::NoGroup) => {
             let (key, group) = (arg(args, 2), arg(args, 3));
-            Answer::Refusal(
+            Answer::RawError(
                 [b"NOGROUP No such consumer group '", group, b"' for key name '", key, b"'"].concat(),
             )
         }

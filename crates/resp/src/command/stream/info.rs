@@ -167,7 +167,7 @@ pub(in crate::command) fn xinfo<'a>(context: &Context<'_>, args: Args<'a>) -> Pl
                 None => {
                     let text =
                         [b"NOGROUP No such consumer group '", &group[..], b"' for key name '", &key, b"'"];
-                    return Answer::Refusal(text.concat());
+                    return Answer::RawError(text.concat());
                 }
             }
         } else if is_full {

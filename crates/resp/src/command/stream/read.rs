@@ -193,7 +193,7 @@ fn finish_group(_: &Table, args: Args<'_>, outcomes: &mut Outcomes<'_>) -> Answe
             Err(OpError::Missing | OpError::NoGroup) => {
                 let group = reading.group.map_or(&[][..], |(group, _)| group);
                 let text = [b"NOGROUP No such key '", key, b"' or consumer group '", group].concat();
-                return Answer::Refusal([&text[..], b"' in XREADGROUP with GROUP option"].concat());
+                return Answer::RawError([&text[..], b"' in XREADGROUP with GROUP option"].concat());
             }
             Err(error) => return refused(error),
             Ok(_) => {}
