@@ -8,6 +8,7 @@
 //! | [`key_order`] | JSON, a record, or anything | key bytes are ordered, equal and split as their terms are |
 //! | [`external_term`] | what Erlang's `term_to_binary` makes | what is read is written, passed over and read again |
 //! | [`redis_value`] | a value as Redis dumps it | its end is found without reading it; what is read is written and read again |
+//! | [`lua_libraries`] | a pattern or a format, and data | Lua's patterns, `struct`, `cjson` and `cmsgpack` answer or raise; what is read is written and read again |
 //! | [`match_language`] | a condition, and records | what is selected through a plan is what a filter over all records gives, in order |
 //!
 //! A function returns if all holds and panics with what does not. Each is deterministic: it draws nothing but from its
@@ -19,6 +20,7 @@ mod dump;
 mod external;
 mod json;
 mod keys;
+mod lua;
 mod model;
 mod query;
 mod reply;
@@ -31,6 +33,7 @@ pub use dump::redis_value;
 pub use external::external_term;
 pub use json::json_record;
 pub use keys::key_order;
+pub use lua::lua_libraries;
 pub use query::match_language;
 pub use reply::resp_reply;
 pub use request::resp_request;
@@ -50,12 +53,13 @@ pub struct Target {
 /// let target = mnemon_fuzz::TARGETS.iter().find(|target| target.name == "key_order").expect("it is there");
 /// (target.hold)(br#"[1, 1.0, "one"]"#);
 /// ```
-pub const TARGETS: [Target; 7] = [
+pub const TARGETS: [Target; 8] = [
     Target { name: "resp_request", hold: resp_request },
     Target { name: "resp_reply", hold: resp_reply },
     Target { name: "json_record", hold: json_record },
     Target { name: "key_order", hold: key_order },
     Target { name: "external_term", hold: external_term },
     Target { name: "redis_value", hold: redis_value },
+    Target { name: "lua_libraries", hold: lua_libraries },
     Target { name: "match_language", hold: match_language },
 ];
