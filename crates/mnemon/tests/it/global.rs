@@ -9,9 +9,11 @@ use mnemon::otp::{
     CallOutcome, Context, Error as OtpError, ExitReason, GenServer, Init, ReplyTo, Start, Strategy,
     Supervisor, SupervisorSpec,
 };
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-use crate::cluster::{cluster, stop};
+use crate::cluster::{cluster, cluster_with, stop};
 use crate::processes::{LIMIT, all_up};
 
 /// Says on which node it runs.
@@ -80,4 +82,35 @@ async fn a_global_server_moves_when_its_node_stops_and_its_name_is_free_when_tha
     lost.cluster().reconnect();
     stop(others).await;
     lost.shutdown().await;
+}
+
+async fn tree(node: &Node) -> String {
+    let mut stream = TcpStream::connect(node.http_addr().unwrap()).await.unwrap();
+    stream.write_all(b"GET /api/v1/tree HTTP/1.0\r\nHost: localhost\r\n\r\n").await.unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    answer
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_api_of_each_node_lists_global_names_and_groups() {
+    let nodes = cluster_with("global-listed", 2, |node| node.http(([127, 0, 0, 1], 0).into())).await;
+    all_up(&nodes).await;
+    supervise(&nodes[1]).await.unwrap();
+    assert_eq!(ask(&nodes[0]).await, "n2");
+    let server = nodes[1].system().whereis("global:where").unwrap();
+    nodes[1].cluster().join::<Where>("places", server).unwrap();
+    let listed =
+        [r#""global_names":[{"name":"where","node":"n2"}]"#, r#"{"group":"places","node":"n2","members":1}"#];
+    let until = Instant::now() + LIMIT;
+    for node in &nodes {
+        loop {
+            let tree = tree(node).await;
+            if listed.iter().all(|part| tree.contains(part)) {
+                break;
+            }
+            assert!(Instant::now() < until, "{tree}");
+        }
+    }
+    stop(nodes).await;
 }
