@@ -21,13 +21,12 @@
 //!
 //! let mut interpreter = Interpreter::new(Limits::default())?;
 //! let script = Script::new(b"return redis.call('ECHO', KEYS[1] .. ARGV[1])")?;
-//! let answer = interpreter.run(&script, &[b"a"], &[b"b"], &mut Echo);
+//! let (answer, _) = interpreter.run(&script, &[b"a"], &[b"b"], Echo);
 //! assert_eq!(answer?, Value::Bulk(b"ab".to_vec()));
 //! # Ok::<(), mnemon_script::ScriptError>(())
 //! ```
 
 mod bit;
-mod borrowed_calls;
 mod compiler;
 mod interpreter;
 mod json;
@@ -52,7 +51,7 @@ pub use value::Value;
 pub use words::Words;
 
 /// Who answers the calls of a script.
-pub trait Calls {
+pub trait Calls: std::any::Any + Send {
     /// Runs a command. `version`: that of the protocol whose replies the script wants, 2 or 3.
     fn call(&mut self, words: &Words, version: u8) -> Value;
 

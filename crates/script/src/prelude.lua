@@ -3,7 +3,7 @@
 -- Each run has an environment of its own, so nothing that one script leaves behind reaches the next. `native` has what is written
 -- in Rust: such a function gives `true` and its result, or `false` and what is wrong.
 
-local native, redis_call, redis_pcall = ...
+local native, call = ...
 local error, getmetatable, next, pcall, rawequal = error, getmetatable, next, pcall, rawequal
 local rawget, rawset, select, setfenv, setmetatable, type = rawget, rawset, select, setfenv, setmetatable, type
 local tostring, unpack, xpcall, floor, resume = tostring, unpack, xpcall, math.floor, coroutine.resume
@@ -262,7 +262,18 @@ local redis = {
 }
 libraries.redis = redis
 
-redis.call, redis.pcall = redis_call, redis_pcall
+function redis.call(...)
+    local ok, reply = call(...)
+    if ok then
+        return reply
+    end
+    error(reply, 0)
+end
+
+function redis.pcall(...)
+    local _, reply = call(...)
+    return reply
+end
 
 -- Errors of these functions are replies, which do not say where they come from.
 local function fail(text)

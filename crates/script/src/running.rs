@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::borrowed_calls::BorrowedCalls;
 use crate::words::Words;
-use crate::{Value, json};
+use crate::{Calls, Value, json};
 
 /// What belongs to one run. The buffers serve all runs of an interpreter.
 #[derive(Default)]
 pub(crate) struct Running {
-    pub(crate) calls: BorrowedCalls,
+    pub(crate) calls: Option<Box<dyn Calls>>,
     /// Of the protocol whose replies the script wants.
     pub(crate) version: u8,
     pub(crate) random: u64,
@@ -20,7 +19,6 @@ pub(crate) struct Running {
     /// The keys, and behind them the arguments.
     pub(crate) given: Words,
     pub(crate) keys: usize,
-    pub(crate) has_called: bool,
     /// The command that the script calls.
     pub(crate) words: Words,
     /// The reply to it.
@@ -32,15 +30,23 @@ pub(crate) struct Running {
 pub(crate) type Shared = Arc<Mutex<Running>>;
 
 impl Running {
-    pub(crate) fn begin(&mut self, (keys, arguments): (&[&[u8]], &[&[u8]]), random: u64) {
-        (self.version, self.random, self.json) = (2, random, json::Options::default());
-        (self.keys, self.has_called) = (keys.len(), false);
+    pub(crate) fn begin(
+        &mut self,
+        (keys, arguments): (&[&[u8]], &[&[u8]]),
+        calls: Box<dyn Calls>,
+        random: u64,
+    ) {
+        (self.calls, self.version, self.random, self.json) =
+            (Some(calls), 2, random, json::Options::default());
+        self.keys = keys.len();
         keys.iter().chain(arguments).for_each(|word| self.given.push(word));
     }
 
-    pub(crate) fn end(&mut self) {
+    /// Gives back who has answered the calls.
+    pub(crate) fn end(&mut self) -> Option<Box<dyn Calls>> {
         self.given.clear();
         self.words.clear();
         self.reply = None;
+        self.calls.take()
     }
 }

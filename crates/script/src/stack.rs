@@ -19,8 +19,8 @@ use std::slice;
 use std::sync::Arc;
 
 use mlua::ffi::{
-    LUA_MULTRET, LUA_OK, LUA_TNUMBER, LUA_TSTRING, lua_CFunction, lua_State, lua_createtable, lua_error,
-    lua_gettop, lua_insert, lua_next, lua_pcall, lua_pushboolean, lua_pushcclosure, lua_pushlightuserdata,
+    LUA_MULTRET, LUA_OK, LUA_TNUMBER, LUA_TSTRING, lua_CFunction, lua_State, lua_createtable, lua_gettop,
+    lua_insert, lua_next, lua_pcall, lua_pushboolean, lua_pushcclosure, lua_pushlightuserdata,
     lua_pushlstring_, lua_pushnil, lua_pushnumber, lua_pushvalue, lua_rawset, lua_rawseti_, lua_replace,
     lua_setfenv, lua_setfield, lua_setmetatable, lua_settop, lua_tolstring, lua_tonumber, lua_touserdata,
     lua_type, lua_upvalueindex, luaL_checkany, luaL_checkstack,
@@ -37,11 +37,6 @@ use crate::{Value, number_text};
 const ENVIRONMENTS: c_int = lua_upvalueindex(2);
 const REDIS: c_int = lua_upvalueindex(3);
 const DESCRIBE: c_int = lua_upvalueindex(4);
-/// Names that each run needs, as strings of Lua.
-const KEYS_NAME: c_int = lua_upvalueindex(5);
-const ARGV_NAME: c_int = lua_upvalueindex(6);
-const REDIS_NAME: c_int = lua_upvalueindex(7);
-const CURRENT_NAME: c_int = lua_upvalueindex(8);
 
 /// What the functions work on.
 pub(crate) struct Context {
@@ -55,19 +50,20 @@ impl Context {
     }
 }
 
-/// `redis.call` and `redis.pcall`. The context has to live as long as the interpreter, as the functions know its address.
-pub(crate) fn call_functions(lua: &Lua, context: &Context) -> mlua::Result<(Function, Function)> {
-    Ok((closure(lua, context, (), call::<true>)?, closure(lua, context, (), call::<false>)?))
+/// The function by which scripts call commands: it gives whether one has succeeded, and its reply. The context has to live as long
+/// as the interpreter, as the function knows its address.
+pub(crate) fn call_function(lua: &Lua, context: &Context) -> mlua::Result<Function> {
+    closure(lua, context, (), call)
 }
 
 /// The function that runs a script, its argument. It gives whether the script has succeeded, and its answer or what it has raised.
-/// `prelude`: the metatable of environments, the library `redis`, and what describes errors. For the context see [`call_functions`].
+/// `prelude`: the metatable of environments, the library `redis`, and what describes errors. For the context see [`call_function`].
 pub(crate) fn run_function(
     lua: &Lua,
     context: &Context,
-    (environments, redis, describe): (Table, Table, Function),
+    prelude: (Table, Table, Function),
 ) -> mlua::Result<Function> {
-    closure(lua, context, (environments, redis, describe, "KEYS", "ARGV", "redis", "current"), run)
+    closure(lua, context, prelude, run)
 }
 
 /// Replaces `pcall` and `xpcall`. Lua's own put their first result on the stack last, where twenty others leave no room for it: a build with
@@ -132,7 +128,7 @@ fn closure(
 }
 
 /// # Safety
-/// `state` runs one of these functions.
+/// `state` runs one of the two functions.
 unsafe fn context<'c>(state: *mut lua_State) -> &'c Context {
     // SAFETY: it is the address that `closure` has put there, of a context that outlives the interpreter.
     unsafe { &*lua_touserdata(state, lua_upvalueindex(1)).cast() }
@@ -153,22 +149,19 @@ unsafe extern "C-unwind" fn run(state: *mut lua_State) -> c_int {
         let running = running(context(state));
         let (script, environment) = (1, 2);
         lua_createtable(state, 0, 4);
-        for (name, places) in [(KEYS_NAME, 0..running.keys), (ARGV_NAME, running.keys..running.given.len())] {
-            lua_pushvalue(state, name);
-            push_words(state, &running.given, places);
-            lua_rawset(state, environment);
-        }
+        push_words(state, &running.given, 0..running.keys);
+        name(state, c"KEYS");
+        push_words(state, &running.given, running.keys..running.given.len());
+        name(state, c"ARGV");
         // Nearly all scripts ask for `redis`. If one has put something into it, the next ones get another, by the metatable.
         lua_pushnil(state);
         if lua_next(state, REDIS) == 0 {
-            lua_pushvalue(state, REDIS_NAME);
             lua_pushvalue(state, REDIS);
-            lua_rawset(state, environment);
+            name(state, c"redis");
         }
         lua_settop(state, environment);
-        lua_pushvalue(state, CURRENT_NAME);
         lua_pushvalue(state, environment);
-        lua_rawset(state, ENVIRONMENTS);
+        lua_setfield(state, ENVIRONMENTS, c"current".as_ptr());
         lua_pushvalue(state, ENVIRONMENTS);
         lua_setmetatable(state, environment);
         lua_setfenv(state, script);
@@ -181,20 +174,18 @@ unsafe extern "C-unwind" fn run(state: *mut lua_State) -> c_int {
     2
 }
 
-/// Calls the command that its arguments are. Gives the reply, or raises it if that is an error and `RAISES`.
-unsafe extern "C-unwind" fn call<const RAISES: bool>(state: *mut lua_State) -> c_int {
+/// Calls the command that its arguments are. Gives whether it has succeeded, and the reply.
+unsafe extern "C-unwind" fn call(state: *mut lua_State) -> c_int {
     // SAFETY: what has to be dropped is gone when `perform` returns, and no command runs from then on.
     unsafe {
         let context = context(state);
         perform(state, context);
         let running = running(context);
         let reply = running.reply.as_ref().unwrap_or(&Value::Nil);
+        lua_pushboolean(state, c_int::from(!matches!(reply, Value::Error(_))));
         push(state, reply, running.version);
-        if RAISES && matches!(reply, Value::Error(_)) {
-            lua_error(state);
-        }
     }
-    1
+    2
 }
 
 /// Runs the command on the stack and leaves its reply in [`Running`].
@@ -244,17 +235,15 @@ fn word_of(number: f64) -> String {
 }
 
 fn answer(running: &mut Running, signals: &Signals) -> Value {
-    // Up to the first call, the interpreter's hook has looked at the clock.
-    let stop =
-        if std::mem::replace(&mut running.has_called, true) { signals.look() } else { signals.stopped() };
-    if stop.is_some() {
+    if signals.look().is_some() {
         return refused(STOPPED);
     }
     if running.words.is_empty() {
         return refused("Please specify at least one argument for this redis lib call");
     }
-    let Running { calls, words, version, .. } = running;
-    let Some(calls) = calls.get() else { return refused("no script runs") };
+    let Running { calls: Some(calls), words, version, .. } = running else {
+        return refused("no script runs");
+    };
     catch_unwind(AssertUnwindSafe(|| calls.call(words, *version))).unwrap_or_else(|panic| {
         // It must not run through the functions of Lua, so it goes on behind them.
         running.panic = Some(panic);
