@@ -49,8 +49,7 @@ fn bound(text: &[u8], is_end: bool) -> Result<StreamId, Answer> {
 }
 
 fn id_reply(id: StreamId) -> Reply {
-    let (mut ms, mut sequence) = (itoa::Buffer::new(), itoa::Buffer::new());
-    Reply::Bulk([ms.format(id.ms).as_bytes(), b"-", sequence.format(id.sequence).as_bytes()].concat())
+    Reply::Bulk(id.to_string().into_bytes())
 }
 
 fn entry_reply(entry: &StreamEntry<'_>) -> Reply {

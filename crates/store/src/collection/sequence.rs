@@ -9,7 +9,6 @@ mod page;
 use std::sync::Arc;
 
 use page::Page;
-use smallvec::SmallVec;
 
 use crate::prefetch::{ROWS_MIN, fetch_all};
 
@@ -203,7 +202,7 @@ impl Sequence {
 
     /// The elements from a position on. O(log n), then O(1) an element.
     pub fn iter_from(&self, position: usize) -> Iter<'_> {
-        let mut iter = Iter { above: SmallVec::new(), page: None };
+        let mut iter = Iter { above: Vec::new(), page: None };
         if position < self.len() {
             iter.descend(&self.root.node, position);
         }
@@ -347,7 +346,7 @@ fn find(children: &[Child], mut position: usize) -> Option<(usize, usize)> {
 /// Elements of a sequence, in order.
 pub struct Iter<'s> {
     /// The branches on the way down, each with the place of its next child.
-    above: SmallVec<[(&'s [Child], usize); 4]>,
+    above: Vec<(&'s [Child], usize)>,
     page: Option<(&'s Page, usize)>,
 }
 

@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-use smallvec::{SmallVec, smallvec};
 
 use super::Sequence;
 
@@ -207,10 +206,10 @@ impl Stream {
         if id <= self.last {
             return false;
         }
-        let lengths: SmallVec<[[u8; LENGTH]; 8]> =
+        let lengths: Vec<[u8; LENGTH]> =
             fields.iter().map(|field| u32::try_from(field.len()).unwrap_or(u32::MAX).to_le_bytes()).collect();
         let id_bytes = id.bytes();
-        let mut parts: SmallVec<[&[u8]; 17]> = smallvec![&id_bytes[..]];
+        let mut parts: Vec<&[u8]> = vec![&id_bytes];
         parts.extend(lengths.iter().zip(fields).flat_map(|(len, field)| [&len[..], field]));
         self.entries.insert(self.len(), &parts);
         (self.last, self.added) = (id, self.added + 1);

@@ -64,14 +64,6 @@ impl Offsets {
         }
     }
 
-    /// Sets the offset at a place to one that is not above the next.
-    pub(super) fn lower(&mut self, place: usize, offset: usize) {
-        match self {
-            Self::Short(offsets) => offsets[place] = fitted(offset),
-            Self::Long(offsets) => offsets[place] = fitted(offset),
-        }
-    }
-
     /// Adds offsets behind all others. Elements are shorter than 4 GiB: a request is.
     pub(super) fn extend(&mut self, more: impl ExactSizeIterator<Item = usize>) {
         match self {

@@ -16,8 +16,8 @@ pub(super) struct Page {
     /// Where each element begins.
     starts: Offsets,
     bytes: Vec<u8>,
-    /// Unused places at the front, before which the bytes are unused as well. A queue gains or loses one element after the other
-    /// there, and moving the rest each time would cost more than all else that is done for it.
+    /// Elements at the front that were removed, and whose bytes are still there: a queue loses one after the other, and moving the
+    /// rest each time would cost more than all else that is done for it.
     gone: usize,
 }
 
@@ -67,12 +67,7 @@ impl Page {
         let len: usize = parts.iter().map(|part| part.len()).sum();
         let is_full = page.size() + len > BYTES || page.len() >= ELEMENTS;
         if page.len() == 0 || !is_full {
-            let page = Arc::make_mut(page);
-            if edge == Edge::First && page.len() > 0 {
-                page.put_first(parts, len);
-            } else {
-                page.put(place, parts, len);
-            }
+            Arc::make_mut(page).put(place, parts, len);
             return None;
         }
         if edge != Edge::Inside
@@ -135,39 +130,12 @@ impl Page {
         let end = self.bytes.len();
         self.bytes.resize(end + len, 0);
         self.bytes.copy_within(start..end, start + len);
-        self.fill(start, parts);
-        self.starts.insert(self.gone + place, start, len);
-    }
-
-    /// Puts an element into the gap at the front of a page that has room for it.
-    fn put_first(&mut self, parts: &[&[u8]], len: usize) {
-        if self.gone == 0 || self.start(0) < len {
-            self.open_gap(len);
-        }
-        let start = self.start(0) - len;
-        self.fill(start, parts);
-        self.gone -= 1;
-        self.starts.lower(self.gone, start);
-    }
-
-    /// Makes room at the front for an element of this length, and for about a quarter more.
-    fn open_gap(&mut self, len: usize) {
-        let (first, size, count) = (self.start(0), self.size(), self.len());
-        let (gap, gone) = ((len + size / 4).min(BYTES - size), 1 + count / 4);
-        let mut bytes = Vec::with_capacity(gap + size);
-        bytes.resize(gap, 0);
-        bytes.extend_from_slice(&self.bytes[first..]);
-        let starts = (0..gone + count).map(|place| gap + self.start(place.saturating_sub(gone)) - first);
-        // A page that has room is shorter than two bytes count.
-        let starts = Offsets::Short(starts.map(|start| start as u16).collect());
-        *self = Self { starts, bytes, gone };
-    }
-
-    fn fill(&mut self, mut at: usize, parts: &[&[u8]]) {
+        let mut at = start;
         for part in parts {
             self.bytes[at..at + part.len()].copy_from_slice(part);
             at += part.len();
         }
+        self.starts.insert(self.gone + place, start, len);
     }
 
     pub(super) fn remove(&mut self, place: usize) {

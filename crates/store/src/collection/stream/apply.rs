@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use smallvec::SmallVec;
-
 use crate::apply::elements::{change as change_elements, number, present};
 use crate::apply::holds;
 use crate::collection::{Claim, Group, Stream, StreamId};
@@ -35,7 +33,7 @@ pub(crate) fn change(slot: &mut impl RowSlot, step: &StreamStep<'_>) -> Result<O
                 return Ok(Outcome::Id(None));
             }
             let id = named(*id, stream.map_or(StreamId::MIN, |stream| stream.facts().last), now_ms)?;
-            let fields: SmallVec<[&[u8]; 8]> = fields.iter().map(|field| &**field).collect();
+            let fields: Vec<&[u8]> = fields.iter().map(|field| &**field).collect();
             change_elements(slot, |stream: &mut Stream| {
                 stream.push(id, &fields);
                 if let Some(trim) = trim {
