@@ -6,11 +6,11 @@
 //! choices.
 
 pub(crate) mod faults;
+mod register;
 
-use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{JoinHandle, spawn};
 
 use redis::{Cmd, Connection, RedisResult, Value, cmd};
@@ -20,6 +20,7 @@ use crate::crash::{RandomSource, connect, setting};
 use crate::data::place;
 use crate::full::Mounted;
 use crate::nemesis::faults::Machine;
+use crate::nemesis::register::Register;
 use crate::process::wait_until;
 
 const NODES: usize = 3;
@@ -29,15 +30,6 @@ const SMALL_DISC: usize = 1;
 /// A table that all nodes have in RAM only.
 const IN_RAM: &str = "register:4";
 const ONLY_MEMBER: &str = "redis.call('DEL', KEYS[1]) return redis.call('SADD', KEYS[1], ARGV[1])";
-
-/// A key that one writer sets to 1, 2, 3, … Each has a value of another type.
-#[derive(Default)]
-struct Register {
-    sent: AtomicU64,
-    acknowledged: AtomicU64,
-    /// Values of which the writer was told that they were not written.
-    refused: Mutex<BTreeSet<u64>>,
-}
 
 struct World {
     registers: [Register; WRITERS],
@@ -66,7 +58,7 @@ impl World {
         let (register, key) = (&self.registers[writer], format!("register:{writer}"));
         self.visit(writer, |client| {
             select(client, writer)?;
-            let value = register.sent.fetch_add(1, Ordering::SeqCst) + 1;
+            let value = register.next_value();
             let answer = match writer {
                 0 => cmd("SET").arg(&key).arg(value).query::<()>(client),
                 1 => cmd("LPUSH").arg(&key).arg(value).query(client),
@@ -76,11 +68,9 @@ impl World {
                 _ => cmd("XADD").arg(&key).arg(&["MAXLEN", "9", "*", "value"]).arg(value).query(client),
             };
             match &answer {
-                Ok(()) => register.acknowledged.store(value, Ordering::SeqCst),
-                Err(refused) if refused.code() == Some("NOQUORUM") => {
-                    register.refused.lock().expect("no writer panics").insert(value);
-                }
-                Err(_) => {}
+                Ok(()) => register.acknowledge(value),
+                Err(refused) if refused.code() == Some("NOQUORUM") => register.refuse(value),
+                Err(_) => register.give_up(value),
             }
             answer
         });
@@ -100,19 +90,16 @@ impl World {
 
     /// Reads a register of each database in one pipeline: that a node is up to date with one says nothing of the other.
     fn check_both(&self, client: &mut Connection) -> RedisResult<()> {
-        let acknowledged = [0, 1].map(|writer| self.registers[writer].acknowledged.load(Ordering::SeqCst));
+        let acknowledged = [0, 1].map(|writer| self.registers[writer].acknowledged());
         let mut pipeline = redis::pipe();
         for writer in [0, 1] {
             pipeline.cmd("SELECT").arg(writer).ignore().add_command(read_of(writer));
         }
         let values: [Value; 2] = pipeline.query(client)?;
         for (writer, (value, acknowledged)) in values.into_iter().zip(acknowledged).enumerate() {
-            let value = last_of(&value);
-            assert!(
-                value >= acknowledged,
-                "register {writer} is {value} in a pipeline; {acknowledged} was acknowledged before; {}",
-                self.describe(client, writer)
-            );
+            if let Err(fault) = self.registers[writer].check(last_of(&value), acknowledged) {
+                panic!("register {writer} in a pipeline: {fault}; {}", self.describe(client, writer));
+            }
         }
         Ok(())
     }
@@ -133,18 +120,11 @@ impl World {
     fn check(&self, client: &mut Connection, writer: usize) -> RedisResult<u64> {
         let register = &self.registers[writer];
         select(client, writer)?;
-        let acknowledged = register.acknowledged.load(Ordering::SeqCst);
+        let acknowledged = register.acknowledged();
         let value = last_of(&read_of(writer).query(client)?);
-        let sent = register.sent.load(Ordering::SeqCst);
-        assert!(
-            (acknowledged..=sent).contains(&value),
-            "register {writer} is {value}; {acknowledged} was acknowledged before, {sent} is the last that was sent; {}",
-            self.describe(client, writer)
-        );
-        assert!(
-            !register.refused.lock().expect("no writer panics").contains(&value),
-            "register {writer}: {value} was refused"
-        );
+        if let Err(fault) = register.check(value, acknowledged) {
+            panic!("register {writer}: {fault}; {}", self.describe(client, writer));
+        }
         Ok(value)
     }
 }
@@ -336,8 +316,7 @@ fn reads_see_what_was_acknowledged_whatever_happens_to_the_nodes() {
         storm.act(act, at, lasts_ms);
         storm.cluster.node(0).hears_nothing_for(rng.below(1_500));
     }
-    let acknowledged =
-        || world.registers.each_ref().map(|register| register.acknowledged.load(Ordering::SeqCst));
+    let acknowledged = || world.registers.each_ref().map(|register| register.acknowledged());
     let before = acknowledged();
     wait_until(|| acknowledged().iter().zip(&before).all(|(now, before)| now > before));
     world.is_over.store(true, Ordering::SeqCst);

@@ -1,0 +1,76 @@
+//! A key that one writer sets to 1, 2, 3, …, and which values a linearizable read of it may give.
+//!
+//! A write whose outcome is unknown takes effect once or never, and maybe after later writes were acknowledged.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+/// What the writer knows of its key.
+#[derive(Default)]
+pub(super) struct Register {
+    sent: AtomicU64,
+    acknowledged: AtomicU64,
+    /// Values of which the writer was told that they were not written.
+    refused: Mutex<BTreeSet<u64>>,
+    /// Values whose outcome is unknown; for those that a read has given, the last value that was sent by then.
+    unknown: Mutex<BTreeMap<u64, Option<u64>>>,
+}
+
+impl Register {
+    pub(super) fn next_value(&self) -> u64 {
+        self.sent.fetch_add(1, SeqCst) + 1
+    }
+
+    pub(super) fn acknowledged(&self) -> u64 {
+        self.acknowledged.load(SeqCst)
+    }
+
+    pub(super) fn acknowledge(&self, value: u64) {
+        self.acknowledged.store(value, SeqCst);
+    }
+
+    pub(super) fn refuse(&self, value: u64) {
+        self.refused.lock().expect("no client panics with it").insert(value);
+    }
+
+    /// The outcome of this write is unknown.
+    pub(super) fn give_up(&self, value: u64) {
+        self.unknown.lock().expect("no client panics with it").insert(value, None);
+    }
+
+    /// Whether a read may give `value` that began when `acknowledged` was the last acknowledged write.
+    pub(super) fn check(&self, value: u64, acknowledged: u64) -> Result<(), String> {
+        let sent = self.sent.load(SeqCst);
+        if value > sent {
+            return Err(format!("{value} was read, and {sent} is the last that was sent"));
+        }
+        if self.refused.lock().expect("no client panics with it").contains(&value) {
+            return Err(format!("{value} was read, which was refused"));
+        }
+        let mut unknown = self.unknown.lock().expect("no client panics with it");
+        // Once it was seen, every write that is sent later replaces it.
+        let replaced_after = unknown.get_mut(&value).map_or(value, |seen| *seen.get_or_insert(sent));
+        if acknowledged > replaced_after {
+            return Err(format!("{value} was read, and {acknowledged} was acknowledged before"));
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn a_write_of_unknown_outcome_may_take_effect_after_later_ones_but_once_only() {
+    let register = Register::default();
+    register.acknowledge(register.next_value());
+    register.give_up(register.next_value());
+    register.refuse(register.next_value());
+    register.acknowledge(register.next_value());
+    assert!(register.check(1, 4).is_err(), "a stale read");
+    assert!(register.check(3, 1).is_err(), "it was refused");
+    assert!(register.check(5, 4).is_err(), "it was not sent");
+    assert_eq!(register.check(4, 4), Ok(()));
+    assert_eq!(register.check(2, 4), Ok(()));
+    register.acknowledge(register.next_value());
+    assert_eq!(register.check(2, 4), Ok(()), "this read began before");
+    assert!(register.check(2, 5).is_err(), "5 has replaced it");
+}
