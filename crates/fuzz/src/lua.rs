@@ -73,7 +73,7 @@ pub fn lua_libraries(bytes: &[u8]) {
     }
     let words: Vec<&[u8]> = bytes.splitn(2, |byte| *byte == b'\n').chain([&[][..]]).collect();
     let answer =
-        LUA.with_borrow_mut(|(lua, checks)| lua.run_within(checks, (&[], &words), WITHIN, NoCommands).0);
+        LUA.with_borrow_mut(|(lua, checks)| lua.run_within(checks, (&[], &words), WITHIN, &mut NoCommands));
     if let Err(error) = answer {
         assert_eq!(error, ScriptError::Stopped(Stop::TimedOut), "{error}");
     }

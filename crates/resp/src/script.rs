@@ -8,7 +8,7 @@ pub(crate) mod reply;
 pub(crate) mod run;
 pub(crate) mod workspace;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -34,7 +34,8 @@ pub(crate) struct Known {
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
     known: Mutex<Library>,
-    idle: Mutex<Vec<Interpreter>>,
+    #[expect(clippy::vec_box, reason = "one is taken out and put back for each script")]
+    idle: Mutex<Vec<Box<Interpreter>>>,
     running: Mutex<Vec<Arc<Signals>>>,
     /// Held by a script that others have kept from its commit.
     pub(crate) turn: tokio::sync::Mutex<()>,
@@ -44,7 +45,7 @@ pub(crate) struct Scripts {
 
 #[derive(Debug, Default)]
 struct Library {
-    by_digest: HashMap<String, Arc<Known>>,
+    by_digest: BTreeMap<Vec<u8>, Arc<Known>>,
     /// Those that nobody has loaded, the oldest first.
     passing: VecDeque<String>,
 }
@@ -65,13 +66,13 @@ impl Scripts {
         let digest = script.digest().to_owned();
         let known = Arc::new(Known { script, is_long: AtomicBool::new(false) });
         let mut library = self.known.lock();
-        library.by_digest.insert(digest.clone(), known.clone());
+        library.by_digest.insert(digest.clone().into_bytes(), known.clone());
         if !lasts {
             library.passing.push_back(digest);
             if library.passing.len() > PASSING
                 && let Some(oldest) = library.passing.pop_front()
             {
-                library.by_digest.remove(&oldest);
+                library.by_digest.remove(oldest.as_bytes());
             }
         }
         Ok(known)
@@ -79,7 +80,6 @@ impl Scripts {
 
     /// The script with this digest, whose letters may be large or small.
     pub(crate) fn find(&self, digest: &[u8]) -> Option<Arc<Known>> {
-        let digest = std::str::from_utf8(digest).ok()?;
         let library = self.known.lock();
         library.by_digest.get(digest).or_else(|| library.by_digest.get(&digest.to_ascii_lowercase())).cloned()
     }
@@ -97,12 +97,12 @@ impl Scripts {
         !running.is_empty()
     }
 
-    fn interpreter(&self) -> Result<Interpreter, ScriptError> {
+    fn interpreter(&self) -> Result<Box<Interpreter>, ScriptError> {
         let idle = self.idle.lock().pop();
-        idle.map_or_else(|| Interpreter::new(Limits::default()), Ok)
+        idle.map_or_else(|| Interpreter::new(Limits::default()).map(Box::new), Ok)
     }
 
-    fn give_back(&self, interpreter: Interpreter) {
+    fn give_back(&self, interpreter: Box<Interpreter>) {
         let mut idle = self.idle.lock();
         // One that has much garbage would have too little room for the next script.
         if idle.len() < IDLE && interpreter.used_memory() < KEPT_BYTES {

@@ -1,7 +1,6 @@
 //! An interpreter with its sandbox, which runs one script at a time.
 
-use std::any::Any;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -9,6 +8,7 @@ use std::time::Duration;
 
 use mlua::{Function, HookTriggers, Lua, LuaOptions, StdLib, VmState};
 
+use crate::borrowed_calls::lend;
 use crate::compiler::{CHUNK, Compiler};
 use crate::running::Shared;
 use crate::signals::{STOPPED, Signals, Stop};
@@ -19,6 +19,11 @@ use crate::{Calls, Script, ScriptError, Value, native};
 const LOOK_EVERY: u32 = 1_000;
 /// Scripts whose functions are kept.
 const KEPT: usize = 1_000;
+/// Multiplier of the generator of seeds (Knuth's MMIX).
+const RANDOM_STEP: u64 = 6_364_136_223_846_793_005;
+/// Bytes that are held for nothing. Lua collects whenever its heap has doubled, and visits all libraries for that: with a heap of just those,
+/// after every hundred short scripts.
+const BALLAST: usize = 192 << 10;
 /// How long a script may take to compile.
 const COMPILE_TIME: Duration = Duration::from_secs(2);
 
@@ -39,11 +44,11 @@ impl Default for Limits {
 pub struct Interpreter {
     lua: Lua,
     run: Function,
-    functions: HashMap<String, Function>,
+    functions: BTreeMap<String, Function>,
     running: Shared,
     signals: Arc<Signals>,
-    random: RandomState,
-    runs: u64,
+    /// The seed of the last run's random numbers.
+    random: u64,
     compiler: Compiler,
     /// Functions of the interpreter know its address. It is the last field, so it goes after the interpreter.
     _context: Box<Context>,
@@ -51,7 +56,7 @@ pub struct Interpreter {
 
 impl std::fmt::Debug for Interpreter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Interpreter").field("runs", &self.runs).finish_non_exhaustive()
+        f.debug_struct("Interpreter").field("functions", &self.functions.len()).finish_non_exhaustive()
     }
 }
 
@@ -82,7 +87,9 @@ impl Interpreter {
         let context = Context::new(running.clone(), signals.clone());
         stack::replace_protected_calls(&lua, &context)?;
         let prelude = lua.load(include_str!("prelude.lua")).set_name("=prelude");
-        let prelude = prelude.call((native, stack::call_function(&lua, &context)?))?;
+        let (call, pcall) = stack::call_functions(&lua, &context)?;
+        let prelude = prelude.call((native, call, pcall))?;
+        lua.set_named_registry_value("ballast", lua.create_string(vec![0; BALLAST])?)?;
         let run = stack::run_function(&lua, &context, prelude)?;
         let own = signals.clone();
         lua.set_global_hook(HookTriggers::new().every_nth_instruction(LOOK_EVERY), move |_, _| {
@@ -92,14 +99,14 @@ impl Interpreter {
             }
         })?;
         lua.set_memory_limit(limits.memory)?;
-        let (functions, random) = (HashMap::new(), RandomState::new());
-        Ok(Self { lua, run, functions, running, signals, random, runs: 0, compiler, _context: context })
+        let (functions, random) = (BTreeMap::new(), RandomState::new().hash_one(0));
+        Ok(Self { lua, run, functions, running, signals, random, compiler, _context: context })
     }
 
     /// By which the script that runs can be stopped.
     #[must_use]
-    pub fn signals(&self) -> Arc<Signals> {
-        self.signals.clone()
+    pub fn signals(&self) -> &Arc<Signals> {
+        &self.signals
     }
 
     /// Bytes that it holds, garbage included.
@@ -132,54 +139,51 @@ impl Interpreter {
         Ok(())
     }
 
-    /// Runs a script, and gives back who has answered its calls. The interpreter is good for the next script unless the answer is
-    /// `Memory` or `Interpreter`.
-    pub fn run<C: Calls>(
+    /// Runs a script, whose commands go to `calls`. The interpreter is good for the next script unless the error is `Memory` or `Interpreter`.
+    ///
+    /// # Errors
+    /// Why the script gave no answer.
+    pub fn run(
         &mut self,
         script: &Script,
         keys: &[&[u8]],
         arguments: &[&[u8]],
-        calls: C,
-    ) -> (Result<Value, ScriptError>, Option<C>) {
+        calls: &mut dyn Calls,
+    ) -> Result<Value, ScriptError> {
         self.run_within(script, (keys, arguments), Duration::MAX / 4, calls)
     }
 
     /// The same with a limit of time.
-    pub fn run_within<C: Calls>(
+    ///
+    /// # Errors
+    /// Why the script gave no answer.
+    pub fn run_within(
         &mut self,
         script: &Script,
-        (keys, arguments): (&[&[u8]], &[&[u8]]),
+        words: (&[&[u8]], &[&[u8]]),
         within: Duration,
-        calls: C,
-    ) -> (Result<Value, ScriptError>, Option<C>) {
+        calls: &mut dyn Calls,
+    ) -> Result<Value, ScriptError> {
         let function = match self.functions.get(script.digest()) {
-            None => match self.check(script) {
-                Ok(()) => self.functions.get(script.digest()),
-                Err(error) => return (Err(error), Some(calls)),
-            },
+            None => self.check(script).map(|()| self.functions.get(script.digest()))?,
             known => known,
         };
-        self.runs += 1;
-        let random = self.random.hash_one(self.runs);
-        self.running.lock().begin((keys, arguments), Box::new(calls), random);
+        self.random = self.random.wrapping_mul(RANDOM_STEP).wrapping_add(1);
         self.signals.begin(within);
-        let result = self.run.call::<(bool, mlua::Value)>(function);
-        let mut running = self.running.lock();
-        let calls = running.end().and_then(|calls| {
-            let calls: Box<dyn Any> = calls;
-            calls.downcast().ok().map(|calls| *calls)
+        let result = lend(&self.running, calls, (words, self.random), || {
+            self.run.call::<(bool, mlua::Value)>(function)
         });
-        if let Some(panic) = running.panic.take() {
-            drop(running);
-            resume_unwind(panic);
+        if let Some(stop) = self.signals.stopped() {
+            let panic = self.running.lock().panic.take();
+            return panic.map_or(Err(ScriptError::Stopped(stop)), |panic| resume_unwind(panic));
         }
-        let answer = match result {
-            Err(error) => Err(failed(&error)),
-            Ok((true, value)) => Value::from_lua(&value, running.version, &self.signals)
+        let answer = match result.map_err(|error| failed(&error))? {
+            (true, mlua::Value::Integer(number)) => return Ok(Value::Int(number)),
+            (true, value) => Value::from_lua(&value, self.running.lock().version, &self.signals)
                 .map_err(|cause| ScriptError::Raised(cause.into_bytes())),
-            Ok((false, raised)) => Err(raised_error(&raised, script)),
+            (false, raised) => Err(raised_error(&raised, script)),
         };
-        (self.signals.stopped().map_or(answer, |stop| Err(ScriptError::Stopped(stop))), calls)
+        self.signals.stopped().map_or(answer, |stop| Err(ScriptError::Stopped(stop)))
     }
 }
 

@@ -2,7 +2,7 @@
 //! `bit`.
 //!
 //! What must stay true:
-//! - Nothing that a script does is seen by another one: each run has globals of its own, and what they share cannot be changed.
+//! - Nothing that a script does is seen by another one: each run has `KEYS` and `ARGV` of its own, and no global or library can be changed.
 //! - A script can be stopped at any time, whatever errors it catches.
 //! - It takes no more memory than it may.
 //!
@@ -21,12 +21,13 @@
 //!
 //! let mut interpreter = Interpreter::new(Limits::default())?;
 //! let script = Script::new(b"return redis.call('ECHO', KEYS[1] .. ARGV[1])")?;
-//! let (answer, _) = interpreter.run(&script, &[b"a"], &[b"b"], Echo);
+//! let answer = interpreter.run(&script, &[b"a"], &[b"b"], &mut Echo);
 //! assert_eq!(answer?, Value::Bulk(b"ab".to_vec()));
 //! # Ok::<(), mnemon_script::ScriptError>(())
 //! ```
 
 mod bit;
+mod borrowed_calls;
 mod compiler;
 mod interpreter;
 mod json;
@@ -51,7 +52,7 @@ pub use value::Value;
 pub use words::Words;
 
 /// Who answers the calls of a script.
-pub trait Calls: std::any::Any + Send {
+pub trait Calls {
     /// Runs a command. `version`: that of the protocol whose replies the script wants, 2 or 3.
     fn call(&mut self, words: &Words, version: u8) -> Value;
 

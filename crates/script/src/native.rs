@@ -168,7 +168,7 @@ pub(crate) fn table(
     )?;
     let own = running.clone();
     let log = move |_: &Lua, (level, text): (u8, mlua::LuaString)| {
-        if let Some(calls) = &mut own.lock().calls {
+        if let Some(calls) = own.lock().calls.get() {
             calls.log(level, &text.to_string_lossy());
         }
         Ok(())

@@ -1,19 +1,16 @@
 -- What scripts see: the functions and libraries that Redis gives them, none of which they can change.
 --
--- Each run has an environment of its own, so nothing that one script leaves behind reaches the next. `native` has what is written
--- in Rust: such a function gives `true` and its result, or `false` and what is wrong.
+-- All runs share one read-only environment, in which only `KEYS` and `ARGV` are new each time. So nothing that one script leaves behind
+-- reaches the next. `native` has what is written in Rust: such a function gives `true` and its result, or `false` and what is wrong.
 
-local native, call = ...
+local native, redis_call, redis_pcall = ...
 local error, getmetatable, next, pcall, rawequal = error, getmetatable, next, pcall, rawequal
 local rawget, rawset, select, setfenv, setmetatable, type = rawget, rawset, select, setfenv, setmetatable, type
 local tostring, unpack, xpcall, floor, resume = tostring, unpack, xpcall, math.floor, coroutine.resume
 local modf, tonumber = math.modf, tonumber
 
--- The metatable of environments. `current` is that of the script that runs.
-local globals = { __metatable = false, current = false }
-
 -- Tables that scripts may read and not change, by what stands for them.
-local behind = setmetatable({}, { __mode = 'k' })
+local behind = native.behind
 
 local function refuse()
     error('Attempt to modify a readonly table', 2)
@@ -70,6 +67,9 @@ local base = {
     type = type,
     unpack = unpack,
 }
+
+local environment = frozen(base)
+base._G = environment
 
 -- As in Redis 7.0, `pcall` gives an error reply as its text, and `xpcall` gives it as a table.
 local function caught(ok, ...)
@@ -136,7 +136,7 @@ function base.loadstring(text)
     if not ok then
         return stopped(nil, loaded)
     end
-    return setfenv(loaded, globals.current)
+    return setfenv(loaded, environment)
 end
 
 function base.load(read)
@@ -262,18 +262,7 @@ local redis = {
 }
 libraries.redis = redis
 
-function redis.call(...)
-    local ok, reply = call(...)
-    if ok then
-        return reply
-    end
-    error(reply, 0)
-end
-
-function redis.pcall(...)
-    local _, reply = call(...)
-    return reply
-end
+redis.call, redis.pcall = redis_call, redis_pcall
 
 -- Errors of these functions are replies, which do not say where they come from.
 local function fail(text)
@@ -345,32 +334,15 @@ end
 
 function redis.debug() end
 
--- What stands for each library, for as long as nothing is in it: `table.insert` asks no metatable.
-local shown = {}
-
-local function library(name)
-    local kept = shown[name]
-    if not kept or next(kept) ~= nil then
-        kept = frozen(libraries[name])
-        shown[name] = kept
-    end
-    return kept
+for name, library in pairs(libraries) do
+    base[name] = frozen(library)
 end
 
-globals.__newindex = refuse
-
-function globals.__index(environment, name)
-    local found = base[name]
-    if found == nil and name == '_G' then
-        found = environment
-    elseif found == nil and libraries[name] then
-        found = library(name)
-    elseif found == nil then
+setmetatable(base, {
+    __index = function(_, name)
         error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
-    end
-    rawset(environment, name, found)
-    return found
-end
+    end,
+})
 
 -- What was raised, as a reply that also says where.
 local function describe(raised)
@@ -381,4 +353,4 @@ local function describe(raised)
     return { err = text, line = native.line() }
 end
 
-return globals, library('redis'), describe
+return environment, base, describe

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::borrowed_calls::BorrowedCalls;
 use crate::words::Words;
-use crate::{Calls, Value, json};
+use crate::{Value, json};
 
 /// What belongs to one run. The buffers serve all runs of an interpreter.
 #[derive(Default)]
 pub(crate) struct Running {
-    pub(crate) calls: Option<Box<dyn Calls>>,
+    pub(crate) calls: BorrowedCalls,
     /// Of the protocol whose replies the script wants.
     pub(crate) version: u8,
     pub(crate) random: u64,
@@ -19,6 +20,7 @@ pub(crate) struct Running {
     /// The keys, and behind them the arguments.
     pub(crate) given: Words,
     pub(crate) keys: usize,
+    pub(crate) has_called: bool,
     /// The command that the script calls.
     pub(crate) words: Words,
     /// The reply to it.
@@ -30,23 +32,15 @@ pub(crate) struct Running {
 pub(crate) type Shared = Arc<Mutex<Running>>;
 
 impl Running {
-    pub(crate) fn begin(
-        &mut self,
-        (keys, arguments): (&[&[u8]], &[&[u8]]),
-        calls: Box<dyn Calls>,
-        random: u64,
-    ) {
-        (self.calls, self.version, self.random, self.json) =
-            (Some(calls), 2, random, json::Options::default());
-        self.keys = keys.len();
+    pub(crate) fn begin(&mut self, (keys, arguments): (&[&[u8]], &[&[u8]]), random: u64) {
+        (self.version, self.random, self.json) = (2, random, json::Options::default());
+        (self.keys, self.has_called) = (keys.len(), false);
         keys.iter().chain(arguments).for_each(|word| self.given.push(word));
     }
 
-    /// Gives back who has answered the calls.
-    pub(crate) fn end(&mut self) -> Option<Box<dyn Calls>> {
+    pub(crate) fn end(&mut self) {
         self.given.clear();
         self.words.clear();
         self.reply = None;
-        self.calls.take()
     }
 }

@@ -48,30 +48,33 @@ impl Default for Signals {
     }
 }
 
+fn micros(time: Duration) -> u64 {
+    time.as_secs().saturating_mul(1_000_000).saturating_add(time.subsec_micros().into())
+}
+
 impl Signals {
     /// Stops the script that runs now.
     pub fn kill(&self) {
-        self.stop.store(KILLED, Ordering::SeqCst);
+        self.stop.store(KILLED, Ordering::Relaxed);
     }
 
     /// A script begins, and may take so long.
     pub(crate) fn begin(&self, within: Duration) {
-        let now = self.made.elapsed();
-        self.begun.store(u64::try_from(now.as_micros()).unwrap_or(u64::MAX), Ordering::SeqCst);
-        let until = now.saturating_add(within).as_micros();
-        self.until.store(u64::try_from(until).unwrap_or(u64::MAX), Ordering::SeqCst);
-        self.stop.store(0, Ordering::SeqCst);
+        let now = micros(self.made.elapsed());
+        self.begun.store(now, Ordering::Relaxed);
+        self.until.store(now.saturating_add(micros(within)), Ordering::Relaxed);
+        self.stop.store(0, Ordering::Relaxed);
     }
 
     /// How long the last script has run.
     #[must_use]
     pub fn took(&self) -> Duration {
-        self.made.elapsed().saturating_sub(Duration::from_micros(self.begun.load(Ordering::SeqCst)))
+        self.made.elapsed().saturating_sub(Duration::from_micros(self.begun.load(Ordering::Relaxed)))
     }
 
     /// Why the script is to stop, if it is.
     pub(crate) fn stopped(&self) -> Option<Stop> {
-        match self.stop.load(Ordering::SeqCst) {
+        match self.stop.load(Ordering::Relaxed) {
             KILLED => Some(Stop::Killed),
             TIMED_OUT => Some(Stop::TimedOut),
             _ => None,
@@ -80,10 +83,8 @@ impl Signals {
 
     /// The same after a look at the clock.
     pub(crate) fn look(&self) -> Option<Stop> {
-        if self.stopped().is_none()
-            && self.made.elapsed().as_micros() >= self.until.load(Ordering::SeqCst).into()
-        {
-            self.stop.store(TIMED_OUT, Ordering::SeqCst);
+        if self.stopped().is_none() && micros(self.made.elapsed()) >= self.until.load(Ordering::Relaxed) {
+            self.stop.store(TIMED_OUT, Ordering::Relaxed);
         }
         self.stopped()
     }

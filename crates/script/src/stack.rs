@@ -19,11 +19,11 @@ use std::slice;
 use std::sync::Arc;
 
 use mlua::ffi::{
-    LUA_MULTRET, LUA_OK, LUA_TNUMBER, LUA_TSTRING, lua_CFunction, lua_State, lua_createtable, lua_gettop,
-    lua_insert, lua_next, lua_pcall, lua_pushboolean, lua_pushcclosure, lua_pushlightuserdata,
+    LUA_MULTRET, LUA_OK, LUA_TNUMBER, LUA_TSTRING, lua_CFunction, lua_State, lua_createtable, lua_error,
+    lua_gettop, lua_insert, lua_pcall, lua_pushboolean, lua_pushcclosure, lua_pushlightuserdata,
     lua_pushlstring_, lua_pushnil, lua_pushnumber, lua_pushvalue, lua_rawset, lua_rawseti_, lua_replace,
-    lua_setfenv, lua_setfield, lua_setmetatable, lua_settop, lua_tolstring, lua_tonumber, lua_touserdata,
-    lua_type, lua_upvalueindex, luaL_checkany, luaL_checkstack,
+    lua_setfenv, lua_setfield, lua_settop, lua_tolstring, lua_tonumber, lua_touserdata, lua_type,
+    lua_upvalueindex, luaL_checkany, luaL_checkstack,
 };
 use mlua::{Function, IntoLuaMulti, Lua, Table};
 
@@ -33,10 +33,13 @@ use crate::value::MOST_BYTES;
 use crate::words::Words;
 use crate::{Value, number_text};
 
-/// Where [`run`] has what the prelude has made: the metatable of environments, the library `redis`, what describes errors.
-const ENVIRONMENTS: c_int = lua_upvalueindex(2);
-const REDIS: c_int = lua_upvalueindex(3);
+/// Where [`run`] has what the prelude has made: the read-only environment, the globals behind it, what describes errors.
+const ENVIRONMENT: c_int = lua_upvalueindex(2);
+const GLOBALS: c_int = lua_upvalueindex(3);
 const DESCRIBE: c_int = lua_upvalueindex(4);
+/// Names that each run needs, as strings of Lua.
+const KEYS_NAME: c_int = lua_upvalueindex(5);
+const ARGV_NAME: c_int = lua_upvalueindex(6);
 
 /// What the functions work on.
 pub(crate) struct Context {
@@ -50,20 +53,19 @@ impl Context {
     }
 }
 
-/// The function by which scripts call commands: it gives whether one has succeeded, and its reply. The context has to live as long
-/// as the interpreter, as the function knows its address.
-pub(crate) fn call_function(lua: &Lua, context: &Context) -> mlua::Result<Function> {
-    closure(lua, context, (), call)
+/// `redis.call` and `redis.pcall`. The context has to live as long as the interpreter, as the functions know its address.
+pub(crate) fn call_functions(lua: &Lua, context: &Context) -> mlua::Result<(Function, Function)> {
+    Ok((closure(lua, context, (), call::<true>)?, closure(lua, context, (), call::<false>)?))
 }
 
 /// The function that runs a script, its argument. It gives whether the script has succeeded, and its answer or what it has raised.
-/// `prelude`: the metatable of environments, the library `redis`, and what describes errors. For the context see [`call_function`].
+/// `prelude`: the read-only environment, the globals behind it, and what describes errors. For the context see [`call_functions`].
 pub(crate) fn run_function(
     lua: &Lua,
     context: &Context,
-    prelude: (Table, Table, Function),
+    (environment, globals, describe): (Table, Table, Function),
 ) -> mlua::Result<Function> {
-    closure(lua, context, prelude, run)
+    closure(lua, context, (environment, globals, describe, "KEYS", "ARGV"), run)
 }
 
 /// Replaces `pcall` and `xpcall`. Lua's own put their first result on the stack last, where twenty others leave no room for it: a build with
@@ -128,7 +130,7 @@ fn closure(
 }
 
 /// # Safety
-/// `state` runs one of the two functions.
+/// `state` runs one of these functions.
 unsafe fn context<'c>(state: *mut lua_State) -> &'c Context {
     // SAFETY: it is the address that `closure` has put there, of a context that outlives the interpreter.
     unsafe { &*lua_touserdata(state, lua_upvalueindex(1)).cast() }
@@ -142,28 +144,18 @@ unsafe fn running<'r>(context: &Context) -> &'r Running {
     unsafe { &*context.running.data_ptr() }
 }
 
-/// Runs a script in an environment of its own.
+/// Runs a script with its keys and arguments.
 unsafe extern "C-unwind" fn run(state: *mut lua_State) -> c_int {
     // SAFETY: nothing in here has to be dropped, no command runs before the script does, and the stack has room for twenty values.
     unsafe {
         let running = running(context(state));
-        let (script, environment) = (1, 2);
-        lua_createtable(state, 0, 4);
-        push_words(state, &running.given, 0..running.keys);
-        name(state, c"KEYS");
-        push_words(state, &running.given, running.keys..running.given.len());
-        name(state, c"ARGV");
-        // Nearly all scripts ask for `redis`. If one has put something into it, the next ones get another, by the metatable.
-        lua_pushnil(state);
-        if lua_next(state, REDIS) == 0 {
-            lua_pushvalue(state, REDIS);
-            name(state, c"redis");
+        let script = 1;
+        for (name, places) in [(KEYS_NAME, 0..running.keys), (ARGV_NAME, running.keys..running.given.len())] {
+            lua_pushvalue(state, name);
+            push_words(state, &running.given, places);
+            lua_rawset(state, GLOBALS);
         }
-        lua_settop(state, environment);
-        lua_pushvalue(state, environment);
-        lua_setfield(state, ENVIRONMENTS, c"current".as_ptr());
-        lua_pushvalue(state, ENVIRONMENTS);
-        lua_setmetatable(state, environment);
+        lua_pushvalue(state, ENVIRONMENT);
         lua_setfenv(state, script);
         lua_pushvalue(state, DESCRIBE);
         lua_insert(state, script);
@@ -174,18 +166,20 @@ unsafe extern "C-unwind" fn run(state: *mut lua_State) -> c_int {
     2
 }
 
-/// Calls the command that its arguments are. Gives whether it has succeeded, and the reply.
-unsafe extern "C-unwind" fn call(state: *mut lua_State) -> c_int {
+/// Calls the command that its arguments are. Gives the reply, or raises it if that is an error and `RAISES`.
+unsafe extern "C-unwind" fn call<const RAISES: bool>(state: *mut lua_State) -> c_int {
     // SAFETY: what has to be dropped is gone when `perform` returns, and no command runs from then on.
     unsafe {
         let context = context(state);
         perform(state, context);
         let running = running(context);
         let reply = running.reply.as_ref().unwrap_or(&Value::Nil);
-        lua_pushboolean(state, c_int::from(!matches!(reply, Value::Error(_))));
         push(state, reply, running.version);
+        if RAISES && matches!(reply, Value::Error(_)) {
+            lua_error(state);
+        }
     }
-    2
+    1
 }
 
 /// Runs the command on the stack and leaves its reply in [`Running`].
@@ -235,15 +229,17 @@ fn word_of(number: f64) -> String {
 }
 
 fn answer(running: &mut Running, signals: &Signals) -> Value {
-    if signals.look().is_some() {
+    // Up to the first call, the interpreter's hook has looked at the clock.
+    let stop =
+        if std::mem::replace(&mut running.has_called, true) { signals.look() } else { signals.stopped() };
+    if stop.is_some() {
         return refused(STOPPED);
     }
     if running.words.is_empty() {
         return refused("Please specify at least one argument for this redis lib call");
     }
-    let Running { calls: Some(calls), words, version, .. } = running else {
-        return refused("no script runs");
-    };
+    let Running { calls, words, version, .. } = running;
+    let Some(calls) = calls.get() else { return refused("no script runs") };
     catch_unwind(AssertUnwindSafe(|| calls.call(words, *version))).unwrap_or_else(|panic| {
         // It must not run through the functions of Lua, so it goes on behind them.
         running.panic = Some(panic);

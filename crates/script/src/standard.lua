@@ -81,7 +81,14 @@ function coroutine.wrap(body)
     return poll(wrap(body))
 end
 
+-- What stands for the read-only tables of `prelude.lua`. Of Lua's functions only this one and `rawset` add to a table without asking its metatable.
+local behind = {}
+native.behind = behind
+
 function table.insert(list, ...)
+    if behind[list] then
+        error('Attempt to modify a readonly table', 2)
+    end
     if select('#', ...) ~= 2 then
         return insert(list, ...)
     end

@@ -38,6 +38,12 @@ impl Words {
         (0..self.len()).map(|place| self.get(place))
     }
 
+    /// All words one behind the other, and where each ends.
+    #[must_use]
+    pub fn parts(&self) -> (&[u8], &[usize]) {
+        (&self.bytes, &self.ends)
+    }
+
     /// The bytes of all words together.
     pub(crate) fn size(&self) -> usize {
         self.bytes.len()

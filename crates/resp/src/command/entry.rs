@@ -161,7 +161,7 @@ pub(crate) enum Run {
     /// Runs a script; inside `MULTI` with the other commands.
     Script(fn(&mut Session, Args<'_>) -> Execution),
     /// Reads keys that depend on what it has read, in steps that become one commit.
-    Stepwise(fn(&mut Workspace, Args<'_>) -> crate::Answer),
+    Stepwise(fn(&mut Workspace<'_>, Args<'_>) -> crate::Answer),
     /// Changes what tables there are, or waits; refused inside `MULTI`, but for `WAIT`.
     Schema(fn(&Context<'_>, Args<'_>) -> Result<SchemaFuture, crate::Answer>),
 }

@@ -93,7 +93,11 @@ fn limited<T>(elements: Vec<T>, limit: Option<(i64, i64)>) -> Vec<T> {
 }
 
 /// The value that an element leads to: `prefix*suffix` is a key, with `->field` behind it a field of a hash.
-fn looked_up(workspace: &mut Workspace, pattern: &[u8], element: &[u8]) -> Result<Option<Vec<u8>>, Answer> {
+fn looked_up(
+    workspace: &mut Workspace<'_>,
+    pattern: &[u8],
+    element: &[u8],
+) -> Result<Option<Vec<u8>>, Answer> {
     if pattern == b"#" {
         return Ok(Some(element.to_vec()));
     }
@@ -146,11 +150,11 @@ fn elements_of(row: Option<&Row>) -> Result<(Vec<Vec<u8>>, bool), Answer> {
 }
 
 /// `SORT key [BY pattern] [LIMIT start count] [GET pattern ...] [ASC|DESC] [ALPHA] [STORE destination]`, `SORT_RO` without `STORE`
-pub(super) fn sort(workspace: &mut Workspace, args: Args<'_>) -> Answer {
+pub(super) fn sort(workspace: &mut Workspace<'_>, args: Args<'_>) -> Answer {
     sorted(workspace, args).unwrap_or_else(|refusal| refusal)
 }
 
-fn sorted(workspace: &mut Workspace, args: Args<'_>) -> Result<Answer, Answer> {
+fn sorted(workspace: &mut Workspace<'_>, args: Args<'_>) -> Result<Answer, Answer> {
     let mut options = Options::of(args)?;
     let row = workspace.read(arg(args, 1))?;
     let (elements, has_order) = elements_of(row.as_ref())?;

@@ -5,6 +5,8 @@
 
 use std::{fmt, ops::Index, slice};
 
+use smallvec::SmallVec;
+
 /// Where an argument stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Span {
@@ -28,6 +30,14 @@ pub struct Args<'a> {
 }
 
 impl<'a> Args<'a> {
+    /// Lends the arguments that stand one behind the other in `source` and end at these places.
+    pub(crate) fn between<T>(source: &[u8], ends: &[usize], run: impl FnOnce(Args<'_>) -> T) -> T {
+        let mut start = 0;
+        let span = |end: &usize| Span { len: end - start, offset: std::mem::replace(&mut start, *end) };
+        let spans: SmallVec<[Span; 8]> = ends.iter().map(span).collect();
+        run(Args { source, spans: &spans })
+    }
+
     /// How many arguments there are, the name included.
     #[inline]
     #[must_use]

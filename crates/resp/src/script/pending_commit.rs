@@ -7,6 +7,7 @@ use mnemon_store::{
     Applied, Check, CommitResult, Expiry, Kind, Op, OpError, Outcome, Overlay, Row, TableId, TableOp, When,
 };
 use mnemon_table::{Catalog, Table, TableError};
+use smallvec::SmallVec;
 
 use super::workspace::NOT_ALLOWED;
 use crate::answer::Answer;
@@ -24,7 +25,7 @@ pub(super) struct PendingCommit {
     overlay: Overlay,
     ops: Vec<TableOp<'static>>,
     /// When each database was last swapped, before its rows were read.
-    swapped: Vec<(TableId, u64)>,
+    swapped: SmallVec<[(TableId, u64); 1]>,
     now_ms: u64,
     /// Whether rows may come from a copy that has not caught up.
     may_be_stale: bool,
@@ -35,7 +36,7 @@ impl PendingCommit {
         Self {
             overlay: Overlay::default(),
             ops: Vec::new(),
-            swapped: Vec::new(),
+            swapped: SmallVec::new(),
             now_ms,
             may_be_stale: false,
         }

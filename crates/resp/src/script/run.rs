@@ -1,5 +1,6 @@
 //! Running a script as often as it takes until its commit goes through.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -7,9 +8,10 @@ use std::time::Duration;
 use mnemon_script::{ScriptError, Stop, Value};
 use mnemon_store::{Applied, CommitResult};
 use mnemon_table::TableError;
+use smallvec::SmallVec;
 
 use super::workspace::{Messages, Workspace};
-use super::{Known, Scripts, reply};
+use super::{Scripts, reply};
 use crate::answer::Answer;
 use crate::command::script::ScriptCall;
 use crate::error_reply;
@@ -32,13 +34,13 @@ const ATTEMPTS: usize = 1_000;
 pub(crate) enum Work {
     Script(ScriptCall),
     /// A command of this server.
-    Steps(fn(&mut Workspace, Args<'_>) -> Answer),
+    Steps(fn(&mut Workspace<'_>, Args<'_>) -> Answer),
 }
 
 /// A call of such.
-pub(crate) struct Run {
-    pub(crate) host: Arc<Host>,
-    pub(crate) base: Base,
+pub(crate) struct Run<'s> {
+    pub(crate) host: Cow<'s, Arc<Host>>,
+    pub(crate) base: Base<'s>,
     pub(crate) work: Work,
 }
 
@@ -70,43 +72,47 @@ pub(crate) fn refused(error: ScriptError) -> Answer {
     }
 }
 
-/// Runs a script on a workspace, which comes back unless the script was stopped.
+/// Runs the script that a request calls on a workspace.
 pub(crate) fn run_in(
     scripts: &Scripts,
-    known: &Known,
-    words: (&[&[u8]], &[&[u8]]),
+    ScriptCall { known, keys, may_write }: &ScriptCall,
+    request: Args<'_>,
     within: Duration,
-    workspace: Workspace,
-) -> (Result<Value, ScriptError>, Option<Workspace>) {
-    let mut interpreter = match scripts.interpreter() {
-        Ok(interpreter) => interpreter,
-        Err(error) => return (Err(error), None),
-    };
-    let signals = (within > SHORT).then(|| interpreter.signals());
+    workspace: &mut Workspace<'_>,
+) -> Result<Value, ScriptError> {
+    (workspace.is_script, workspace.may_write) = (true, *may_write && known.script.writes());
+    let words: SmallVec<[&[u8]; 8]> = request.skip(3).iter().collect();
+    let words = words.split_at((*keys).min(words.len()));
+    let mut interpreter = scripts.interpreter()?;
+    let signals = (within > SHORT).then(|| interpreter.signals().clone());
     if let Some(signals) = &signals {
         scripts.running.lock().push(signals.clone());
     }
-    let (answer, workspace) = interpreter.run_within(&known.script, words, within, workspace);
+    let answer = interpreter.run_within(&known.script, words, within, workspace);
     // Commands that take long themselves count as well.
-    known.is_long.store(interpreter.signals().took() > SHORT, Ordering::Relaxed);
+    let is_long = interpreter.signals().took() > SHORT;
+    if known.is_long.load(Ordering::Relaxed) != is_long {
+        known.is_long.store(is_long, Ordering::Relaxed);
+    }
     if let Some(signals) = signals {
         scripts.running.lock().retain(|running| !Arc::ptr_eq(running, &signals));
     }
     if !matches!(answer, Err(ScriptError::Memory | ScriptError::Interpreter(_))) {
         scripts.give_back(interpreter);
     }
-    (answer, workspace)
+    answer
 }
 
 /// What to answer when a commit has ended, of which the messages are then published; `None`: others were in its way.
 async fn settled(
+    host: &Host,
     submitted: CommitResult<Result<Applied, TableError>>,
     answer: Answer,
     messages: Messages,
 ) -> Option<Answer> {
     match submitted.await {
         Ok(_) => {
-            messages.publish();
+            messages.publish(host);
             Some(answer)
         }
         Err(TableError::Conflict) => None,
@@ -114,11 +120,11 @@ async fn settled(
     }
 }
 
-impl Run {
+impl Run<'_> {
     /// Runs it once. `lost`: how often others were in its way before.
-    fn attempt(&self, request: Args<'_>, within: Duration, lost: usize) -> Attempt {
-        let mut workspace = Workspace::new(&self.host, &self.base);
-        let ScriptCall { known, keys, may_write } = match &self.work {
+    fn attempt(&self, request: Args<'_>, within: Duration, lost: usize, now_ms: u64) -> Attempt {
+        let mut workspace = Workspace::new(&self.host, &self.base, now_ms);
+        let call = match &self.work {
             Work::Script(call) => call,
             Work::Steps(steps) => {
                 workspace.is_hurried = within <= SHORT;
@@ -134,19 +140,13 @@ impl Run {
                 return Attempt::Submitted(submitted, answer, workspace.take_messages());
             }
         };
-        workspace.is_script = true;
-        workspace.may_write = *may_write && known.script.writes();
-        let words: Vec<&[u8]> = request.skip(3).iter().collect();
-        let words = words.split_at((*keys).min(words.len()));
-        let (answer, workspace) = run_in(&self.host.scripts, known, words, within, workspace);
-        let answer = match answer {
+        let answer = match run_in(&self.host.scripts, call, request, within, &mut workspace) {
             Ok(value) => reply::answer_of(value),
             // As in Redis, what was done before the error stays.
             Err(ScriptError::Raised(text)) => Answer::RawError(text),
             Err(ScriptError::Stopped(Stop::TimedOut)) if within <= SHORT => return Attempt::TooLong,
             Err(error) => return Attempt::Answered(refused(error)),
         };
-        let Some(mut workspace) = workspace else { return Attempt::Answered(answer) };
         let submitted = workspace.submit(Vec::new());
         Attempt::Submitted(submitted, answer, workspace.take_messages())
     }
@@ -156,7 +156,7 @@ impl Run {
     }
 
     /// Runs the script here if it is quick, else aside.
-    pub(crate) fn start(self, request: Args<'_>) -> Result<Answer, Answering> {
+    pub(crate) fn start(self, request: Args<'_>, now_ms: u64) -> Result<Answer, Answering> {
         let scripts = &self.host.scripts;
         let mut first = None;
         if !self.is_long() {
@@ -164,10 +164,10 @@ impl Run {
                 if scripts.waiting.load(Ordering::SeqCst) > 0 {
                     break;
                 }
-                match self.attempt(request, SHORT, lost) {
+                match self.attempt(request, SHORT, lost, now_ms) {
                     Attempt::Answered(answer) => return Ok(answer),
                     Attempt::Submitted(CommitResult::Ready(Ok(_)), answer, messages) => {
-                        messages.publish();
+                        messages.publish(&self.host);
                         return Ok(answer);
                     }
                     Attempt::Submitted(CommitResult::Ready(Err(TableError::Conflict)), ..) => {}
@@ -182,13 +182,17 @@ impl Run {
                 }
             }
         }
-        Err(Box::pin(self.finish(request.to_buf(), first)))
+        let run =
+            Run { host: Cow::Owned(self.host.into_owned()), base: self.base.into_owned(), work: self.work };
+        Err(Box::pin(run.finish(request.to_buf(), first)))
     }
+}
 
+impl Run<'static> {
     /// Runs the script on threads of its own until it is done. `first`: an attempt that is under way.
     async fn finish(self, request: ArgsBuf, first: Option<Attempt>) -> Answer {
         if let Some(Attempt::Submitted(submitted, answer, messages)) = first
-            && let Some(answer) = settled(submitted, answer, messages).await
+            && let Some(answer) = settled(&self.host, submitted, answer, messages).await
         {
             return answer;
         }
@@ -196,12 +200,11 @@ impl Run {
         let mut turn = None;
         for lost in 0..ATTEMPTS {
             let (own, request) = (run.clone(), request.clone());
-            let attempt =
-                tokio::task::spawn_blocking(move || own.attempt(request.as_args(), LONGEST, lost)).await;
-            match attempt {
+            let attempt = move || own.attempt(request.as_args(), LONGEST, lost, own.base.database.now_ms());
+            match tokio::task::spawn_blocking(attempt).await {
                 Ok(Attempt::Answered(answer)) => return answer,
                 Ok(Attempt::Submitted(submitted, answer, messages)) => {
-                    if let Some(answer) = settled(submitted, answer, messages).await {
+                    if let Some(answer) = settled(&run.host, submitted, answer, messages).await {
                         return answer;
                     }
                 }

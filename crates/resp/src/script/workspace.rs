@@ -3,6 +3,7 @@
 //! Each runs at once, on an overlay. The commit goes through if the rows are still as they were read;
 //! else all of it is done again on the present ones.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use mnemon_store::{Applied, Check, CommitResult, Op, Row};
@@ -17,7 +18,7 @@ use crate::command::entry::fits;
 use crate::command::{Command, Family, Run, find, flag};
 use crate::error_reply;
 use crate::host::Host;
-use crate::protocol::{Args, ArgsBuf, Version};
+use crate::protocol::{Args, Version};
 use crate::session::{Base, Session, context, wait_of};
 
 pub(super) const NOT_ALLOWED: Answer = Answer::error("ERR This Redis command is not allowed from script");
@@ -29,15 +30,13 @@ const TOO_LARGE: Answer =
 const MOST_BYTES: usize = 1 << 30;
 
 /// Runs commands on behalf of a client and collects what they do.
-pub(crate) struct Workspace {
-    host: Arc<Host>,
-    base: Base,
-    database: Arc<Table>,
+pub(crate) struct Workspace<'h> {
+    host: &'h Arc<Host>,
+    base: &'h Base<'h>,
+    database: Cow<'h, Arc<Table>>,
     /// For commands that need one, and for the rights of users who have not all.
     session: Option<Box<Session>>,
     commit: PendingCommit,
-    /// The buffer for each call of a script.
-    args: ArgsBuf,
     /// To be published once the commit stands.
     messages: Vec<(Kind, Vec<u8>, Vec<u8>)>,
     /// Of all commands that write.
@@ -51,16 +50,14 @@ pub(crate) struct Workspace {
     pub(crate) wants_time: bool,
 }
 
-impl Workspace {
-    pub(crate) fn new(host: &Arc<Host>, base: &Base) -> Self {
-        let database = base.database.clone();
+impl<'h> Workspace<'h> {
+    pub(crate) fn new(host: &'h Arc<Host>, base: &'h Base<'h>, now_ms: u64) -> Self {
         Self {
-            commit: PendingCommit::new(database.now_ms()),
-            host: host.clone(),
-            base: base.clone(),
-            database,
+            commit: PendingCommit::new(now_ms),
+            host,
+            base,
+            database: Cow::Borrowed(&base.database),
             session: None,
-            args: ArgsBuf::default(),
             messages: Vec::new(),
             bytes: 0,
             is_script: false,
@@ -71,7 +68,7 @@ impl Workspace {
     }
 
     fn session(&mut self) -> &mut Session {
-        let (host, base) = (&self.host, &self.base);
+        let (host, base) = (self.host, self.base);
         self.session.get_or_insert_with(|| Box::new(Session::on_behalf(host, base)))
     }
 
@@ -89,7 +86,7 @@ impl Workspace {
     }
 
     fn follow_selection(&mut self) {
-        self.database = self.session().database().clone();
+        self.database = Cow::Owned(self.session().database().clone());
         if !self.database.answers_at_once() && self.database.id() != self.base.database.id() {
             self.commit.validate_every_read();
         }
@@ -133,7 +130,7 @@ impl Workspace {
         }
         match command.run {
             Run::Data(plan) => {
-                let plan = plan(&context(&self.host, &self.database), args);
+                let plan = plan(&context(self.host, &self.database), args);
                 self.executor().run_plan(plan, args)
             }
             Run::Session(run) if matches!(command.name, "ping" | "echo" | "select" | "info" | "command") => {
@@ -149,7 +146,7 @@ impl Workspace {
                 Answer::Int(i64::try_from(self.host.broker.listeners(kind, arg(args, 1))).unwrap_or(i64::MAX))
             }
             Run::Host(run) if !self.is_script || matches!(command.name, "time" | "lolwut" | "pubsub") => {
-                run(&self.host, args)
+                run(self.host, args)
             }
             Run::Stepwise(run) => run(self, args),
             _ => NOT_ALLOWED,
@@ -208,32 +205,26 @@ impl Workspace {
 
     /// What was to be published, for when the commit stands.
     pub(crate) fn take_messages(&mut self) -> Messages {
-        Messages { host: self.host.clone(), messages: std::mem::take(&mut self.messages) }
+        Messages(std::mem::take(&mut self.messages))
     }
 }
 
 /// Messages that wait for a commit.
-pub(crate) struct Messages {
-    host: Arc<Host>,
-    messages: Vec<(Kind, Vec<u8>, Vec<u8>)>,
-}
+pub(crate) struct Messages(Vec<(Kind, Vec<u8>, Vec<u8>)>);
 
 impl Messages {
-    pub(crate) fn publish(self) {
-        for (kind, channel, text) in self.messages {
-            self.host.publish(kind, &channel, &text);
+    pub(crate) fn publish(self, host: &Host) {
+        for (kind, channel, text) in self.0 {
+            host.publish(kind, &channel, &text);
         }
     }
 }
 
-impl mnemon_script::Calls for Workspace {
+impl mnemon_script::Calls for Workspace<'_> {
     fn call(&mut self, words: &mnemon_script::Words, version: u8) -> mnemon_script::Value {
-        let mut args = std::mem::take(&mut self.args);
-        args.assign(words.iter());
         let version = if version == 3 { Version::Resp3 } else { Version::Resp2 };
-        let answer = self.run(args.as_args());
-        self.args = args;
-        reply::value_of(answer, version)
+        let (bytes, ends) = words.parts();
+        reply::value_of(Args::between(bytes, ends, |args| self.run(args)), version)
     }
 
     fn log(&mut self, level: u8, text: &str) {

@@ -1,5 +1,6 @@
 //! Scripts of a client, alone and in transactions.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -23,23 +24,30 @@ use crate::script::workspace::{Messages, Workspace};
 use crate::users::User;
 
 /// On whose behalf, and where, commands run that are not sent one by one.
-#[derive(Clone)]
-pub(crate) struct Base {
-    pub(crate) user: Arc<User>,
+pub(crate) struct Base<'s> {
+    pub(crate) user: Cow<'s, Arc<User>>,
     pub(crate) number: usize,
-    pub(crate) database: Arc<Table>,
+    pub(crate) database: Cow<'s, Arc<Table>>,
     pub(crate) partition: Option<Arc<str>>,
     /// The partition whose keys alone can be used.
     pub(crate) reach: Option<String>,
     pub(crate) version: Version,
 }
 
+impl Base<'_> {
+    pub(crate) fn into_owned(self) -> Base<'static> {
+        let Self { user, number, database, partition, reach, version } = self;
+        let (user, database) = (Cow::Owned(user.into_owned()), Cow::Owned(database.into_owned()));
+        Base { user, number, database, partition, reach, version }
+    }
+}
+
 impl Session {
-    fn base(&self) -> Base {
+    fn base(&self) -> Base<'_> {
         Base {
-            user: self.user.clone(),
+            user: Cow::Borrowed(&self.user),
             number: self.number,
-            database: self.database.clone(),
+            database: Cow::Borrowed(&self.database),
             partition: self.partition.clone(),
             reach: self
                 .host
@@ -52,10 +60,10 @@ impl Session {
     }
 
     /// A session that does what another one may.
-    pub(crate) fn on_behalf(host: &Arc<Host>, base: &Base) -> Self {
+    pub(crate) fn on_behalf(host: &Arc<Host>, base: &Base<'_>) -> Self {
         let mut session = Self::forwarded(host, base.number, base.version);
-        session.user = base.user.clone();
-        session.database = base.database.clone();
+        session.user = Arc::clone(&base.user);
+        session.database = Arc::clone(&base.database);
         session.partition = base.partition.clone();
         session
     }
@@ -108,15 +116,15 @@ impl Session {
 
     /// Runs what reads and writes in steps.
     pub(crate) fn run_steps(&mut self, work: Work, args: Args<'_>) -> Execution {
-        let database = self.database.clone();
-        if !database.answers_at_once()
-            && let Some(behind) = self.catch_up(&database)
+        if !self.database.answers_at_once()
+            && let Some(behind) = self.catch_up(&self.database.clone())
         {
             return behind;
         }
         self.touched = true;
-        let run = Run { host: self.host.clone(), base: self.base(), work };
-        match run.start(args) {
+        let now_ms = self.cached_clock.now_ms(&self.database);
+        let run = Run { host: Cow::Borrowed(&self.host), base: self.base(), work };
+        match run.start(args, now_ms) {
             Ok(answer) => Execution::Done(answer),
             Err(answering) => Execution::Later(answering),
         }
@@ -128,7 +136,7 @@ impl Session {
             let text = "ERR scripts and commands on tables cannot be in one transaction; nothing was done";
             return Execution::Done(Answer::error(text));
         }
-        let base = self.base();
+        let base = self.base().into_owned();
         let is_refused = self.expect_refusal(&queue);
         if !watches.is_empty() {
             let held = self.host.catalog.submit(watches.checks().collect(), Vec::new()).applied().ready();
@@ -173,7 +181,7 @@ enum Step {
 /// A transaction with scripts.
 struct Scripted {
     host: Arc<Host>,
-    base: Base,
+    base: Base<'static>,
     queue: Box<Queue>,
     /// One for each command.
     steps: Vec<Step>,
@@ -194,7 +202,7 @@ impl Scripted {
             let (submitted, mut answers, messages) = attempt.map_err(given_up)??;
             match submitted.await {
                 Ok(_) => {
-                    messages.publish();
+                    messages.publish(&self.host);
                     for ((answer, step), (_, args)) in
                         answers.iter_mut().zip(&self.steps).zip(&self.queue.commands)
                     {
@@ -214,7 +222,7 @@ impl Scripted {
 
     /// Runs all commands once.
     fn attempt(&self) -> Result<(Submitted, Vec<Answer>, Messages), Answer> {
-        let mut workspace = Workspace::new(&self.host, &self.base);
+        let mut workspace = Workspace::new(&self.host, &self.base, self.base.database.now_ms());
         let mut answers = Vec::with_capacity(self.queue.commands.len());
         for ((command, args), step) in self.queue.commands.iter().zip(&self.steps) {
             let args = args.as_args();
@@ -227,9 +235,7 @@ impl Scripted {
                     own.clone()
                 }
                 Step::InWorkspace if matches!(command.run, command::Run::Script(_)) => {
-                    let (answer, left) = self.run_script(args, workspace)?;
-                    workspace = left;
-                    answer
+                    self.run_script(args, &mut workspace)?
                 }
                 Step::InWorkspace => workspace.run(args),
             });
@@ -239,26 +245,18 @@ impl Scripted {
     }
 
     /// Runs a script among the other commands.
-    fn run_script(&self, args: Args<'_>, mut workspace: Workspace) -> Result<(Answer, Workspace), Answer> {
-        let ScriptCall { known, keys, may_write } = match call_of(&self.host, args) {
+    fn run_script(&self, args: Args<'_>, workspace: &mut Workspace<'_>) -> Result<Answer, Answer> {
+        let call = match call_of(&self.host, args) {
             Ok(call) => call,
-            Err(refusal) => return Ok((refusal, workspace)),
+            Err(refusal) => return Ok(refusal),
         };
-        let words: Vec<&[u8]> = args.skip(3).iter().collect();
-        let words = words.split_at(keys.min(words.len()));
-        (workspace.is_script, workspace.may_write) = (true, may_write && known.script.writes());
         let selected = workspace.selected();
-        let (answer, left) = run_in(&self.host.scripts, &known, words, LONGEST, workspace);
+        let answer = run_in(&self.host.scripts, &call, args, LONGEST, workspace);
         let is_whole = matches!(answer, Ok(_) | Err(ScriptError::Raised(_)));
         let answer = answer.map_or_else(refused, reply::answer_of);
-        match left {
-            Some(mut left) if is_whole => {
-                (left.is_script, left.may_write) = (false, true);
-                left.return_to(selected);
-                Ok((answer, left))
-            }
-            // What a script that was stopped has done would be half of it.
-            _ => Err(answer),
-        }
+        (workspace.is_script, workspace.may_write) = (false, true);
+        workspace.return_to(selected);
+        // What a script that was stopped has done would be half of it.
+        if is_whole { Ok(answer) } else { Err(answer) }
     }
 }

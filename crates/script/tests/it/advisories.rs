@@ -63,7 +63,7 @@ fn cve_2025_46819_the_lexer_sees_no_long_string_delimiter_that_overflows() {
     for call in ["loadstring(ARGV[1])", "load(function() return table.remove(ARGV) end)"] {
         let script = Script::new(format!("return select(2, {call})").as_bytes()).unwrap();
         assert_eq!(
-            interpreter.run(&script, &[], &[&long], Server::default()).0,
+            interpreter.run(&script, &[], &[&long], &mut Server::default()),
             Ok(Value::Bulk(refusal.into()))
         );
     }

@@ -29,7 +29,7 @@ fn assert_survives(calls: &[&str], arguments: &[&[u8]]) {
             format!("local a, b = unpack(ARGV) local ok, e = pcall({call}) return ok or type(e) == 'string'");
         let script = Script::new(text.as_bytes()).unwrap();
         assert_eq!(
-            interpreter.run(&script, &[], arguments, Server::default()).0,
+            interpreter.run(&script, &[], arguments, &mut Server::default()),
             Ok(Value::Int(1)),
             "{call}"
         );
@@ -58,7 +58,7 @@ proptest! {
     fn any_bytes_come_back_from_each_library(data in bytes()) {
         let script = Script::new(b"local a = ARGV[1] return {cjson.decode(cjson.encode(a)),
             cmsgpack.unpack(cmsgpack.pack(a)), (struct.unpack('Bc0', struct.pack('Bc0', #a, a)))}").unwrap();
-        let answer = interpreter().run(&script, &[], &[&data], Server::default()).0;
+        let answer = interpreter().run(&script, &[], &[&data], &mut Server::default());
         prop_assert_eq!(answer, Ok::<_, ScriptError>(Value::Array(vec![Value::Bulk(data); 3])));
     }
 }

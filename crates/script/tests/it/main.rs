@@ -38,7 +38,7 @@ fn interpreter() -> Interpreter {
 
 fn run_in(interpreter: &mut Interpreter, script: &str) -> Result<Value, ScriptError> {
     let script = Script::new(script.as_bytes()).unwrap();
-    interpreter.run_within(&script, (&[b"k"], &[b"1", b"2"]), Duration::from_secs(10), Server::default()).0
+    interpreter.run_within(&script, (&[b"k"], &[b"1", b"2"]), Duration::from_secs(10), &mut Server::default())
 }
 
 fn run(script: &str) -> Result<Value, ScriptError> {
@@ -75,7 +75,7 @@ fn assert_same_as_lua(interpreter: &mut Interpreter, chunk: &str, arguments: &[&
     lua.globals().set("ARGV", strings).unwrap();
     let expected: mlua::LuaString = lua.load(&chunk).set_name("=lua").call(()).unwrap();
     let answer =
-        interpreter.run(&Script::new(chunk.as_bytes()).unwrap(), &[], arguments, Server::default()).0;
+        interpreter.run(&Script::new(chunk.as_bytes()).unwrap(), &[], arguments, &mut Server::default());
     let Ok(Value::Bulk(found)) = answer else { panic!("{chunk}: {answer:?}") };
     let shown = |bytes: &[u8]| bytes.escape_ascii().to_string();
     assert_eq!(shown(&found), shown(&expected.as_bytes()), "{}", chunk.lines().last().unwrap());
@@ -101,7 +101,7 @@ fn one_string_many_times_does_not_make_an_unbounded_answer_or_command() {
     let many = "local s, t = ('x'):rep(2^20), {} for i = 1, 600 do t[i] = s end";
     for end in ["return t", "redis.call(unpack(t))"] {
         let script = Script::new(format!("{many} {end}").as_bytes()).unwrap();
-        let error = interpreter().run(&script, &[], &[], Server::default()).0.err().unwrap();
+        let error = interpreter().run(&script, &[], &[], &mut Server::default()).err().unwrap();
         assert!(error.to_string().contains("too many bytes"), "{end}: {error}");
     }
 }
@@ -149,7 +149,7 @@ fn keys_and_arguments_are_told_apart() {
         let bulk = |word: Option<&&[u8]>| Value::Bulk(word.copied().unwrap_or_default().to_vec());
         let count = |words: &[&[u8]]| Value::Int(words.len() as i64);
         let expected = vec![count(keys), count(arguments), bulk(keys.last()), bulk(arguments.first())];
-        let answer = interpreter.run(&script, keys, arguments, Server::default()).0;
+        let answer = interpreter.run(&script, keys, arguments, &mut Server::default());
         assert_eq!(answer, Ok(Value::Array(expected)));
     }
 }
@@ -159,6 +159,8 @@ fn errors_say_where_they_are_from() {
     for (script, text) in [
         ("return x", "ERR user_script:1: Script attempted to access nonexistent global variable 'x'"),
         ("x = 1", "ERR user_script:1: Attempt to modify a readonly table"),
+        ("KEYS = {}", "ERR user_script:1: Attempt to modify a readonly table"),
+        ("table.insert(math, 1)", "ERR user_script:1: Attempt to modify a readonly table"),
         ("string.x = 1", "ERR user_script:1: Attempt to modify a readonly table"),
         ("error('boom')", "ERR user_script:1: boom"),
         ("error({err = 'My boom'})", "My boom"),
@@ -206,7 +208,12 @@ fn a_script_leaves_nothing_to_the_next_one() {
         "string.len = nil",
         "_G.left = 1",
         "_G._G._G = 1",
-        "KEYS = nil; ARGV[9] = 1; redis.setresp(3)",
+        "table.insert(_G, 1)",
+        "table.insert(_G, 9, 1)",
+        "table.foreach({_G, math}, function(_, library) table.insert(library, 1) end)",
+        "cjson = nil",
+        "setmetatable(ARGV, {__index = _G}); table.insert(ARGV, 1)",
+        "ARGV[9] = 1; redis.setresp(3)",
         "cjson.encode_max_depth(1); math.randomseed(1)",
         "loadstring('left = 1')()",
         "coroutine.wrap(function() left = 1 end)()",
@@ -220,7 +227,7 @@ fn a_script_leaves_nothing_to_the_next_one() {
             for _, name in ipairs({'_G', 'string', 'redis', 'table', 'math', 'cjson'}) do
                 local library = _G[name]
                 if rawget(library, 'left') or rawget(library, 1) then found[#found + 1] = name end
-                if name ~= '_G' and (library[1] or library[9]) then found[#found + 1] = name end
+                if rawget(library, 9) or name ~= '_G' and (library[1] or library[9]) then found[#found + 1] = name end
             end
             return {#found, ('abc'):len(), #ARGV, cjson.encode({{{1}}}), redis.call('VERSION')}";
         let bulk = Value::Bulk(b"[[[1]]]".to_vec());
@@ -249,9 +256,8 @@ fn whatever_it_catches_a_script_ends_when_its_time_is_up() {
     ] {
         let of = Script::new(script.as_bytes()).unwrap();
         let within = Duration::from_millis(50);
-        let (answer, server) = interpreter.run_within(&of, (&[], &[]), within, Server::default());
+        let answer = interpreter.run_within(&of, (&[], &[]), within, &mut Server::default());
         assert_eq!(answer, Err(ScriptError::Stopped(Stop::TimedOut)), "{script}");
-        assert!(server.is_some());
         assert_eq!(run_in(&mut interpreter, "return 1"), Ok(Value::Int(1)), "the next one is not concerned");
     }
 }

@@ -96,8 +96,8 @@ fn no_extreme_number_crashes_or_hangs_a_function() {
         for (a, b) in numbers.iter().flat_map(|a| numbers.map(|b| (a, b))) {
             let text = format!("local t, s, a, b = {{1, 2, 3}}, 'abc', {a}, {b} return {call}");
             let script = Script::new(text.as_bytes()).unwrap();
-            let (answer, _) =
-                interpreter.run_within(&script, (&[], &[]), Duration::from_millis(5), Server::default());
+            let answer =
+                interpreter.run_within(&script, (&[], &[]), Duration::from_millis(5), &mut Server::default());
             assert!(!matches!(answer, Err(ScriptError::Invalid(_) | ScriptError::Interpreter(_))), "{text}");
             assert!(interpreter.signals().took() < Duration::from_secs(5), "{text}");
         }

@@ -10,8 +10,8 @@ fn assert_stops(text: &str) {
     let mut interpreter = interpreter();
     for text in [text.to_owned(), format!("while true do pcall(function() {text} end) end")] {
         let script = Script::new(text.as_bytes()).unwrap();
-        let (answer, _) =
-            interpreter.run_within(&script, (&[], &[]), Duration::from_millis(50), Server::default());
+        let answer =
+            interpreter.run_within(&script, (&[], &[]), Duration::from_millis(50), &mut Server::default());
         assert_eq!(answer, Err(ScriptError::Stopped(Stop::TimedOut)), "{text}");
         assert!(interpreter.signals().took() < Duration::from_secs(5), "{text}");
         assert_eq!(run_in(&mut interpreter, "return 1"), Ok(Value::Int(1)));

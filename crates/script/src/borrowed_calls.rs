@@ -1,0 +1,55 @@
+//! Lends the functions of an interpreter, which live as long as it does, a [`Calls`] for one run.
+//!
+//! Why that is sound: the pointer is there only while [`lend`] holds the exclusive reference that it was made of, and it is reached through the
+//! lock of the run alone, by functions that run on the lender's thread.
+#![expect(
+    unsafe_code,
+    reason = "to own what answers its calls, a short script spent a sixth of its time on copies"
+)]
+
+use std::ptr::NonNull;
+
+use crate::Calls;
+use crate::running::Shared;
+
+/// What answers the calls of the script that runs, if one does.
+#[derive(Default)]
+pub(crate) struct BorrowedCalls(Option<NonNull<dyn Calls>>);
+
+// SAFETY: an interpreter moves to another thread only between runs, when there is no pointer.
+unsafe impl Send for BorrowedCalls {}
+
+impl BorrowedCalls {
+    pub(crate) fn get(&mut self) -> Option<&mut dyn Calls> {
+        // SAFETY: see the top of the file. The reference cannot outlive the lock, which `lend` needs before it returns.
+        self.0.map(|mut calls| unsafe { calls.as_mut() } as &mut dyn Calls)
+    }
+}
+
+/// Takes the pointer back, also after a panic.
+struct Loan<'s>(&'s Shared);
+
+impl Drop for Loan<'_> {
+    fn drop(&mut self) {
+        let mut running = self.0.lock();
+        running.calls.0 = None;
+        running.end();
+    }
+}
+
+/// Runs `work` as one run with these keys and arguments, whose commands go to `calls`.
+pub(crate) fn lend<T>(
+    running: &Shared,
+    calls: &mut dyn Calls,
+    (words, random): ((&[&[u8]], &[&[u8]]), u64),
+    work: impl FnOnce() -> T,
+) -> T {
+    // SAFETY: only the lifetime changes, and the loan ends before that does.
+    let calls = unsafe { std::mem::transmute::<NonNull<dyn Calls + '_>, NonNull<dyn Calls>>(calls.into()) };
+    let _loan = Loan(running);
+    let mut locked = running.lock();
+    locked.calls.0 = Some(calls);
+    locked.begin(words, random);
+    drop(locked);
+    work()
+}
