@@ -46,10 +46,7 @@ fn same_outcome(one: &Outcome, other: &Outcome) -> bool {
         (Outcome::Score(one), Outcome::Score(other)) => one == other,
         (Outcome::Id(one), Outcome::Id(other)) => one == other,
         (Outcome::Entries(one), Outcome::Entries(other)) => one == other,
-        (
-            Outcome::Claimed { next, entries, deleted },
-            Outcome::Claimed { next: other_next, entries: other_entries, deleted: other_deleted },
-        ) => (next, entries, deleted) == (other_next, other_entries, other_deleted),
+        (Outcome::Claimed(one), Outcome::Claimed(other)) => one == other,
         _ => false,
     }
 }

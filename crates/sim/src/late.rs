@@ -6,9 +6,10 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::Poll;
+use std::task::{Context, Poll, Waker};
 use std::thread::ThreadId;
 
 use mnemon_store::{
@@ -50,6 +51,14 @@ impl Late {
             rival_thread: Mutex::default(),
             applying: Mutex::default(),
         }))
+    }
+
+    /// A replica whose answers come late from the start, for tests without a catalog.
+    #[must_use]
+    pub fn from_the_start(replica: Arc<dyn Replica>) -> Self {
+        let late = Self::over(replica);
+        late.0.is_late.store(true, Ordering::SeqCst);
+        late
     }
 
     /// A catalog over a store in memory whose answers come late.
@@ -125,6 +134,15 @@ impl Late {
                 group.apply_next();
             }
         }))
+    }
+}
+
+/// The answer of a local replica or of [`Late`], for tests without a runtime.
+pub fn block_on<T: Unpin + 'static>(mut result: CommitResult<T>) -> T {
+    loop {
+        if let Poll::Ready(answer) = Pin::new(&mut result).poll(&mut Context::from_waker(Waker::noop())) {
+            return answer;
+        }
     }
 }
 

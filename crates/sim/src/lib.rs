@@ -24,10 +24,10 @@ mod suites;
 mod triple;
 
 pub use history::History;
-pub use late::Late;
+pub use late::{Late, block_on};
 pub use machine_clock::MachineClock;
 pub use pause::Pause;
 pub use seed::{Random, Seed, cases};
 pub use state::TableState;
-pub use suites::{catalog, run_again_late};
+pub use suites::{catalog, is_late, run_again_late};
 pub use triple::Triple;

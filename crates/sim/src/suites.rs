@@ -11,10 +11,16 @@ use crate::Late;
 /// Set in the second run.
 const LATE: &str = "MNEMON_TEST_LATE";
 
+/// Whether this is the run of [`run_again_late`].
+#[must_use]
+pub fn is_late() -> bool {
+    std::env::var_os(LATE).is_some()
+}
+
 /// An empty catalog: a local one, and under [`run_again_late`] one over [`Late`].
 #[must_use]
 pub fn catalog(clock: Box<dyn Clock>) -> Arc<Catalog> {
-    if std::env::var_os(LATE).is_some() { Late::catalog(clock).0 } else { Arc::new(Catalog::local(clock)) }
+    if is_late() { Late::catalog(clock).0 } else { Arc::new(Catalog::local(clock)) }
 }
 
 /// Runs the tests of these modules of the calling test program again, with late answers from [`catalog`], but for those in `local`.
@@ -22,7 +28,7 @@ pub fn catalog(clock: Box<dyn Clock>) -> Arc<Catalog> {
 /// # Panics
 /// When one fails, or there is none.
 pub fn run_again_late(modules: &[&str], local: &[&str]) {
-    if std::env::var_os(LATE).is_some() {
+    if is_late() {
         return;
     }
     let mut tests = Command::new(std::env::current_exe().expect("the program is there"));

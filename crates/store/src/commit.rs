@@ -149,7 +149,7 @@ pub struct Applied {
     /// One a operation, in order. A refused operation leaves the others standing, as in Redis's `EXEC`.
     pub outcomes: SmallVec<[Result<Outcome, OpError>; 1]>,
     /// When the commit asked for it.
-    pub before: Option<Before>,
+    pub before: Option<Box<Before>>,
 }
 
 #[cfg(test)]

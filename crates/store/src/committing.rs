@@ -114,7 +114,7 @@ impl Store {
             let reads = commit.ops.iter().zip(&locations.ops);
             let outcomes = reads.map(|(op, location)| Ok(held.read(op, *location, commit.time_ms))).collect();
             let clock = self.clock();
-            let before = commit.with_before.then(|| self.before(clock, Vec::new()));
+            let before = commit.with_before.then(|| Box::new(self.before(clock, Vec::new())));
             return Ok((Applied { clock, outcomes, before }, None));
         }
         let subscribed = locations.copies.iter().any(|copy| copy.is_subscribed());
@@ -143,7 +143,7 @@ impl Store {
                 changes.extend(context.changes[known..].iter().map(|change| (place, change.clone())));
             }
         }
-        let before = commit.with_before.then(|| self.before(context.version - 1, changes));
+        let before = commit.with_before.then(|| Box::new(self.before(context.version - 1, changes)));
         if !subscribed {
             context.changes.clear();
         }

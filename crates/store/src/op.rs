@@ -390,14 +390,21 @@ pub enum Outcome {
     /// Entries of a stream.
     Entries(Entries),
     /// Entries of a stream that were claimed.
-    Claimed {
-        /// Where to go on; 0-0 at the end.
-        next: StreamId,
-        /// The entries.
-        entries: Entries,
-        /// Others that nobody has any more, because they were deleted.
-        deleted: Vec<StreamId>,
-    },
+    Claimed(Box<Claimed>),
+}
+
+// Each write returns one through several layers.
+const _: () = assert!(size_of::<Outcome>() <= 32);
+
+/// What a consumer has claimed of a stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claimed {
+    /// Where to go on; 0-0 at the end.
+    pub next: StreamId,
+    /// The entries.
+    pub entries: Entries,
+    /// Others that nobody has any more, because they were deleted.
+    pub deleted: Vec<StreamId>,
 }
 
 /// An entry of a stream with its fields and values; without those if it was deleted.

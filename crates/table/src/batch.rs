@@ -166,7 +166,7 @@ impl TableVersion {
     }
 
     /// How many rows a commit has written over.
-    pub(crate) fn count_replaced(&self, before: Option<Before>) -> u64 {
+    pub(crate) fn count_replaced(&self, before: Option<Box<Before>>) -> u64 {
         // The rows of a bag stand beside each other.
         let changes =
             before.filter(|_| self.kind() != Kind::Bag).map_or_else(Vec::new, |before| before.changes);

@@ -12,6 +12,7 @@ mod retry;
 mod retry_queues;
 mod run;
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -38,6 +39,7 @@ pub use run::TransactionOptions;
 #[derive(Clone)]
 pub struct Transaction(Arc<Shared>);
 
+#[derive(Default)]
 struct Shared {
     /// Where the store lies: tables of another one are refused. An address, so that transactions do not all count
     /// references on one cache line; the table that a call names keeps its store alive. At first that of this node's own tables; the
@@ -52,10 +54,32 @@ struct Shared {
 
 impl Transaction {
     fn begin(store: &Store, read_only: bool, deadline_ms: u64) -> Self {
-        let attempt = Mutex::new(Attempt::begin(store, read_only, deadline_ms));
-        let catalog = store.catalog_mark();
-        let store = AtomicUsize::new(address(store));
-        Self(Arc::new(Shared { store, catalog, read_only, deadline_ms, attempt }))
+        // The default is made where it is kept. Any other value would be copied there, three times 500 bytes.
+        let mut shared = Arc::<Shared>::default();
+        let new = Arc::get_mut(&mut shared).expect("it was just made");
+        (new.catalog, new.read_only, new.deadline_ms) = (store.catalog_mark(), read_only, deadline_ms);
+        *new.store.get_mut() = address(store);
+        new.attempt.get_mut().begin(store, read_only, deadline_ms);
+        Self(shared)
+    }
+
+    /// Whether the table's rows are on this node, in the transaction's group. If not, see [`Self::prepare_row`].
+    #[inline]
+    fn has_rows_of(&self, table: &TableVersion) -> bool {
+        self.0.store.load(Ordering::Relaxed) == address(table.store()) && !table.is_remote()
+    }
+
+    /// Joins the table's group, and fetches the row if other nodes have it.
+    #[cold]
+    fn prepare_row<'t>(
+        &'t self,
+        table: &'t Table,
+        key: impl FnOnce(&TableVersion) -> Result<Vec<u8>, TableError> + Send + 't,
+    ) -> Pin<Box<dyn Future<Output = Result<(), TableError>> + Send + 't>> {
+        Box::pin(async move {
+            self.join(table).await?;
+            if table.is_remote() { self.fetch_row(table, key(table)?).await } else { Ok(()) }
+        })
     }
 
     /// Sees to it that the transaction is of the table's group, if it has used no other yet.
@@ -76,7 +100,8 @@ impl Transaction {
         table.caught_up().await?;
         let mut attempt = self.0.attempt.lock();
         if attempt.phase == Phase::Running && attempt.is_unused() {
-            *attempt = Attempt::begin(table.store(), self.0.read_only, self.0.deadline_ms);
+            *attempt = Attempt::default();
+            attempt.begin(table.store(), self.0.read_only, self.0.deadline_ms);
             self.0.store.store(address(table.store()), Ordering::Relaxed);
         }
         // Another one is refused by whatever is to be done with the table.
@@ -157,8 +182,9 @@ impl Transaction {
     /// # Errors
     /// `Conflict` when the run is lost (return it), `NoTransaction`, `TooLarge`, `CrossGroup`.
     pub async fn read(&self, table: &Table, key: &Term) -> Result<Option<Object>, TableError> {
-        self.join(table).await?;
-        self.fetch_row(table, |table| Ok(table.key_bytes(key))).await?;
+        if !self.has_rows_of(table) {
+            self.prepare_row(table, |table| Ok(table.key_bytes(key))).await?;
+        }
         self.reading(table, |view, table| reading::read(view, table, key))
     }
 
@@ -167,8 +193,9 @@ impl Transaction {
     /// # Errors
     /// As `read`.
     pub async fn lookup(&self, table: &Table, key: &Term) -> Result<Vec<Object>, TableError> {
-        self.join(table).await?;
-        self.fetch_row(table, |table| Ok(table.key_bytes(key))).await?;
+        if !self.has_rows_of(table) {
+            self.prepare_row(table, |table| Ok(table.key_bytes(key))).await?;
+        }
         self.reading(table, |view, table| reading::lookup(view, table, key))
     }
 
@@ -181,9 +208,10 @@ impl Transaction {
         table: &Table,
         record: impl Into<Prepared<RecordRef<'_>>>,
     ) -> Result<(), TableError> {
-        self.join(table).await?;
         let Prepared { value: record, schema_epoch } = record.into();
-        self.fetch_row(table, |table| Ok(table.record_key(record)?.to_vec())).await?;
+        if !self.has_rows_of(table) {
+            self.prepare_row(table, |table| Ok(table.record_key(record)?.to_vec())).await?;
+        }
         let (mut attempt, current) = self.enter_to_write(table, schema_epoch)?;
         let key = current.record_key(record)?;
         attempt.write(&current, &key, record, current.default_expires_at())
@@ -198,9 +226,10 @@ impl Transaction {
         table: &Table,
         record: impl Into<Prepared<RecordRef<'_>>>,
     ) -> Result<bool, TableError> {
-        self.join(table).await?;
         let Prepared { value: record, schema_epoch } = record.into();
-        self.fetch_row(table, |table| Ok(table.record_key(record)?.to_vec())).await?;
+        if !self.has_rows_of(table) {
+            self.prepare_row(table, |table| Ok(table.record_key(record)?.to_vec())).await?;
+        }
         let (mut attempt, current) = self.enter_to_write(table, schema_epoch)?;
         let key = current.record_key(record)?;
         if attempt.row(&current, &key)?.is_some() {
@@ -214,8 +243,9 @@ impl Transaction {
     /// # Errors
     /// As `write`.
     pub async fn delete(&self, table: &Table, key: &Term) -> Result<(), TableError> {
-        self.join(table).await?;
-        self.fetch_row(table, |table| Ok(table.key_bytes(key))).await?;
+        if !self.has_rows_of(table) {
+            self.prepare_row(table, |table| Ok(table.key_bytes(key))).await?;
+        }
         let key = table.key(key);
         let (mut attempt, current) = self.enter_to_write(table, u64::MAX)?;
         attempt.delete(&current, &key);
@@ -231,9 +261,10 @@ impl Transaction {
         table: &Table,
         record: impl Into<Prepared<RecordRef<'_>>>,
     ) -> Result<(), TableError> {
-        self.join(table).await?;
         let Prepared { value: record, schema_epoch } = record.into();
-        self.fetch_row(table, |table| Ok(table.record_key(record)?.to_vec())).await?;
+        if !self.has_rows_of(table) {
+            self.prepare_row(table, |table| Ok(table.record_key(record)?.to_vec())).await?;
+        }
         let (mut attempt, current) = self.enter_to_write(table, schema_epoch)?;
         let key = current.record_key(record)?;
         attempt.delete_object(&current, &key, record)
@@ -250,8 +281,9 @@ impl Transaction {
         attribute: impl Into<Prepared<u16>>,
         by: i64,
     ) -> Result<i64, TableError> {
-        self.join(table).await?;
-        self.fetch_row(table, |table| Ok(table.key_bytes(key))).await?;
+        if !self.has_rows_of(table) {
+            self.prepare_row(table, |table| Ok(table.key_bytes(key))).await?;
+        }
         let Prepared { value: attribute, schema_epoch } = attribute.into();
         let (mut attempt, current) = self.enter_to_write(table, schema_epoch)?;
         let bytes = current.key(key);

@@ -2,9 +2,24 @@
 
 use std::sync::Mutex;
 
-use mnemon::{Error, Kind, Table, Transaction, TransactionOptions};
+use mnemon::{Error, Kind, Node, Placement, Table, Transaction, TransactionOptions};
 
-use crate::{User, node, user};
+use crate::cluster::cluster_with;
+use crate::{User, user};
+
+/// A node of its own, or in the second run one whose tables are replicated.
+async fn node() -> Node {
+    if !mnemon_sim::is_late() {
+        return crate::node().await;
+    }
+    let test = std::thread::current().name().unwrap().replace(':', "_");
+    cluster_with(&test, 1, |node| node.default_copies(Placement::All)).await.remove(0)
+}
+
+#[test]
+fn all_of_these_hold_for_replicated_tables() {
+    mnemon_sim::run_again_late(&["transactions::"], &[]);
+}
 
 #[derive(Debug, PartialEq)]
 enum TransferError {

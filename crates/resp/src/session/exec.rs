@@ -291,7 +291,7 @@ fn answer_all(queue: &Queue, pieces: Vec<Piece>, applied: Applied) -> Answer {
     let mut answers = Vec::with_capacity(pieces.len());
     for ((_, args), piece) in queue.commands.iter().zip(pieces) {
         answers.push(match piece {
-            Piece::Query(request, ahead) => request.answer_in_commit(before.as_ref(), ahead),
+            Piece::Query(request, ahead) => request.answer_in_commit(before.as_deref(), ahead),
             other => answer_one(other, args.as_args(), &mut outcomes),
         });
     }

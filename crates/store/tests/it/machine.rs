@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use mnemon_disc::testing::MemoryTrees;
-use mnemon_sim::{TableState, Triple};
+use mnemon_sim::{Late, TableState, Triple, block_on};
 use mnemon_store::{
     Cause, Check, Commit, Expiry, Kind, ManualClock, Op, Replica, SchemaChange, StoreConfig, StoreError,
     TableId, TableOp, TableOptions, TableReplica, When,
@@ -28,12 +28,16 @@ pub(crate) struct Shape {
     pub(crate) watched: bool,
     pub(crate) bounded: bool,
     pub(crate) on_disc: bool,
+    /// Commits are answered later.
+    pub(crate) late: bool,
 }
 
 pub(crate) struct Machine {
     pub(crate) shape: Shape,
     time: Arc<ManualClock>,
-    triple: Triple,
+    triple: Arc<Triple>,
+    /// Where commits go: the triple, or a late replica over it.
+    replica: Arc<dyn Replica>,
     copy: Arc<TableReplica>,
     pub(crate) model: Model,
     clock: u64,
@@ -52,25 +56,28 @@ impl Machine {
     pub(crate) fn new(shape: Shape) -> Self {
         let time = Arc::new(ManualClock::at(START_MS));
         let watcher = Watcher::default();
-        let triple = Triple::new(StoreConfig {
+        let triple = Arc::new(Triple::new(StoreConfig {
             sink: Some(watcher.inbox.clone()),
             shards: shape.shards,
             hash_seed: [1, 2, 3, 4],
             ..StoreConfig::new(Box::new(time.clone()))
-        });
+        }));
+        let replica: Arc<dyn Replica> =
+            if shape.late { Arc::new(Late::from_the_start(triple.clone())) } else { triple.clone() };
         // Rows on disc have no bounds; a few bytes of changes are all that stays in memory.
         let max_entries = (shape.bounded && !shape.on_disc).then_some(BOUND);
         let spec = TableOptions { max_entries, disc_only: shape.on_disc, ..TableOptions::new(shape.kind) };
         if shape.on_disc {
             triple.store().set_rows(Arc::new(MemoryTrees::default()), PENDING_BYTES);
         }
-        change(&triple, &SchemaChange::Create { table: TABLE, spec }).expect("a new table");
+        change(&*replica, &SchemaChange::Create { table: TABLE, spec }).expect("a new table");
         let copy = triple.store().copy(TABLE).expect("it was just made");
         triple.store().set_subscribed(&copy, shape.watched);
         Self {
             shape,
             time,
             triple,
+            replica,
             copy,
             model: Model { kind: shape.kind, rows: Rows::new() },
             clock: 0,
@@ -124,7 +131,7 @@ impl Machine {
             Step::SetSchema { version, sealed } => {
                 let (table, version, sealed) = (TABLE, *version, *sealed);
                 let to = SchemaChange::Version { table, version, sealed };
-                change(&self.triple, &to).expect("the table is there");
+                change(&*self.replica, &to).expect("the table is there");
                 (self.schema, self.sealed) = (version, sealed);
             }
             Step::OpenSnapshot { ttl_ms } => self.open_snapshot(*ttl_ms),
@@ -151,8 +158,7 @@ impl Machine {
 
     /// One operation the short way.
     fn one(&mut self, op: &Op<'_>) {
-        let answer = self.triple.commit_one(&self.copy, self.now_ms, op);
-        let answer = answer.ready().expect("local");
+        let answer = block_on(self.replica.commit_one(&self.copy, self.now_ms, op));
         if self.sealed && !op.is_read() {
             assert!(
                 matches!(answer, Err(StoreError::WriteLocked(TABLE))),
@@ -178,7 +184,7 @@ impl Machine {
         let expected = truths.into_iter().find_map(Result::err).or(barred);
         let table_ops = ops.iter().map(|op| TableOp { table: TABLE, op: op.clone() });
         let commit = Commit { time_ms: self.now_ms, checks, ops: table_ops.collect(), with_before: false };
-        let answer = self.triple.commit(&commit).ready().expect("local");
+        let answer = block_on(self.replica.commit(&commit));
         match (answer, expected) {
             (Err(StoreError::Conflict { .. }), Some(ExpectedError::Conflict))
             | (Err(StoreError::NoIndex { .. }), Some(ExpectedError::NoIndex))
@@ -221,7 +227,7 @@ impl Machine {
     }
 
     fn add_index(&mut self, attribute: u16) {
-        let answer = change(&self.triple, &SchemaChange::AddIndex { table: TABLE, attribute });
+        let answer = change(&*self.replica, &SchemaChange::AddIndex { table: TABLE, attribute });
         if self.indexes.contains_key(&attribute) {
             assert!(matches!(answer, Err(StoreError::Exists(_))), "{answer:?}");
         } else {
@@ -231,7 +237,7 @@ impl Machine {
     }
 
     fn del_index(&mut self, attribute: u16) {
-        let answer = change(&self.triple, &SchemaChange::DelIndex { table: TABLE, attribute });
+        let answer = change(&*self.replica, &SchemaChange::DelIndex { table: TABLE, attribute });
         assert_eq!(answer.is_ok(), self.indexes.remove(&attribute).is_some(), "{answer:?}");
     }
 
@@ -333,8 +339,8 @@ impl Machine {
     }
 }
 
-fn change(triple: &Triple, change: &SchemaChange) -> Result<(), StoreError> {
-    triple.change_schema(change).ready().expect("local")
+fn change(replica: &dyn Replica, change: &SchemaChange) -> Result<(), StoreError> {
+    block_on(replica.change_schema(change))
 }
 
 fn delete(row: &mnemon_store::Row, cause: Cause) -> Op<'static> {

@@ -39,13 +39,14 @@ fn config(count: u32) -> ProptestConfig {
 
 fn shape(kind: Kind) -> impl Strategy<Value = Shape> {
     let shards = prop_oneof![Just(1), Just(4), Just(32)];
-    let bits = (any::<bool>(), any::<bool>(), any::<bool>());
-    (shards, bits).prop_map(move |(shards, (watched, bounded, on_disc))| Shape {
+    let bits = any::<[bool; 4]>();
+    (shards, bits).prop_map(move |(shards, [watched, bounded, on_disc, late])| Shape {
         kind,
         shards,
         watched,
         bounded,
         on_disc,
+        late,
     })
 }
 

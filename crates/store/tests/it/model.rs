@@ -135,8 +135,8 @@ impl Answer {
             Outcome::Score(score) => Self::Score(*score),
             Outcome::Id(id) => Self::Id(*id),
             Outcome::Entries(entries) => Self::Entries(entries.clone()),
-            Outcome::Claimed { next, entries, deleted } => {
-                Self::Claimed(*next, entries.clone(), deleted.clone())
+            Outcome::Claimed(claimed) => {
+                Self::Claimed(claimed.next, claimed.entries.clone(), claimed.deleted.clone())
             }
             other => panic!("no model of {other:?}"),
         }

@@ -19,8 +19,9 @@ use crate::transaction::partition::PartitionRead;
 use crate::transaction::retry_queues::Contested;
 use crate::view::View;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Phase {
+    #[default]
     Running,
     /// Something read has changed; the run cannot succeed any more.
     Lost,
@@ -57,6 +58,7 @@ pub(crate) struct Savepoint {
 }
 
 /// The state of one run.
+#[derive(Default)]
 pub(crate) struct Attempt {
     pub(crate) phase: Phase,
     pub(super) clock: u64,
@@ -79,25 +81,14 @@ pub(crate) struct Attempt {
 }
 
 impl Attempt {
-    /// Inlined, so that it is made where it is kept: it is too large to be moved about for nothing.
-    #[inline(always)]
-    #[allow(clippy::inline_always, reason = "measured: three copies of 400 bytes a transaction")]
-    pub(crate) fn begin(store: &Store, read_only: bool, deadline_ms: u64) -> Self {
-        Self {
-            phase: Phase::Running,
-            // Not the present clock, which every commit writes: what is met and is newer makes the run look at the
-            // clock itself, and what is not newer was so at that clock and is so now, hence also when the run began.
-            clock: store.recent_clock(),
-            overlay: Overlay::default(),
-            bag_ops: Vec::new(),
-            scans: Vec::new(),
-            scanned: 0,
-            first_expiry: None,
-            schemas: SmallVec::new(),
-            swapped: Vec::new(),
-            snapshot: read_only.then(|| store.snapshot(deadline_ms)),
-            conflicted_on: None,
-            partition: None,
+    /// Starts a new attempt on the present state of a store.
+    #[inline]
+    pub(crate) fn begin(&mut self, store: &Store, read_only: bool, deadline_ms: u64) {
+        // Not the present clock, which every commit writes: what is met and is newer makes the run look at the
+        // clock itself, and what is not newer was so at that clock and is so now, hence also when the run began.
+        self.clock = store.recent_clock();
+        if read_only {
+            self.snapshot = Some(store.snapshot(deadline_ms));
         }
     }
 
@@ -252,15 +243,13 @@ impl Attempt {
         for (table, clock) in &self.swapped {
             checks.push(Check::Swapped { table: *table, clock: *clock });
         }
-        checks.extend(self.overlay.checks());
-        let scans = self.scans.iter().map(|scan| Check::Scan {
-            table: scan.table,
-            index: scan.index,
-            from: scan.from.clone(),
-            to: scan.to.clone(),
-            seen: scan.seen.clone(),
-        });
-        checks.extend(scans);
+        for check in self.overlay.checks() {
+            checks.push(check);
+        }
+        for ScanRead { table, index, from, to, seen } in &self.scans {
+            let (from, to, seen) = (from.clone(), to.clone(), seen.clone());
+            checks.push(Check::Scan { table: *table, index: *index, from, to, seen });
+        }
         checks
     }
 

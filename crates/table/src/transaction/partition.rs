@@ -17,7 +17,6 @@ use crate::error::TableError;
 use crate::partitioned::{Answering, asking};
 use crate::remote::{Reply, Request};
 use crate::table::Table;
-use crate::table_version::TableVersion;
 use crate::transaction::{Attempt, Phase, Transaction};
 
 /// The partition that a transaction is on, and the rows of it that were read.
@@ -40,25 +39,12 @@ impl PartitionRead {
 }
 
 impl Transaction {
-    /// Gets the row under a key of a partitioned table, and makes certain that all that was read before is still so. Does nothing for other
-    /// tables.
+    /// Gets the row under a key of a partitioned table, and makes certain that all that was read before is still so. Does nothing for
+    /// other tables.
     ///
     /// # Errors
     /// `CrossPartition` for another partition or table than that of before; `Conflict` when the run is lost; `NoQuorum`.
-    #[inline]
-    pub(super) async fn fetch_row(
-        &self,
-        table: &Table,
-        key: impl FnOnce(&TableVersion) -> Result<Vec<u8>, TableError>,
-    ) -> Result<(), TableError> {
-        if !table.is_remote() {
-            return Ok(());
-        }
-        let key = key(table)?;
-        Box::pin(self.fetch(table, key)).await
-    }
-
-    async fn fetch(&self, table: &Table, key: Vec<u8>) -> Result<(), TableError> {
+    pub(super) async fn fetch_row(&self, table: &Table, key: Vec<u8>) -> Result<(), TableError> {
         let Some((remote, of)) = table.remote.as_ref().and_then(|remote| Some((remote, table.partitions()?)))
         else {
             return Ok(());

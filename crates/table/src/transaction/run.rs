@@ -12,7 +12,7 @@ use crate::partitioned::Answering;
 use crate::remote::Reply;
 use crate::transaction::retry::Retry;
 use crate::transaction::retry_queues::Contested;
-use crate::transaction::{Attempt, Phase, Transaction};
+use crate::transaction::{Phase, Transaction};
 
 /// Between looks at a table that is being transformed.
 const TRANSFORMATION_PAUSE: Duration = Duration::from_millis(5);
@@ -32,10 +32,13 @@ impl Default for TransactionOptions {
     }
 }
 
-/// How one attempt ended.
-enum Ended<T> {
-    Done(T),
+/// How an attempt stands when its closure has ended.
+enum Ending {
+    /// The closure's result counts: all was applied, or there was nothing to apply.
+    Done,
     Lost,
+    /// Boxed, so that the usual way copies little.
+    Open(Box<Submitted>),
 }
 
 impl Catalog {
@@ -69,98 +72,100 @@ impl Catalog {
             let handle = Transaction::begin(self.store(), options.read_only, options.deadline_ms);
             // Ends the handle even when this future is dropped while the closure waits.
             let mut attempt = EndOnDrop { handle: handle.clone(), ended: false };
-            let body = body(handle);
-            let answer = if retry.has_turn() { Box::pin(retry.run(body)).await } else { body.await };
-            // `finish` ends it before it waits for anything.
+            let answer =
+                if retry.has_turn() { Box::pin(retry.run(body(handle))).await } else { body(handle).await };
             attempt.ended = true;
-            match self.finish(&attempt.handle, answer, &mut retry).await? {
-                Ended::Done(answer) => return Ok(answer),
-                Ended::Lost => {}
+            let is_done = match self.end_attempt(&attempt.handle, answer.is_ok(), &retry) {
+                Ending::Done => true,
+                Ending::Lost => false,
+                Ending::Open(submitted) => {
+                    Box::pin(self.settle(&attempt.handle, *submitted, &mut retry)).await?
+                }
+            };
+            if is_done {
+                return answer;
             }
             self.conflicts.fetch_add(1, Ordering::Relaxed);
             let (now_ms, touched) = (self.store().monotonic_ms(), attempt.handle.touched());
-            retry.conflicted(now_ms, touched).await?;
+            Box::pin(retry.conflicted(now_ms, touched)).await?;
         }
     }
 
-    /// Commits what an attempt has written, unless it is lost or its closure failed.
-    async fn finish<T, E>(
+    /// Submits what an attempt has written, unless it is lost or its closure failed.
+    fn end_attempt(&self, handle: &Transaction, has_succeeded: bool, retry: &Retry<'_>) -> Ending {
+        let mut attempt = handle.0.attempt.lock();
+        if std::mem::replace(&mut attempt.phase, Phase::Ended) == Phase::Lost {
+            return Ending::Lost;
+        }
+        // All reads are of the state at the attempt's clock, so without writes there is nothing to validate.
+        if !has_succeeded || !attempt.has_writes() {
+            return Ending::Done;
+        }
+        let open = |submitted| Ending::Open(Box::new(submitted));
+        let commit = attempt.commit(self.store().now_ms());
+        if let Some(partition) = &attempt.partition {
+            return open(Submitted::Elsewhere(partition.submit(&commit)));
+        }
+        if attempt.writes_to_locked() {
+            return open(Submitted::WriteLocked);
+        }
+        if self.retry_queues.are_any_closed() {
+            let closed = retry.closed_to(&attempt);
+            if !closed.is_empty() {
+                return open(Submitted::Closed(closed));
+            }
+        }
+        match self.submit_commit(&commit) {
+            CommitResult::Ready(Ok(_)) => Ending::Done,
+            result => open(Submitted::Committed(result)),
+        }
+    }
+
+    /// Waits until it is known whether an attempt was applied; `false`: it is to run again.
+    async fn settle(
         &self,
         handle: &Transaction,
-        answer: Result<T, E>,
+        submitted: Submitted,
         retry: &mut Retry<'_>,
-    ) -> Result<Ended<T>, E>
-    where
-        E: From<TableError>,
-    {
-        let (submitted, answer) = {
-            let mut attempt = handle.0.attempt.lock();
-            let lost = attempt.phase == Phase::Lost;
-            attempt.phase = Phase::Ended;
-            if lost {
-                return Ok(Ended::Lost);
-            }
-            let answer = answer?;
-            if !attempt.has_writes() {
-                // All reads are of the state at the attempt's clock, so there is nothing to validate.
-                return Ok(Ended::Done(answer));
-            }
-            (self.submit_attempt(&attempt, retry)?, answer)
-        };
+    ) -> Result<bool, TableError> {
         let result = match submitted {
             Submitted::Elsewhere(committed) => {
-                return match committed.await {
-                    Ok(_) => Ok(Ended::Done(answer)),
-                    Err(TableError::Conflict) => Ok(Ended::Lost),
+                return match committed?.await {
+                    Ok(_) => Ok(true),
+                    Err(TableError::Conflict) => Ok(false),
                     Err(TableError::Transforming(_)) => {
                         tokio::time::sleep(TRANSFORMATION_PAUSE).await;
-                        Ok(Ended::Lost)
+                        Ok(false)
                     }
-                    Err(other) => Err(other.into()),
+                    Err(other) => Err(other),
                 };
             }
             Submitted::Committed(result) => result,
             Submitted::WriteLocked => {
                 tokio::time::sleep(TRANSFORMATION_PAUSE).await;
-                return Ok(Ended::Lost);
+                return Ok(false);
             }
             Submitted::Closed(rows) => {
-                Box::pin(retry.queue_for(rows)).await;
+                retry.queue_for(rows).await;
                 // If what it has read has changed meanwhile it has the turn for its next run.
                 self.submit_commit(&handle.0.attempt.lock().commit(self.store().now_ms()))
             }
         };
         match result.await {
-            Ok(_) => Ok(Ended::Done(answer)),
+            Ok(_) => Ok(true),
             Err(StoreError::WriteLocked(_)) => {
                 // A transformation ends; until then, or until the deadline, the transaction waits for it.
                 tokio::time::sleep(TRANSFORMATION_PAUSE).await;
-                Ok(Ended::Lost)
+                Ok(false)
             }
             // Its rows have moved, or it was dropped: the next run is told which.
-            Err(StoreError::NoTable(_)) => Ok(Ended::Lost),
+            Err(StoreError::NoTable(_)) => Ok(false),
             Err(StoreError::Conflict { table, key }) => {
                 handle.0.attempt.lock().conflicted_on = Some((table, key));
-                Ok(Ended::Lost)
+                Ok(false)
             }
-            Err(other) => Err(self.explain(other).into()),
+            Err(other) => Err(self.explain(other)),
         }
-    }
-
-    fn submit_attempt(&self, attempt: &Attempt, retry: &Retry<'_>) -> Result<Submitted, TableError> {
-        if let Some(partition) = &attempt.partition {
-            return partition.submit(&attempt.commit(self.store().now_ms())).map(Submitted::Elsewhere);
-        }
-        if attempt.writes_to_locked() {
-            return Ok(Submitted::WriteLocked);
-        }
-        if self.retry_queues.are_any_closed() {
-            let closed = retry.closed_to(attempt);
-            if !closed.is_empty() {
-                return Ok(Submitted::Closed(closed));
-            }
-        }
-        Ok(Submitted::Committed(self.submit_commit(&attempt.commit(self.store().now_ms()))))
     }
 }
 
@@ -168,7 +173,7 @@ impl Catalog {
 enum Submitted {
     Committed(CommitResult<Result<Applied, StoreError>>),
     /// The node that has its partition applies it.
-    Elsewhere(Answering<Reply>),
+    Elsewhere(Result<Answering<Reply>, TableError>),
     /// It writes to a table that takes no writes at present.
     WriteLocked,
     /// It writes rows that others have closed.

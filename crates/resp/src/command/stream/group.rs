@@ -219,10 +219,10 @@ fn finish_claim(_: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>) ->
     let show = |(id, fields)| if only_ids { id_reply(id) } else { taken_reply((id, fields)) };
     match outcome {
         Ok(Outcome::Entries(entries)) => Reply::Array(entries.into_iter().map(show).collect()).into(),
-        Ok(Outcome::Claimed { next, entries, deleted }) => Reply::Array(vec![
-            id_reply(next),
-            Reply::Array(entries.into_iter().map(show).collect()),
-            Reply::Array(deleted.into_iter().map(id_reply).collect()),
+        Ok(Outcome::Claimed(claimed)) => Reply::Array(vec![
+            id_reply(claimed.next),
+            Reply::Array(claimed.entries.into_iter().map(show).collect()),
+            Reply::Array(claimed.deleted.into_iter().map(id_reply).collect()),
         ])
         .into(),
         Ok(_) => Reply::Array(Vec::new()).into(),

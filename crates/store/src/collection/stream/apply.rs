@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::apply::elements::{change as change_elements, number, present};
 use crate::apply::holds;
 use crate::collection::{Claim, Group, Stream, StreamId};
-use crate::op::{Entries, Entry, GroupStep, NewId, OpError, Outcome, StreamStep};
+use crate::op::{Claimed, Entries, Entry, GroupStep, NewId, OpError, Outcome, StreamStep};
 use crate::row_slot::RowSlot;
 
 /// The name that a new entry gets.
@@ -259,5 +259,5 @@ fn claim_any(
     }
     let behind = looked_at.last().and_then(|last| last.next());
     let next = next.or_else(|| group.pending.range(behind?..).next().map(|(id, _)| *id));
-    Outcome::Claimed { next: next.unwrap_or_default(), entries: taken, deleted }
+    Outcome::Claimed(Box::new(Claimed { next: next.unwrap_or_default(), entries: taken, deleted }))
 }
