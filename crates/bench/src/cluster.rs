@@ -26,6 +26,8 @@ const CLIENTS: usize = 50;
 const PIPELINES: [usize; 2] = [1, 16];
 /// Tasks that commit at once.
 const TASKS: [usize; 3] = [1, 16, 64];
+/// Threads of the program's runtime, and schedulers of each of Mnesia's nodes.
+const THREADS: usize = 2;
 
 /// Measures what needs three nodes.
 ///
@@ -97,7 +99,7 @@ fn commits(
     mnemon: &Launch,
     erlang: &Presence<Erlang>,
 ) -> Result<(), Error> {
-    let ours = Embedded::start(mnemon)?;
+    let ours = Embedded::start(mnemon, THREADS)?;
     let etcd = Etcd::find();
     let members = match &etcd {
         Presence::Present(etcd) => Some(etcd.start()?),
@@ -114,7 +116,7 @@ fn commits(
             if let Some(members) = &members {
                 others.push(members.rate(clients, options.phase())?);
             }
-            mnesia.extend(mnesia_rate(options, erlang, (clients, "disc_copies"), &mut name)?);
+            mnesia.extend(mnesia_rate(options, erlang, (clients, THREADS, "disc_copies"), &mut name)?);
         }
         let figure = format!("commits, {clients} tasks");
         add(report, &figure, &own, "etcd, 3 members", &others)?;
@@ -123,7 +125,7 @@ fn commits(
     Ok(())
 }
 
-/// The same on a table in RAM.
+/// The same on a table in RAM, with one thread and with two.
 ///
 /// # Errors
 /// When something fails, or results cannot be written.
@@ -133,14 +135,17 @@ pub(crate) fn commits_in_ram(
     mnemon: &Launch,
     erlang: &Presence<Erlang>,
 ) -> Result<(), Error> {
-    let ours = Embedded::start(mnemon)?;
-    for clients in TASKS {
-        let (mut own, mut mnesia, mut name) = (Vec::new(), Vec::new(), String::new());
-        for _ in 0..options.runs {
-            own.push(ours.rate(true, clients, options.phase())?);
-            mnesia.extend(mnesia_rate(options, erlang, (clients, "ram_copies"), &mut name)?);
+    for threads in 1..=THREADS {
+        let ours = Embedded::start(mnemon, threads)?;
+        for clients in TASKS {
+            let (mut own, mut mnesia, mut name) = (Vec::new(), Vec::new(), String::new());
+            for _ in 0..options.runs {
+                own.push(ours.rate(true, clients, options.phase())?);
+                mnesia.extend(mnesia_rate(options, erlang, (clients, threads, "ram_copies"), &mut name)?);
+            }
+            let figure = format!("commits, {clients} tasks on {threads} threads, tables in RAM");
+            add(report, &figure, &own, &name, &mnesia)?;
         }
-        add(report, &format!("commits, {clients} tasks, tables in RAM"), &own, &name, &mnesia)?;
     }
     Ok(())
 }
@@ -149,11 +154,13 @@ pub(crate) fn commits_in_ram(
 fn mnesia_rate(
     options: &Options,
     erlang: &Presence<Erlang>,
-    (clients, copies): (usize, &str),
+    (clients, schedulers, copies): (usize, usize, &str),
     name: &mut String,
 ) -> Result<Option<f64>, Error> {
     let Presence::Present(erlang) = erlang else { return Ok(None) };
-    let Presence::Present((runtime, rate)) = erlang.mnesia_cluster(options.phase(), clients, copies)? else {
+    let Presence::Present((runtime, rate)) =
+        erlang.mnesia_cluster(options.phase(), clients, schedulers, copies)?
+    else {
         return Ok(None);
     };
     *name = format!("{runtime}, {copies} on 3 nodes, transactions");

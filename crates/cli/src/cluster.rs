@@ -65,6 +65,17 @@ pub(crate) struct ClusterFlags {
     )]
     replace_after: u64,
 
+    /// How long replicated tables in RAM poll for the next message before they sleep, in microseconds.
+    #[arg(
+        long,
+        env = "MNEMON_BUSY_POLL",
+        value_name = "MICROSECONDS",
+        default_value = "200",
+        value_parser = clap::value_parser!(u64).range(..=10_000),
+        requires = "cluster"
+    )]
+    busy_poll: u64,
+
     /// The secret that all nodes of the cluster share; better given by the environment than as a flag. `mnemon secret` makes one.
     #[arg(long, env = "MNEMON_SECRET", value_name = "SECRET", hide_env_values = true)]
     secret: Option<String>,
@@ -124,6 +135,7 @@ impl ClusterFlags {
             .default_copies(self.default_copies.clone())
             .quorum_wait(Duration::from_secs(self.quorum_wait))
             .replace_after(Duration::from_secs(self.replace_after))
+            .busy_poll(Duration::from_micros(self.busy_poll))
             .lab(self.lab)
             .start_command(start_command());
         if let Some(nodes) = self.expect {

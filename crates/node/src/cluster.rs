@@ -222,7 +222,8 @@ impl Cluster {
         let copies = Arc::new(Copies::new(&path));
         let usual = Timing::default();
         let patience = settings.quorum_wait.unwrap_or(usual.patience);
-        let timing = Timing { snapshot_bytes, patience, ..usual };
+        let busy_poll = settings.busy_poll.unwrap_or(usual.busy_poll);
+        let timing = Timing { snapshot_bytes, patience, busy_poll, ..usual };
         let controller = GroupController {
             peers: peers.clone(),
             copies: copies.clone(),

@@ -69,6 +69,8 @@ pub(crate) struct ClusterSettings {
     pub(crate) quorum_wait: Option<Duration>,
     /// How long a node may be away before others get its copies of partitions; `None`: as long as usual.
     pub(crate) replace_after: Option<Duration>,
+    /// How long busy tables in RAM poll for the next message; `None`: as long as usual.
+    pub(crate) busy_poll: Option<Duration>,
     /// The command that starts this node, for those who look for it when it is down.
     pub(crate) start_command: String,
 }

@@ -2,6 +2,7 @@
 
 mod announcing;
 mod applying;
+mod busy_poll;
 mod driver;
 mod full_disc;
 mod membership;

@@ -152,8 +152,6 @@ impl Journal {
     /// `Disc` when the log takes nothing any more.
     pub(crate) fn append(&mut self, record: &Record) -> Result<(), GroupError> {
         if self.is_in_ram() {
-            let bytes = record.entries.iter().map(|entry| entry.data.len() + entry.context.len());
-            self.written += bytes.sum::<usize>() as u64;
             self.unsynced.push_back((record.number, record.hard.term, None));
             return Ok(());
         }
@@ -254,11 +252,6 @@ impl Journal {
             // Nothing waits for it.
             _ => true,
         }
-    }
-
-    /// The log in memory has become shorter.
-    pub(crate) fn note_shorter(&mut self) {
-        self.written = 0;
     }
 
     /// Removes the snapshot of a group in RAM, which only a member needs that joins.

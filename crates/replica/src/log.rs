@@ -22,10 +22,16 @@ pub(crate) struct MemoryLog {
     /// The entry before the first one here.
     before: (u64, u64),
     entries: VecDeque<Entry>,
+    /// The memory that they take.
+    bytes: u64,
     hard: HardState,
     snapshot: SnapshotMark,
     /// Somebody needs a newer snapshot than there is.
     is_snapshot_wanted: Cell<bool>,
+}
+
+fn bytes_of(entry: &Entry) -> u64 {
+    (size_of::<Entry>() + entry.data.len() + entry.context.len()) as u64
 }
 
 impl MemoryLog {
@@ -36,6 +42,7 @@ impl MemoryLog {
         Self {
             before: (snapshot.index, snapshot.term),
             entries: VecDeque::new(),
+            bytes: 0,
             hard: hard.into(),
             snapshot,
             is_snapshot_wanted: Cell::new(false),
@@ -51,7 +58,8 @@ impl MemoryLog {
             }
             let place = usize::try_from(entry.index - self.before.0 - 1).unwrap_or(usize::MAX);
             assert!(place <= self.entries.len(), "entry {} does not follow on the log", entry.index);
-            self.entries.truncate(place);
+            self.bytes -= self.entries.drain(place..).map(|replaced| bytes_of(&replaced)).sum::<u64>();
+            self.bytes += bytes_of(&entry);
             self.entries.push_back(entry);
         }
     }
@@ -71,6 +79,7 @@ impl MemoryLog {
     /// A snapshot takes the place of the whole log.
     pub(crate) fn begin_again(&mut self, snapshot: SnapshotMark) {
         self.entries.clear();
+        self.bytes = 0;
         self.before = (snapshot.index, snapshot.term);
         self.snapshot = snapshot;
         self.is_snapshot_wanted.set(false);
@@ -85,7 +94,15 @@ impl MemoryLog {
 
     /// Entries up to this one go, though no snapshot has them: a member that needs them waits until there is one.
     pub(crate) fn forget(&mut self, until: u64) {
-        while let Some(first) = self.entries.front().filter(|entry| entry.index <= until) {
+        self.shorten(until, 0);
+    }
+
+    /// The same for no more of them than it takes to get down to so many bytes.
+    pub(crate) fn shorten(&mut self, until: u64, bytes: u64) {
+        while let Some(first) =
+            self.entries.front().filter(|entry| entry.index <= until && self.bytes > bytes)
+        {
+            self.bytes -= bytes_of(first);
             self.before = (first.index, first.term);
             self.entries.pop_front();
         }
@@ -209,6 +226,17 @@ mod tests {
         assert_eq!((log.first_index().unwrap(), log.last_index().unwrap()), (7, 8));
         assert_eq!(log.snapshot(6, 2).unwrap().get_metadata().index, 7);
         assert!(!log.is_snapshot_wanted());
+    }
+
+    #[test]
+    fn a_log_is_shortened_to_its_bound_but_keeps_what_is_needed() {
+        let mut log = log();
+        let one = bytes_of(&entry(0, 0));
+        log.append([entry(8, 6), entry(9, 6)]);
+        log.shorten(u64::MAX, 3 * one);
+        assert_eq!(log.first_index().unwrap(), 7);
+        log.shorten(7, one);
+        assert_eq!((log.first_index().unwrap(), log.bytes), (8, 2 * one));
     }
 
     #[test]

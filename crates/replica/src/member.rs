@@ -177,16 +177,22 @@ impl Member {
 
     /// How many entries the slowest member that was there lately has still to get, as far as a leader can tell.
     pub(crate) fn ahead_of_slowest(&self) -> u64 {
-        self.log().last_entry().1.saturating_sub(self.known_by_all())
+        self.log().last_entry().1.saturating_sub(self.known_by_present())
     }
 
     /// The entry up to which all members have the log that were there lately, as far as a leader can tell.
-    pub(crate) fn known_by_all(&self) -> u64 {
+    pub(crate) fn known_by_present(&self) -> u64 {
         if !self.is_leader() {
             return u64::MAX;
         }
         let present = self.node.raft.prs().iter().filter(|(_, progress)| progress.recent_active);
         present.map(|(_, progress)| progress.matched).min().unwrap_or(u64::MAX)
+    }
+
+    /// The same for all members, also those that are away.
+    pub(crate) fn known_by_all(&self) -> u64 {
+        let matched = self.node.raft.prs().iter().map(|(_, progress)| progress.matched);
+        matched.min().filter(|_| self.is_leader()).unwrap_or(u64::MAX)
     }
 
     /// The other members, as far as a leader can tell.

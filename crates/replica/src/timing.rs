@@ -13,6 +13,8 @@ pub struct Timing {
     pub patience: Duration,
     /// Bytes of log after which the tables are written as a whole.
     pub snapshot_bytes: u64,
+    /// How long a busy group in RAM polls for its next message before it sleeps.
+    pub busy_poll: Duration,
 }
 
 impl Default for Timing {
@@ -23,6 +25,7 @@ impl Default for Timing {
             election_ticks: 20,
             patience: Duration::from_secs(5),
             snapshot_bytes: 64 << 20,
+            busy_poll: Duration::from_micros(200),
         }
     }
 }

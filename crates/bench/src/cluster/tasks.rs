@@ -32,9 +32,11 @@ fn failed(cause: impl std::fmt::Display) -> Error {
 }
 
 impl Embedded {
-    pub(super) fn start(launch: &Launch) -> Result<Self, Error> {
+    /// With so many threads in the program's runtime. The other nodes have one, as every server has.
+    pub(super) fn start(launch: &Launch, threads: usize) -> Result<Self, Error> {
         let scratch = Scratch::new("tasks")?;
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build();
         let runtime = runtime.map_err(failed)?;
         let builder = Node::builder().name("n1").data(scratch.path().join("data"));
         let node = runtime.block_on(builder.cluster(([127, 0, 0, 1], 0).into()).start()).map_err(failed)?;

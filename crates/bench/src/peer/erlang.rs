@@ -149,9 +149,10 @@ impl Erlang {
         &self,
         phase: Duration,
         processes: usize,
+        schedulers: usize,
         copies: &str,
     ) -> Result<Presence<(String, f64)>, Error> {
-        let arguments = format!("{}, {processes}, {copies}", phase.as_millis());
+        let arguments = format!("{}, {processes}, {schedulers}, {copies}", phase.as_millis());
         let command = self.command("mnemon_bench_mnesia_cluster", &arguments);
         let source = include_str!("mnesia_cluster.erl");
         let output = run(&command, "mnemon_bench_mnesia_cluster.erl", source, phase)?;

@@ -1,14 +1,15 @@
 %% Transactions on a table that three nodes have as disc_copies or ram_copies, by processes of the first.
 -module(mnemon_bench_mnesia_cluster).
--export([main/3]).
+-export([main/4]).
 
-main(PhaseMs, Processes, Copies) ->
+main(PhaseMs, Processes, Schedulers, Copies) ->
     case code:lib_dir(mnesia) of
         {error, _} -> io:format("{\"absent\":\"this runtime comes without Mnesia\"}~n");
-        _ -> measure(PhaseMs, Processes, Copies)
+        _ -> measure(PhaseMs, Processes, Schedulers, Copies)
     end.
 
-measure(PhaseMs, Processes, Copies) ->
+measure(PhaseMs, Processes, Schedulers, Copies) ->
+    erlang:system_flag(schedulers_online, Schedulers),
     os:cmd("epmd -daemon"),
     Unique = os:getpid(),
     {ok, _} = net_kernel:start([list_to_atom("mnemon_bench_" ++ Unique), shortnames]),
@@ -16,7 +17,7 @@ measure(PhaseMs, Processes, Copies) ->
     Dir = fun(Name) -> filename:join(Directory, Name) end,
     Start = fun(Number) ->
         Name = "mnemon_bench_" ++ Unique ++ "_" ++ integer_to_list(Number),
-        Arguments = ["-mnesia", "dir", "\"" ++ Dir(Name) ++ "\""],
+        Arguments = ["+S", integer_to_list(Schedulers), "-mnesia", "dir", "\"" ++ Dir(Name) ++ "\""],
         {ok, _, Node} = peer:start_link(#{name => Name, args => Arguments}),
         Node
     end,

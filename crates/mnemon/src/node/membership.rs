@@ -72,6 +72,12 @@ impl NodeBuilder {
         Self(self.0.replace_after(time))
     }
 
+    /// How long replicated tables in RAM poll for the next message before they sleep, while messages come that fast. It costs processor time
+    /// and saves the time of waking up. Zero turns it off. Default: 200 µs.
+    pub fn busy_poll(self, time: Duration) -> Self {
+        Self(self.0.busy_poll(time))
+    }
+
     /// The secret that all nodes of the cluster share: a node that does not know it is refused.
     pub fn secret(self, secret: impl Into<String>) -> Self {
         Self(self.0.secret(secret))

@@ -70,6 +70,14 @@ impl NodeBuilder {
         self
     }
 
+    /// How long replicated tables in RAM poll for the next message before they sleep, while messages come that fast. It costs processor time
+    /// and saves the time of waking up. Zero turns it off. Default: 200 µs.
+    #[must_use]
+    pub fn busy_poll(mut self, time: Duration) -> Self {
+        self.cluster.busy_poll = Some(time);
+        self
+    }
+
     /// Lets operators cut the node off from others, to try what happens then. Default: no.
     #[must_use]
     pub fn lab(mut self, allowed: bool) -> Self {

@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::announcing::LINGER_MS;
+use super::busy_poll::BusyPoll;
 use super::quiescence::LONGEST_SLEEP_MS;
 use super::{Engine, Input};
 use crate::error::GroupError;
@@ -32,6 +33,7 @@ pub(crate) struct Driver {
     queued: Notify,
     /// To the thread.
     outlet: Sender<Input>,
+    busy_poll: Duration,
 }
 
 enum State {
@@ -78,8 +80,9 @@ fn guarded<T>(work: impl FnOnce() -> Result<T, GroupError>) -> Result<T, String>
 impl Driver {
     pub(crate) fn new(mut engine: Engine, outlet: Sender<Input>) -> Arc<Self> {
         engine.member.lead_alone(engine.base.own);
+        let busy_poll = engine.around.timing.busy_poll;
         let state = Mutex::new(State::Running(Box::new(engine)));
-        Arc::new(Self { state, queue: Mutex::default(), queued: Notify::new(), outlet })
+        Arc::new(Self { state, queue: Mutex::default(), queued: Notify::new(), outlet, busy_poll })
     }
 
     /// Gives the task a frame, or has it look for proposals and reads.
@@ -168,11 +171,14 @@ impl Driver {
         let linger = sleep(Duration::ZERO);
         tokio::pin!(linger);
         let mut is_lingering = false;
+        let mut busy_poll = BusyPoll::new(self.busy_poll);
         loop {
+            let wait = busy_poll.begin_wait(|| !self.queue.lock().is_empty()).await;
             tokio::select! {
                 () = self.queued.notified() => {}
                 () = &mut linger, if is_lingering => is_lingering = false,
             }
+            busy_poll.end_wait(wait);
             let mut may_gather = true;
             let lingers = loop {
                 match self.work_briefly(may_gather) {

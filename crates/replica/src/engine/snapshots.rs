@@ -7,6 +7,9 @@ use crate::log::SnapshotMark;
 use crate::snapshots::{Arrived, Done, Job, Writing};
 use crate::wire::HardStateRecord;
 
+/// A group in RAM keeps a sixteenth of its longest log in any case: the next leader may need it for a member that lags.
+const SHORT_LOG_SHARE: u64 = 16;
+
 impl Engine {
     /// Takes note of how a job has ended.
     pub(crate) fn done(&mut self, done: Done) {
@@ -41,23 +44,16 @@ impl Engine {
         {
             self.journal.publish(&snapshot, from)?;
             self.around.shared.note_published();
-            let unneeded = self.member.known_by_all();
+            let unneeded = self.member.known_by_present();
             self.member.log_mut().set_snapshot(snapshot.snapshot.mark(), unneeded);
             self.base = snapshot.snapshot;
         }
-        let (is_wanted, is_long) = (
-            self.member.log().is_snapshot_wanted(),
-            self.journal.written() >= self.around.timing.snapshot_bytes,
-        );
         let index = self.around.shared.applied();
-        if is_long && !is_wanted && self.journal.is_in_ram() {
-            // Nobody starts from a snapshot.
-            let unneeded = self.member.known_by_all();
-            self.member.log_mut().forget(unneeded.min(index));
-            self.journal.note_shorter();
-            return Ok(());
+        let is_wanted = self.member.log().is_snapshot_wanted();
+        if self.journal.is_in_ram() && !is_wanted {
+            self.shorten_log(index);
         }
-        let is_due = is_wanted || is_long;
+        let is_due = is_wanted || self.journal.written() >= self.around.timing.snapshot_bytes;
         if !is_due || !matches!(self.writing, SnapshotState::None) || index <= self.base.index {
             return Ok(());
         }
@@ -79,6 +75,16 @@ impl Engine {
         self.jobs.push(Job::Write(Box::new(Writing { snapshot, tables, known, place })));
         self.writing = SnapshotState::Writing(from);
         Ok(())
+    }
+
+    /// Bounds the log of a group in RAM, of which no member starts from a snapshot. It is short while all members keep up, and as long as a log
+    /// on disc while one is away.
+    fn shorten_log(&mut self, applied: u64) {
+        let longest = self.around.timing.snapshot_bytes;
+        let (by_all, by_present) = (self.member.known_by_all(), self.member.known_by_present());
+        let log = self.member.log_mut();
+        log.shorten(by_all.min(applied), longest / SHORT_LOG_SHARE);
+        log.shorten(by_present.min(applied), longest);
     }
 
     /// Gives the disc back that the snapshot of a group in RAM has taken for a member that joined.

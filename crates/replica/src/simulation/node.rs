@@ -153,6 +153,7 @@ impl Node {
             election_ticks: ELECTION_TICKS,
             patience: Duration::from_secs(1_000_000),
             snapshot_bytes: 8 << 10,
+            busy_poll: Duration::ZERO,
         };
         let setup = Setup { store, links: exit.clone(), watcher: None, clock: None, timing, in_ram: false };
         let config = LogConfig { segment_bytes: 16 << 10, ..LogConfig::default() };
