@@ -27,14 +27,14 @@ impl BusyPoll {
         Self { window, short_waits: 0 }
     }
 
-    /// Begins a wait. If the last ones were short, polls until there is input or the window has passed.
+    /// Begins a wait. If the last ones were short, polls as long as `goes_on` says so and the window lasts.
     #[expect(
         clippy::disallowed_methods,
         reason = "polling has to end also while a test's clock stands still"
     )]
-    pub(super) async fn begin_wait(&self, has_input: impl Fn() -> bool) -> Wait {
+    pub(super) async fn begin_wait(&self, goes_on: impl Fn() -> bool) -> Wait {
         let since = Instant::now();
-        while self.short_waits >= ENOUGH && !has_input() && since.elapsed() < self.window {
+        while self.short_waits >= ENOUGH && goes_on() && since.elapsed() < self.window {
             // The node that is waited for may need this processor.
             std::thread::yield_now();
             // The runtime looks at its sockets before it comes back.
@@ -65,7 +65,7 @@ mod tests {
     /// How often it looks for an input that comes at the fifth look.
     async fn looks(busy_poll: &BusyPoll) -> u32 {
         let count = Cell::new(0);
-        busy_poll.begin_wait(|| count.replace(count.get() + 1) == 4).await;
+        busy_poll.begin_wait(|| count.replace(count.get() + 1) < 4).await;
         count.get()
     }
 
@@ -90,7 +90,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn without_input_it_ends_with_its_window() {
         let window = Duration::from_micros(200);
-        let Wait(since) = BusyPoll { window, short_waits: MOST }.begin_wait(|| false).await;
+        let Wait(since) = BusyPoll { window, short_waits: MOST }.begin_wait(|| true).await;
         assert!(since.elapsed() >= window);
     }
 }

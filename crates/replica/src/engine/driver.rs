@@ -8,6 +8,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
+use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use mnemon_disc::log::Committer;
@@ -31,6 +32,8 @@ pub(crate) struct Driver {
     /// What has come for the task.
     queue: Mutex<Vec<Input>>,
     queued: Notify,
+    /// The thread that has received the last frame.
+    receiver: Mutex<Option<ThreadId>>,
     /// To the thread.
     outlet: Sender<Input>,
     busy_poll: Duration,
@@ -82,11 +85,21 @@ impl Driver {
         engine.member.lead_alone(engine.base.own);
         let busy_poll = engine.around.timing.busy_poll;
         let state = Mutex::new(State::Running(Box::new(engine)));
-        Arc::new(Self { state, queue: Mutex::default(), queued: Notify::new(), outlet, busy_poll })
+        Arc::new(Self {
+            state,
+            queue: Mutex::default(),
+            queued: Notify::new(),
+            receiver: Mutex::default(),
+            outlet,
+            busy_poll,
+        })
     }
 
     /// Gives the task a frame, or has it look for proposals and reads.
     pub(crate) fn queue(&self, input: Input) {
+        if matches!(input, Input::Frame(_)) {
+            *self.receiver.lock() = Some(thread::current().id());
+        }
         let mut queue = self.queue.lock();
         let was_empty = queue.is_empty();
         queue.push(input);
@@ -158,7 +171,7 @@ impl Driver {
                 (engine.around.shared.clone(), engine.around.links.clone(), self.outlet.clone());
             // An engine that has ended needs not know.
             let work = move || drop(outlet.send(Input::Done(job.run(&shared.store, &*links))));
-            std::thread::Builder::new()
+            thread::Builder::new()
                 .name("group-snapshot".to_owned())
                 .spawn(work)
                 .map_err(GroupError::Thread)?;
@@ -173,7 +186,7 @@ impl Driver {
         let mut is_lingering = false;
         let mut busy_poll = BusyPoll::new(self.busy_poll);
         loop {
-            let wait = busy_poll.begin_wait(|| !self.queue.lock().is_empty()).await;
+            let wait = busy_poll.begin_wait(|| self.is_worth_polling()).await;
             tokio::select! {
                 () = self.queued.notified() => {}
                 () = &mut linger, if is_lingering => is_lingering = false,
@@ -199,6 +212,12 @@ impl Driver {
                 linger.as_mut().reset(Instant::now() + Duration::from_millis(LINGER_MS));
             }
         }
+    }
+
+    /// Not when there is input, nor when another thread of the runtime reads the sockets: that one has to wake up anyway, and a task that sleeps
+    /// is resumed on it.
+    fn is_worth_polling(&self) -> bool {
+        self.queue.lock().is_empty() && *self.receiver.lock() == Some(thread::current().id())
     }
 
     /// Lets callers that were just answered propose again, as long as they keep coming. Else they would split into two waves, each of which
