@@ -71,7 +71,7 @@ pub(crate) struct ClusterFlags {
         env = "MNEMON_BUSY_POLL",
         value_name = "MICROSECONDS",
         default_value = "200",
-        value_parser = clap::value_parser!(u64).range(..=10_000),
+        value_parser = clap::value_parser!(u64).range(..=2_000),
         requires = "cluster"
     )]
     busy_poll: u64,

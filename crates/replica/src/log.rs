@@ -22,7 +22,6 @@ pub(crate) struct MemoryLog {
     /// The entry before the first one here.
     before: (u64, u64),
     entries: VecDeque<Entry>,
-    /// The memory that they take.
     bytes: u64,
     hard: HardState,
     snapshot: SnapshotMark,
@@ -106,6 +105,11 @@ impl MemoryLog {
             self.before = (first.index, first.term);
             self.entries.pop_front();
         }
+    }
+
+    /// The memory that the entries take.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// The snapshot is there no more.

@@ -189,10 +189,14 @@ impl Member {
         present.map(|(_, progress)| progress.matched).min().unwrap_or(u64::MAX)
     }
 
-    /// The same for all members, also those that are away.
-    pub(crate) fn known_by_all(&self) -> u64 {
-        let matched = self.node.raft.prs().iter().map(|(_, progress)| progress.matched);
-        matched.min().filter(|_| self.is_leader()).unwrap_or(u64::MAX)
+    /// The same for the other members that `counts` picks.
+    pub(crate) fn known_by(&self, counts: impl Fn(u64) -> bool) -> u64 {
+        let raft = &self.node.raft;
+        let picked = raft
+            .prs()
+            .iter()
+            .filter(|(number, _)| self.is_leader() && **number != raft.id && counts(**number));
+        picked.map(|(_, progress)| progress.matched).min().unwrap_or(u64::MAX)
     }
 
     /// The other members, as far as a leader can tell.

@@ -69,7 +69,9 @@ impl World {
             };
             match &answer {
                 Ok(()) => register.acknowledge(value),
-                Err(refused) if refused.code() == Some("NOQUORUM") => register.refuse(value),
+                Err(refused) if matches!(refused.code(), Some("NOQUORUM" | "DISCFULL")) => {
+                    register.refuse(value)
+                }
                 Err(_) => register.give_up(value),
             }
             answer

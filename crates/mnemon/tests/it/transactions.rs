@@ -253,3 +253,37 @@ async fn every_typed_operation_works_inside_a_transaction() {
     assert_eq!((users.size(), edges.size()), (1, 1));
     assert_eq!(counts.read("hits").await.unwrap(), Some(("hits".to_owned(), 2)));
 }
+
+#[tokio::test]
+async fn the_tables_of_the_second_run_are_replicated() {
+    let node = node().await;
+    let accounts = node.create_table::<Account>("accounts").await.unwrap();
+    assert_eq!(accounts.dirty_write(&(1, 1)).is_err(), mnemon_sim::is_late());
+}
+
+#[tokio::test]
+async fn what_a_lost_run_has_returned_is_dropped_before_the_transaction_waits() {
+    let node = node().await;
+    let accounts = node.create_table::<Account>("accounts").await.unwrap();
+    accounts.write(&(1, 1)).await.unwrap();
+    let (lock, runs) = (tokio::sync::Mutex::new(()), Mutex::new(0));
+    let transaction = node.transaction(async |tx| {
+        let held = lock.lock().await;
+        tx.read(&accounts, &1).await?;
+        if std::mem::replace(&mut *runs.lock().unwrap(), 1) == 0 {
+            accounts.write(&(1, 2)).await?;
+        } else {
+            *runs.lock().unwrap() = 2;
+        }
+        tx.write(&accounts, &(1, 3)).await.map(|()| held)
+    });
+    let mut transaction = std::pin::pin!(transaction);
+    let mut was_free_between = false;
+    let watched = std::future::poll_fn(|context| {
+        let polled = transaction.as_mut().poll(context);
+        was_free_between |= *runs.lock().unwrap() == 1 && lock.try_lock().is_ok();
+        polled
+    });
+    drop(watched.await.unwrap());
+    assert!(was_free_between);
+}

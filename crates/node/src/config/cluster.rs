@@ -71,7 +71,7 @@ impl NodeBuilder {
     }
 
     /// How long replicated tables in RAM poll for the next message before they sleep, while messages come that fast. It costs processor time
-    /// and saves the time of waking up. Zero turns it off. Default: 200 µs.
+    /// and saves the time of waking up. Zero turns it off; more than 2 ms count as that. Default: 200 µs.
     #[must_use]
     pub fn busy_poll(mut self, time: Duration) -> Self {
         self.cluster.busy_poll = Some(time);

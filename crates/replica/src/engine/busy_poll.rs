@@ -6,6 +6,8 @@
 
 use std::time::{Duration, Instant};
 
+use super::announcing::LINGER_MS;
+
 /// Short waits after which polling begins. One proves nothing: followers answer a heartbeat at the same time.
 const ENOUGH: u8 = 2;
 /// Short waits that are remembered. A long one halves them.
@@ -24,7 +26,8 @@ pub(super) struct Wait(Instant);
 
 impl BusyPoll {
     pub(super) fn new(window: Duration) -> Self {
-        Self { window, short_waits: 0 }
+        // The task's timer waits meanwhile.
+        Self { window: window.min(Duration::from_millis(LINGER_MS)), short_waits: 0 }
     }
 
     /// Begins a wait. If the last ones were short, polls as long as `goes_on` says so and the window lasts.
@@ -71,7 +74,7 @@ mod tests {
 
     #[tokio::test]
     async fn it_polls_after_short_waits_and_stops_after_long_ones() {
-        let mut busy_poll = BusyPoll::new(HOUR);
+        let mut busy_poll = BusyPoll { window: HOUR, short_waits: 0 };
         busy_poll.note(Duration::ZERO);
         assert_eq!(looks(&busy_poll).await, 0);
         (0..100).for_each(|_| busy_poll.note(Duration::ZERO));

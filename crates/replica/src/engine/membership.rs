@@ -11,7 +11,7 @@ use crate::members::{self, MemberChange, Status, VOTERS_MAX};
 use crate::voting::{Candidate, FEW, next_change};
 
 /// How long nothing is heard of a member before another one votes in its place.
-const AWAY_AFTER: Duration = Duration::from_secs(30);
+pub(super) const AWAY_AFTER: Duration = Duration::from_secs(30);
 
 impl Engine {
     pub(super) fn change_members(&mut self, change: MemberChange) -> Result<(), GroupError> {

@@ -1,5 +1,6 @@
 //! Snapshots of a group's tables: when this copy writes one, and how it takes over that of another member.
 
+use super::membership::AWAY_AFTER;
 use super::{Engine, EngineContext, SnapshotState};
 use crate::directory::{SnapshotMeta, place};
 use crate::error::GroupError;
@@ -7,8 +8,10 @@ use crate::log::SnapshotMark;
 use crate::snapshots::{Arrived, Done, Job, Writing};
 use crate::wire::HardStateRecord;
 
-/// A group in RAM keeps a sixteenth of its longest log in any case: the next leader may need it for a member that lags.
+/// A group in RAM keeps a sixteenth of `snapshot_bytes` in any case: the next leader may need it for a member that lags.
 const SHORT_LOG_SHARE: u64 = 16;
+/// Bytes of log that such a group keeps at most for a member that catches up.
+const LONGEST_LOG: u64 = 1 << 30;
 
 impl Engine {
     /// Takes note of how a job has ended.
@@ -77,14 +80,20 @@ impl Engine {
         Ok(())
     }
 
-    /// Bounds the log of a group in RAM, of which no member starts from a snapshot. It is short while all members keep up, and as long as a log
-    /// on disc while one is away.
+    /// Bounds the log of a group in RAM, of which no member starts from a snapshot. It is short while all members keep up, as long as a log on
+    /// disc while one is away, and longer while one catches up: else that one would need one snapshot after the other.
     fn shorten_log(&mut self, applied: u64) {
-        let longest = self.around.timing.snapshot_bytes;
-        let (by_all, by_present) = (self.member.known_by_all(), self.member.known_by_present());
+        let usual = self.around.timing.snapshot_bytes;
+        // A member is silent while it loads a snapshot.
+        let is_present = |member| {
+            self.around.links.unreachable_ms(member).is_none() && !self.is_silent(member, AWAY_AFTER)
+        };
+        let by_all = self.member.known_by(|_| true);
+        let by_present = if self.member.log().bytes() > usual { self.member.known_by(is_present) } else { 0 };
         let log = self.member.log_mut();
-        log.shorten(by_all.min(applied), longest / SHORT_LOG_SHARE);
-        log.shorten(by_present.min(applied), longest);
+        log.shorten(by_all.min(applied), usual / SHORT_LOG_SHARE);
+        log.shorten(by_present.min(applied), usual);
+        log.shorten(applied, usual.max(LONGEST_LOG));
     }
 
     /// Gives the disc back that the snapshot of a group in RAM has taken for a member that joined.

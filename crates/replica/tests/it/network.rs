@@ -1,8 +1,10 @@
 //! Three copies and the ways between them, some of which a test cuts.
 
+use std::collections::HashSet;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
+use std::thread::ThreadId;
 use std::time::Duration;
 
 use mnemon_disc::testing::FaultyDisc;
@@ -10,6 +12,7 @@ use mnemon_replica::{GroupDirectory, Links, Member, RaftReplica, Setup, Timing};
 use mnemon_sim::TableState;
 use mnemon_store::{Clock, Replica, Store, StoreConfig, SystemClock};
 use mnemon_table::Catalog;
+use parking_lot::{Mutex, MutexGuard};
 
 pub(crate) const MEMBERS: [u64; 3] = [1, 2, 3];
 /// How long anything may take on a busy machine.
@@ -20,6 +23,10 @@ struct Network {
     members: [OnceLock<Weak<RaftReplica>>; MEMBERS.len()],
     /// The member whose frames are lost; 0: none.
     cut_off: AtomicU64,
+    /// Snapshots wait while a test holds it.
+    snapshot_gate: Mutex<()>,
+    /// The threads that have sent parts: one for each snapshot.
+    snapshot_senders: Mutex<HashSet<ThreadId>>,
 }
 
 /// The way out of one member.
@@ -45,6 +52,8 @@ impl Links for Exit {
 
     fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), String> {
         let member = self.reach(to).ok_or("it is cut off")?;
+        self.network.snapshot_senders.lock().insert(std::thread::current().id());
+        drop(self.network.snapshot_gate.lock());
         member.receive_part(self.from, &part).map_err(|cause| cause.to_string())
     }
 
@@ -52,8 +61,8 @@ impl Links for Exit {
         Box::pin(std::future::ready(true))
     }
 
-    fn unreachable_ms(&self, _member: u64) -> Option<u64> {
-        None
+    fn unreachable_ms(&self, member: u64) -> Option<u64> {
+        self.reach(member).is_none().then_some(0)
     }
 
     fn members_changed(&self, _members: &[Member]) {}
@@ -110,6 +119,16 @@ impl Group {
     /// Cuts a member off from the others; 0: nobody.
     pub(crate) fn cut_off(&self, member: u64) {
         self.network.cut_off.store(member, Ordering::SeqCst);
+    }
+
+    /// No snapshot arrives until this is dropped.
+    pub(crate) fn hold_snapshots(&self) -> MutexGuard<'_, ()> {
+        self.network.snapshot_gate.lock()
+    }
+
+    /// How many snapshots were sent or are under way.
+    pub(crate) fn snapshots_sent(&self) -> usize {
+        self.network.snapshot_senders.lock().len()
     }
 
     /// Waits until all copies have applied the same entries, and compares them.

@@ -85,6 +85,8 @@ impl Catalog {
             if is_done {
                 return answer;
             }
+            // It may hold a lock that the transaction needs which has the turn.
+            drop(answer);
             self.conflicts.fetch_add(1, Ordering::Relaxed);
             let (now_ms, touched) = (self.store().monotonic_ms(), attempt.handle.touched());
             Box::pin(retry.conflicted(now_ms, touched)).await?;

@@ -10,11 +10,14 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 #[derive(Default)]
 pub(super) struct Register {
     sent: AtomicU64,
+    /// The last value that was acknowledged, or read.
     acknowledged: AtomicU64,
     /// Values of which the writer was told that they were not written.
     refused: Mutex<BTreeSet<u64>>,
-    /// Values whose outcome is unknown; for those that a read has given, the last value that was sent by then.
-    unknown: Mutex<BTreeMap<u64, Option<u64>>>,
+    /// Values whose outcome is unknown.
+    unknown: Mutex<BTreeSet<u64>>,
+    /// Values that a read has given, each with the last value that was sent by then.
+    seen: Mutex<BTreeMap<u64, u64>>,
 }
 
 impl Register {
@@ -27,7 +30,7 @@ impl Register {
     }
 
     pub(super) fn acknowledge(&self, value: u64) {
-        self.acknowledged.store(value, SeqCst);
+        self.acknowledged.fetch_max(value, SeqCst);
     }
 
     pub(super) fn refuse(&self, value: u64) {
@@ -36,7 +39,7 @@ impl Register {
 
     /// The outcome of this write is unknown.
     pub(super) fn give_up(&self, value: u64) {
-        self.unknown.lock().expect("no client panics with it").insert(value, None);
+        self.unknown.lock().expect("no client panics with it").insert(value);
     }
 
     /// Whether a read may give `value` that began when `acknowledged` was the last acknowledged write.
@@ -48,12 +51,14 @@ impl Register {
         if self.refused.lock().expect("no client panics with it").contains(&value) {
             return Err(format!("{value} was read, which was refused"));
         }
-        let mut unknown = self.unknown.lock().expect("no client panics with it");
-        // Once it was seen, every write that is sent later replaces it.
-        let replaced_after = unknown.get_mut(&value).map_or(value, |seen| *seen.get_or_insert(sent));
+        let seen_at = *self.seen.lock().expect("no client panics with it").entry(value).or_insert(sent);
+        // Once such a one was seen, every write that is sent later replaces it.
+        let is_unknown = self.unknown.lock().expect("no client panics with it").contains(&value);
+        let replaced_after = if is_unknown { seen_at } else { value };
         if acknowledged > replaced_after {
             return Err(format!("{value} was read, and {acknowledged} was acknowledged before"));
         }
+        self.acknowledge(value);
         Ok(())
     }
 }
@@ -73,4 +78,16 @@ fn a_write_of_unknown_outcome_may_take_effect_after_later_ones_but_once_only() {
     register.acknowledge(register.next_value());
     assert_eq!(register.check(2, 4), Ok(()), "this read began before");
     assert!(register.check(2, 5).is_err(), "5 has replaced it");
+}
+
+#[test]
+fn a_write_that_was_read_before_it_was_given_up_does_not_come_back() {
+    let register = Register::default();
+    register.acknowledge(register.next_value());
+    let value = register.next_value();
+    assert_eq!(register.check(value, 1), Ok(()));
+    assert!(register.check(1, register.acknowledged()).is_err(), "another client has read 2");
+    register.give_up(value);
+    register.acknowledge(register.next_value());
+    assert!(register.check(value, 3).is_err());
 }

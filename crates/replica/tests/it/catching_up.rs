@@ -1,0 +1,47 @@
+//! A member of a group in RAM that needs a snapshot while the others go on writing.
+
+use mnemon_store::{Clock, SystemClock};
+use mnemon_table::schema::{AttributeType, Schema};
+use mnemon_term::{Record, TermRef};
+
+use crate::network::{Group, wait_until};
+
+/// Writes of which the log keeps a third.
+const WRITES: u32 = 200;
+/// Some election timeouts, in each of which the library forgets which followers are there.
+const TRANSFER_MS: u64 = 350;
+
+/// How many snapshots it takes until a member that was away has caught up.
+fn snapshots_needed() -> usize {
+    let group = Group::start(true);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    let schema =
+        Schema::builder("t").attribute("key", AttributeType::Int).attribute("value", AttributeType::Any);
+    let table = runtime.block_on(group.catalog.create(schema.build().unwrap())).unwrap();
+    let record = Record::new([TermRef::from(1), TermRef::from(&[0_u8; 1_000][..])]).unwrap();
+    // One may be refused during an election.
+    let write = || (0..WRITES).for_each(|_| drop(runtime.block_on(table.write(record.as_ref()))));
+    let write_for = |ms| {
+        let until_ms = SystemClock.now_ms() + ms;
+        let is_over = || {
+            write();
+            SystemClock.now_ms() > until_ms
+        };
+        wait_until(is_over, String::new);
+    };
+    let held = group.hold_snapshots();
+    group.cut_off(3);
+    write_for(TRANSFER_MS);
+    group.cut_off(0);
+    wait_until(|| group.snapshots_sent() > 0, || "no snapshot is sent".to_owned());
+    write_for(TRANSFER_MS);
+    drop(held);
+    group.assert_equal();
+    group.snapshots_sent()
+}
+
+#[test]
+fn what_is_written_while_a_snapshot_is_sent_stays_in_the_log() {
+    // On a busy machine the leader may change meanwhile, and the next one sends its own.
+    assert!((0..10).any(|_| snapshots_needed() == 1));
+}
