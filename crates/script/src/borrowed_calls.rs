@@ -4,7 +4,7 @@
 //! lock of the run alone, by functions that run on the lender's thread.
 #![expect(
     unsafe_code,
-    reason = "to own what answers its calls, a short script spent a sixth of its time on copies"
+    reason = "a short script that owns what answers its calls spends a sixth of its time on copies"
 )]
 
 use std::ptr::NonNull;
@@ -41,7 +41,8 @@ impl Drop for Loan<'_> {
 pub(crate) fn lend<T>(
     running: &Shared,
     calls: &mut dyn Calls,
-    (words, random): ((&[&[u8]], &[&[u8]]), u64),
+    words: (&[&[u8]], &[&[u8]]),
+    random: u64,
     work: impl FnOnce() -> T,
 ) -> T {
     // SAFETY: only the lifetime changes, and the loan ends before that does.

@@ -170,9 +170,8 @@ impl Interpreter {
         };
         self.random = self.random.wrapping_mul(RANDOM_STEP).wrapping_add(1);
         self.signals.begin(within);
-        let result = lend(&self.running, calls, (words, self.random), || {
-            self.run.call::<(bool, mlua::Value)>(function)
-        });
+        let result =
+            lend(&self.running, calls, words, self.random, || self.run.call::<(bool, mlua::Value)>(function));
         if let Some(stop) = self.signals.stopped() {
             let panic = self.running.lock().panic.take();
             return panic.map_or(Err(ScriptError::Stopped(stop)), |panic| resume_unwind(panic));

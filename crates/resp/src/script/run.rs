@@ -45,7 +45,6 @@ pub(crate) struct Run<'s> {
 }
 
 /// What has become of an attempt.
-#[expect(clippy::large_enum_variant, reason = "there is one at a time, and it is looked at at once")]
 pub(crate) enum Attempt {
     /// It is over, whatever others do.
     Answered(Answer),
