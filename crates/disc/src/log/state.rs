@@ -53,6 +53,8 @@ pub(crate) struct LogState {
     pub(crate) retired: VecDeque<String>,
     pub(crate) spares: VecDeque<Spare>,
     floors: BTreeMap<StreamId, u64>,
+    /// Where reading began when the log was opened.
+    opened_from: u64,
     /// The first sequence number of the newest segment on the disc.
     placed: u64,
     /// Bytes of frames promised to reservations.
@@ -113,6 +115,7 @@ impl LogState {
             retired: VecDeque::new(),
             spares: VecDeque::new(),
             floors: BTreeMap::new(),
+            opened_from: next,
             placed: 0,
             reserved: 0,
             in_flight: 0,
@@ -272,10 +275,10 @@ impl LogState {
     }
 
     /// Retires the segments that no stream needs any more. The last one on the disc always stays: it tells how far the log has
-    /// come. One that exists in memory only does not count. So does one that reaches beyond the floor of the local stream, if
-    /// only with marks: the next start reads the log from that floor, and cannot know that what is missing were marks.
+    /// come. One that exists in memory only does not count. So does one that reaches beyond the place from which the next start
+    /// reads, if only with marks: that start cannot know that what is missing were marks.
     fn retire(&mut self) {
-        let read_from = self.floors.get(&StreamId::LOCAL).copied().unwrap_or(u64::MAX);
+        let read_from = self.next_start_reads_from();
         while let Some(oldest) = self.sealed.front()
             && oldest.first < self.placed
             && self.first_after_oldest().is_some_and(|next| next <= read_from)
@@ -287,6 +290,12 @@ impl LogState {
             self.retired.push_back(segment::segment_name(oldest.first));
             self.sealed.pop_front();
         }
+    }
+
+    /// The floor of the local stream, or in a log without one the highest floor. Before any purge it is where this start began.
+    fn next_start_reads_from(&self) -> u64 {
+        let floor = self.floors.get(&StreamId::LOCAL).or_else(|| self.floors.values().max());
+        floor.map_or(self.opened_from, |floor| self.opened_from.max(*floor))
     }
 
     /// Where the segment behind the oldest sealed one begins.

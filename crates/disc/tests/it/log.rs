@@ -11,17 +11,17 @@ use mnemon_disc::{DiscError, Durability, Log, LogConfig, NodeId, Position, Purpo
 
 use crate::script::{Entries, NODE, open_log, small};
 
-fn append(log: &Log, payload: &[u8], durability: Durability) -> Result<Position, DiscError> {
+pub(crate) fn append(log: &Log, payload: &[u8], durability: Durability) -> Result<Position, DiscError> {
     let reservation = log.reserve(payload.len(), Duration::ZERO)?;
     log.append(reservation, StreamId::LOCAL, payload, durability)
 }
 
-fn prepare(opened: &mut Opened) {
+pub(crate) fn prepare(opened: &mut Opened) {
     while opened.preparer.step().expect("a disc without faults") {}
 }
 
 /// A log in which these entries are durable, and the disc it is on.
-fn filled(payloads: &[Vec<u8>]) -> (FaultyDisc, Opened, Entries) {
+pub(crate) fn filled(payloads: &[Vec<u8>]) -> (FaultyDisc, Opened, Entries) {
     let disc = FaultyDisc::new();
     let (mut opened, _) = open_log(Arc::new(disc.clone()), 1).unwrap();
     let mut entries = Vec::new();
@@ -35,7 +35,7 @@ fn filled(payloads: &[Vec<u8>]) -> (FaultyDisc, Opened, Entries) {
     (disc, opened, entries)
 }
 
-fn reopened(disc: &FaultyDisc, from: u64) -> Result<Entries, DiscError> {
+pub(crate) fn reopened(disc: &FaultyDisc, from: u64) -> Result<Entries, DiscError> {
     open_log(Arc::new(disc.clone()), from).map(|(_, entries)| entries)
 }
 
@@ -440,26 +440,6 @@ fn the_log_of_another_node_is_refused() {
     };
     let refused = open(place, 1, |_| Ok::<(), DiscError>(())).unwrap_err();
     assert!(matches!(refused, DiscError::Foreign { .. }), "{refused}");
-}
-
-#[test]
-fn a_log_that_was_purged_to_its_end_opens_from_there_after_it_has_gone_on() {
-    let (disc, mut opened, _) = filled(&[vec![1; 10], vec![2; 10]]);
-    let from = opened.log.next();
-    opened.log.purge(StreamId::LOCAL, from).unwrap();
-    opened.log.close();
-    while opened.committer.step().unwrap() {}
-    drop(opened);
-    // Behind the place stand only marks; what follows goes into a new segment.
-    for payload in [[3; 10], [4; 10]] {
-        let (mut opened, _) = open_log(Arc::new(disc.clone()), from).unwrap();
-        prepare(&mut opened);
-        append(&opened.log, &payload, Durability::Commit).unwrap();
-        opened.committer.step().unwrap();
-        prepare(&mut opened);
-    }
-    let found: Vec<Vec<u8>> = reopened(&disc, from).unwrap().into_iter().map(|(_, bytes)| bytes).collect();
-    assert_eq!(found, [[3; 10], [4; 10]]);
 }
 
 #[test]

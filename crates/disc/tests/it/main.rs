@@ -9,6 +9,7 @@ mod fixtures;
 mod full;
 mod kill;
 mod log;
+mod purging;
 mod rows;
 mod script;
 mod threads;

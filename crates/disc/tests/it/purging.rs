@@ -1,0 +1,55 @@
+//! A purged log keeps the segment from which the next start reads.
+
+use std::sync::Arc;
+
+use mnemon_disc::{Durability, StreamId};
+
+use crate::log::{append, filled, prepare, reopened};
+use crate::script::open_log;
+
+#[test]
+fn a_log_that_was_purged_to_its_end_opens_from_there_after_it_has_gone_on() {
+    let (disc, mut opened, _) = filled(&[vec![1; 10], vec![2; 10]]);
+    let from = opened.log.next();
+    opened.log.purge(StreamId::LOCAL, from).unwrap();
+    opened.log.close();
+    while opened.committer.step().unwrap() {}
+    drop(opened);
+    // Behind the place stand only marks; what follows goes into a new segment.
+    for payload in [[3; 10], [4; 10]] {
+        let (mut opened, _) = open_log(Arc::new(disc.clone()), from).unwrap();
+        prepare(&mut opened);
+        append(&opened.log, &payload, Durability::Commit).unwrap();
+        opened.committer.step().unwrap();
+        prepare(&mut opened);
+    }
+    let found: Vec<Vec<u8>> = reopened(&disc, from).unwrap().into_iter().map(|(_, bytes)| bytes).collect();
+    assert_eq!(found, [[3; 10], [4; 10]]);
+}
+
+#[test]
+fn the_segment_where_reading_begins_stays_though_it_has_only_marks() {
+    // The purge of a checkpoint may be lost, and the log of a group purges another stream.
+    for purged in [Some(StreamId::LOCAL), StreamId::new(2), None] {
+        let (disc, opened, _) = filled(&[vec![1; 10]]);
+        let from = opened.log.next();
+        drop(opened);
+        let (mut opened, _) = open_log(Arc::new(disc.clone()), from).unwrap();
+        prepare(&mut opened);
+        match purged {
+            Some(stream) => opened.log.purge(stream, from).unwrap(),
+            None => drop(opened.log.truncate(StreamId::LOCAL, from, Durability::None).unwrap()),
+        }
+        opened.log.close();
+        while opened.committer.step().unwrap() {}
+        drop(opened);
+        for payload in [[3; 10], [4; 10], [5; 10]] {
+            let (mut opened, _) = open_log(Arc::new(disc.clone()), from).unwrap();
+            prepare(&mut opened);
+            append(&opened.log, &payload, Durability::Commit).unwrap();
+            opened.committer.step().unwrap();
+            prepare(&mut opened);
+        }
+        assert_eq!(reopened(&disc, from).unwrap().len(), 3, "{purged:?}");
+    }
+}
