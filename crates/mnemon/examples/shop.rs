@@ -42,7 +42,7 @@ async fn save(orders: &Table<Order>, order: &Order) -> Result<(), Error> {
         match orders.write(order).await {
             // Nothing was written, and the next attempt may succeed: the disc is full, or a majority of the nodes is missing.
             Err(error) if error.is_retryable() && pause < Duration::from_secs(10) => {}
-            // The order may be there or not. The same record under the same key does no harm, so write it again.
+            // The order may be there or not. An order never changes, so a second write does no harm.
             Err(Error::OutcomeUnknown(_)) if pause < Duration::from_secs(10) => {}
             done => return done,
         }
