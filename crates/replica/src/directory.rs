@@ -54,6 +54,7 @@ impl SnapshotMeta {
         let in_ram = self.machine.groups.placed.iter().filter(|(_, placed)| placed.in_ram);
         let in_ram: BTreeSet<u32> = in_ram.map(|(group, _)| *group).collect();
         bytes.extend(encode(&(&self.machine.claims, in_ram, &self.machine.zones))?);
+        bytes.extend(encode(&self.machine.guards)?);
         Ok(bytes)
     }
 
@@ -64,8 +65,11 @@ impl SnapshotMeta {
         let (mut snapshot, added) =
             postcard::take_from_bytes::<Self>(bytes).map_err(|cause| damaged(cause.to_string()))?;
         if !added.is_empty() {
-            let (claims, in_ram, zones): (_, BTreeSet<u32>, _) =
-                decode(added).map_err(|cause| damaged(cause.to_string()))?;
+            let ((claims, in_ram, zones), guards): ((_, BTreeSet<u32>, _), _) =
+                postcard::take_from_bytes(added).map_err(|cause| damaged(cause.to_string()))?;
+            if !guards.is_empty() {
+                snapshot.machine.guards = decode(guards).map_err(|cause| damaged(cause.to_string()))?;
+            }
             (snapshot.machine.claims, snapshot.machine.zones) = (claims, zones);
             for (group, placed) in &mut snapshot.machine.groups.placed {
                 placed.in_ram = in_ram.contains(group);

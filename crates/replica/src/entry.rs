@@ -1,6 +1,6 @@
 //! What an entry of a group's log holds: the proposals that waited at the leader, and its time.
 
-use mnemon_store::{Check, Commit, NewTable, Occupied, Op, SchemaChange, StoreError, TableId};
+use mnemon_store::{Check, Commit, GuardedChange, NewTable, Occupied, Op, SchemaChange, StoreError, TableId};
 use postcard::ser_flavors::Size;
 use serde::{Deserialize, Serialize};
 
@@ -68,6 +68,16 @@ pub(crate) enum Body<'a> {
     Name(NameChange),
     /// Where the proposer is.
     Zone(String),
+    /// A conditional schema change.
+    Guarded(GuardedChange),
+}
+
+impl Body<'_> {
+    /// Whether this undoes an earlier step. Such a proposal is accepted even when the disk is full, because
+    /// its author does not retry.
+    pub(crate) fn is_rollback(&self) -> bool {
+        matches!(self, Self::Guarded(GuardedChange::Unfence { .. } | GuardedChange::Release(_)))
+    }
 }
 
 /// Bytes of one proposal, at most.

@@ -34,9 +34,13 @@ struct Waiting {
 }
 
 impl Waiting {
-    /// Whether somebody still waits who has done so since before this time.
+    /// Whether the proposal was made before this time and can time out.
+    ///
+    /// A proposal without a caller is usually a rollback, and withdrawing it would leave a lock or a
+    /// reservation behind. It stays queued until a quorum is back. Commits always time out.
     fn is_older_than(&self, time_ms: u64) -> bool {
-        self.since_ms < time_ms && self.answer.is_some()
+        self.since_ms < time_ms
+            && self.answer.as_ref().is_some_and(|answer| !answer.is_closed() || self.proposal.is_commit())
     }
 }
 
@@ -160,7 +164,10 @@ impl Proposals {
 
 #[cfg(test)]
 mod tests {
+    use mnemon_store::GuardedChange;
+
     use super::*;
+    use crate::entry::{Body, encode};
 
     fn proposals() -> Proposals {
         Proposals::new(Proposer { member: 7, start: 1 })
@@ -191,6 +198,18 @@ mod tests {
         assert_eq!(numbers(&mut proposals, 3), [0; 0]);
         proposals.close();
         assert!(answers[1].try_recv().is_err() && proposals.add(0, Vec::new(), 0).is_none());
+    }
+
+    #[test]
+    fn a_rollback_outlasts_the_loss_of_the_quorum() {
+        let mut proposals = proposals();
+        let commit = vec![0];
+        let rollback = encode(&Body::Guarded(GuardedChange::Release(TableId(1)))).unwrap();
+        drop(proposals.add(0, commit, 1));
+        drop(proposals.add(0, rollback.clone(), 1));
+        assert_eq!(proposals.fail_before(5, "no leader"), 1);
+        let sent = proposals.send_after(0).into_iter().map(|proposal| (proposal.number, proposal.body));
+        assert_eq!(sent.collect::<Vec<_>>(), [(1, rollback)]);
     }
 
     #[test]

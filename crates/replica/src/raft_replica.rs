@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use mnemon_disc::log::{Committer, Workers};
 use mnemon_store::{
-    Applied, Check, Commit, CommitResult, Op, OpResult, Precondition, Replica, SchemaChange, Store,
-    StoreError, TableOp, TableReplica,
+    Applied, Check, Commit, CommitResult, GuardedChange, Op, OpResult, Precondition, Replica, SchemaChange,
+    Store, StoreError, TableOp, TableReplica,
 };
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -247,6 +247,7 @@ impl RaftReplica {
         body: &Body<'_>,
     ) -> Result<oneshot::Receiver<Answer>, StoreError> {
         if self.shared.is_full.load(Ordering::Relaxed)
+            && !body.is_rollback()
             && let Some(cause) = self.shared.full.lock().clone()
         {
             return Err(StoreError::DiscFull(cause));
@@ -358,6 +359,10 @@ impl Replica for RaftReplica {
 
     fn change_schema(&self, change: &SchemaChange) -> CommitResult<Result<(), StoreError>> {
         CommitResult::Later(Box::pin(self.schema_answer(&Body::Schema(change.clone()))))
+    }
+
+    fn change_guarded(&self, change: GuardedChange) -> CommitResult<Result<(), StoreError>> {
+        CommitResult::Later(Box::pin(self.schema_answer(&Body::Guarded(change))))
     }
 }
 

@@ -4,7 +4,9 @@ use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
-use mnemon_store::{CommitResult, Group, Holders, NewTable, Occupied, StoreError, TableId};
+use mnemon_store::{
+    CommitResult, Fence, Group, GuardedChange, Holders, NewTable, Occupied, Replica, StoreError, TableId,
+};
 
 use crate::acknowledgements::copied;
 use crate::entry::Body;
@@ -16,6 +18,8 @@ use crate::raft_replica::{RaftReplica, ended};
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// How often those that have not answered are looked for.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How long a member must be unreachable before the leader aborts its move.
+const ABORT_AFTER_MS: u64 = 2_000;
 
 impl Group for RaftReplica {
     fn holders(&self) -> Holders {
@@ -97,6 +101,40 @@ impl Group for RaftReplica {
         let members = self.status().borrow().members.iter().map(|member| member.number).collect::<Vec<_>>();
         let others = members.into_iter().filter(|member| *member != own).collect();
         Box::pin(copied(self.links.clone(), others, wanted, within))
+    }
+
+    fn position(&self) -> u64 {
+        self.applied()
+    }
+
+    fn fences(&self) -> Vec<(TableId, Fence)> {
+        self.shared.write_locks.lock().iter().filter_map(|lock| Some((lock.table, lock.fence?))).collect()
+    }
+
+    fn release_abandoned(&self) {
+        let mut locks = self.shared.write_locks.lock().clone();
+        locks.retain(|lock| lock.ends_with_owner());
+        if locks.is_empty() {
+            return;
+        }
+        let (own, is_idle) = {
+            let proposals = self.shared.proposals.lock();
+            (proposals.proposer(), proposals.is_empty())
+        };
+        if is_idle && locks.iter().any(|lock| lock.by.member == own.member && lock.by.start < own.start) {
+            // The first proposal after a restart releases everything that the member held before.
+            drop(self.propose(self.applied(), &Body::Nothing));
+        }
+        if self.leader() != Some(own.member) {
+            return;
+        }
+        for lock in locks.iter().filter(|lock| lock.by.member != own.member) {
+            if let Some(fence) = lock.fence
+                && self.links.unreachable_ms(lock.by.member).is_some_and(|ms| ms >= ABORT_AFTER_MS)
+            {
+                drop(self.change_guarded(GuardedChange::Unfence { table: lock.table, fence: fence.id }));
+            }
+        }
     }
 
     fn answer_reservation(&self, table: TableId, occupied: Option<Occupied>) {

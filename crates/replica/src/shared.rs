@@ -14,7 +14,7 @@ use crate::names::Names;
 use crate::placement::Placed;
 use crate::proposals::Proposals;
 use crate::reads::Reader;
-use crate::state_machine::{Effects, Reservation, StateMachine};
+use crate::state_machine::{Effects, Reservation, StateMachine, WriteLock};
 
 /// What the engine and its callers have in common.
 pub(crate) struct Shared {
@@ -41,6 +41,7 @@ pub(crate) struct Shared {
     pub(crate) refused: AtomicU64,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) reserved: watch::Sender<BTreeMap<TableId, Reservation>>,
+    pub(crate) write_locks: Mutex<Vec<WriteLock>>,
     pub(crate) groups: watch::Sender<BTreeMap<u32, Placed>>,
     /// Kept in step with those of the machine, change by change.
     pub(crate) names: watch::Sender<Names>,
@@ -67,6 +68,7 @@ impl Shared {
             refused: AtomicU64::new(0),
             status: watch::Sender::default(),
             reserved: watch::Sender::default(),
+            write_locks: Mutex::default(),
             groups: watch::Sender::default(),
             names: watch::Sender::default(),
             closed: watch::Sender::default(),
@@ -115,9 +117,11 @@ impl Shared {
         Effects { store: &self.store, own: &self.proposals, watcher, names: &self.names }
     }
 
-    /// Tells of the tables that are to come, and of the groups.
+    /// Publishes the reservations, write locks and groups. Call this before `note_applied`, so that a reader
+    /// under the lease sees them.
     pub(crate) fn note_machine(&self, machine: &StateMachine) {
         note(&self.reserved, &machine.reserved);
+        *self.write_locks.lock() = machine.write_locks();
         note(&self.groups, &machine.groups.placed);
     }
 

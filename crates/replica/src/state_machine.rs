@@ -1,5 +1,7 @@
 //! A copy as a state machine: what an entry does depends on the entries before it and on nothing else.
 
+mod guards;
+
 use std::collections::BTreeMap;
 
 use mnemon_store::group::{FIRST_UNNUMBERED, Occupied};
@@ -13,6 +15,8 @@ use crate::members::{Member, MemberChange};
 use crate::names::{Claims, Names};
 use crate::placement::Groups;
 use crate::proposals::{Answer, Proposals};
+use guards::Guards;
+pub(crate) use guards::WriteLock;
 
 /// Proposals whose rows are fetched from memory together.
 const PREFETCHED: usize = 16;
@@ -48,6 +52,9 @@ pub(crate) struct StateMachine {
     /// Where the members are, as the claims.
     #[serde(skip)]
     pub(crate) zones: BTreeMap<u64, String>,
+    /// Stored after the zones.
+    #[serde(skip)]
+    pub(crate) guards: Guards,
 }
 
 /// A table that is to come.
@@ -108,9 +115,9 @@ impl StateMachine {
         self.applied.get(&member).filter(|(known, _)| *known == start).map_or(0, |(_, number)| *number)
     }
 
-    /// Tables that plain writers are kept out of, for the store of a snapshot.
-    pub(crate) fn sealed(&self) -> impl Iterator<Item = TableId> {
-        self.sealed.keys().copied()
+    /// Whether the table refuses plain writes.
+    pub(crate) fn is_sealed(&self, table: TableId) -> bool {
+        self.sealed.contains_key(&table)
     }
 
     /// Applies an entry, and answers those of its proposals that were made here. Gives whether a member is reached elsewhere from now on.
@@ -194,7 +201,13 @@ impl StateMachine {
         is_own: bool,
     ) -> Result<Answer, StoreError> {
         Ok(match body {
-            Body::Schema(change) => Answer::Schema(self.change_schema(to, index, &change, proposal.proposer)),
+            Body::Schema(change) => Answer::Schema(
+                self.check_unfenced(&change)
+                    .and_then(|()| self.change_schema(to, index, &change, proposal.proposer)),
+            ),
+            Body::Guarded(change) => {
+                Answer::Schema(self.change_guarded(to, index, change, proposal.proposer))
+            }
             Body::Commit(mut commit) => {
                 commit.time_ms = self.time_ms;
                 // The state before it is for those who wait for the answer.
@@ -204,7 +217,7 @@ impl StateMachine {
                     None => to.store.commit_agreed(&commit),
                 })
             }
-            Body::Table(table) => Answer::Table(self.reserve(to, table, proposal.proposer)),
+            Body::Table(table) => Answer::Table(self.reserve(to, index, table, proposal.proposer)),
             Body::Vacated { table, occupied } => {
                 if let Some(reservation) = self.reserved.get_mut(&table) {
                     reservation.answers.insert(proposal.proposer.member, occupied);
@@ -245,6 +258,7 @@ impl StateMachine {
                 self.sealed.insert(*table, by);
             }
             SchemaChange::Version { table, .. } if self.sealed.remove(table).is_some() => {
+                self.guards.fences.remove(table);
                 self.reshaped_at.insert(*table, index);
             }
             SchemaChange::Define { table, .. } | SchemaChange::AddIndex { table, .. }
@@ -257,6 +271,7 @@ impl StateMachine {
                 let version = to.store.copy(*table)?.schema_version() + 1;
                 to.store.change_schema(&SchemaChange::Version { table: *table, version, sealed: false })?;
                 self.reserved.remove(table);
+                self.guards.forget(*replaces);
                 for of in [table, replaces] {
                     self.sealed.remove(of);
                     self.reshaped_at.remove(of);
@@ -271,6 +286,7 @@ impl StateMachine {
                 self.names.retain(|_, named| named != table);
                 self.sealed.remove(table);
                 self.reshaped_at.remove(table);
+                self.guards.forget(*table);
                 match (self.reserved.remove(table), to.watcher) {
                     (Some(reservation), Some(watcher)) => {
                         watcher.reservation_ended(to.store, &reservation.name)
@@ -284,7 +300,13 @@ impl StateMachine {
     }
 
     /// Makes a table that nobody sees yet.
-    fn reserve(&mut self, to: &Effects<'_>, new: NewTable, by: Proposer) -> Result<TableId, StoreError> {
+    fn reserve(
+        &mut self,
+        to: &Effects<'_>,
+        index: u64,
+        new: NewTable,
+        by: Proposer,
+    ) -> Result<TableId, StoreError> {
         if self.names.contains_key(&new.name) {
             return Err(StoreError::Exists(format!("table {:?}", new.name)));
         }
@@ -299,6 +321,7 @@ impl StateMachine {
         to.store.change_schema(&SchemaChange::Define { table, definition: new.definition })?;
         to.store.change_schema(&SchemaChange::Version { table, version: new.version, sealed: true })?;
         self.sealed.insert(table, by);
+        self.guards.created_at.insert(table, index);
         self.names.insert(new.name.clone(), table);
         let reservation = Reservation { name: new.name, by, answers: BTreeMap::new() };
         to.tell_reserved(table, &reservation);
@@ -328,9 +351,9 @@ impl StateMachine {
         for table in ended {
             self.change_schema(to, 0, &SchemaChange::Drop { table }, by)?;
         }
-        let sealed: Vec<TableId> =
-            self.sealed.iter().filter_map(|(table, by)| (by.member == member).then_some(*table)).collect();
-        for table in sealed {
+        let mut locks = self.write_locks();
+        locks.retain(|lock| lock.by.member == member && lock.ends_with_owner());
+        for WriteLock { table, .. } in locks {
             let version = to.store.copy(table)?.schema_version() + 1;
             self.change_schema(to, 0, &SchemaChange::Version { table, version, sealed: false }, by)?;
         }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::copy::TableOptions;
 use crate::error::StoreError;
 use crate::event::TableId;
+use crate::guarded_change::Fence;
 use crate::replica::{CommitResult, Replica};
 use crate::store::Store;
 
@@ -150,6 +151,20 @@ pub trait Group: Replica {
     fn conflicts(&self, _table: TableId) -> Option<Conflicts> {
         None
     }
+
+    /// The index of the last log entry that this replica has applied.
+    fn position(&self) -> u64 {
+        0
+    }
+
+    /// The fenced tables, as of [`position`](Self::position) or later.
+    fn fences(&self) -> Vec<(TableId, Fence)> {
+        Vec::new()
+    }
+
+    /// Proposes to release the locks and reservations that this node held before it restarted. On the leader,
+    /// also lifts the deciding fences of unreachable members. Does not wait.
+    fn release_abandoned(&self) {}
 
     /// Says that this node has made room for a reserved table, or what is in the way. Does not wait.
     fn answer_reservation(&self, table: TableId, occupied: Option<Occupied>);

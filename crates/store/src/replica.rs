@@ -16,6 +16,7 @@ use crate::commit::{Applied, Commit};
 use crate::copy::{TableOptions, TableReplica};
 use crate::error::StoreError;
 use crate::event::TableId;
+use crate::guarded_change::GuardedChange;
 use crate::journal::{Appended, Journal};
 use crate::op::{Op, OpError, Outcome};
 use crate::precondition::Precondition;
@@ -224,6 +225,11 @@ pub trait Replica: Send + Sync + 'static {
 
     /// Changes tables and indexes.
     fn change_schema(&self, change: &SchemaChange) -> CommitResult<Result<(), StoreError>>;
+
+    /// Applies a schema change if its condition holds. Only Raft groups have tables that can be fenced.
+    fn change_guarded(&self, change: GuardedChange) -> CommitResult<Result<(), StoreError>> {
+        CommitResult::Ready(Err(StoreError::NoTable(change.table())))
+    }
 
     /// As [`SchemaChange::AddIndex`], watched: where it can be, its progress is told, and it ends with `Cancelled` as soon as
     /// that is asked for; then there is no index. Whether it counts is decided by the caller.

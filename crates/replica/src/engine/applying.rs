@@ -27,8 +27,8 @@ impl Engine {
         let Some(last) = last else { return Ok(()) };
         self.member.applied(last);
         self.has_committed = self.member.is_leader();
-        self.around.shared.note_applied(last);
         self.around.shared.note_machine(&self.machine);
+        self.around.shared.note_applied(last);
         let answered = self.around.shared.proposals.lock().take_answered();
         self.answered += answered.len();
         for (caller, answer) in answered {

@@ -159,9 +159,9 @@ impl Engine {
         for copy in shared.store.copies() {
             copy.check_open().map_err(|cause| GroupError::Damaged(cause.to_string()))?;
         }
-        for table in self.machine.sealed() {
-            let copy = shared.store.copy(table)?;
-            shared.store.set_schema_version(&copy, copy.schema_version(), true);
+        // A table that stays keeps its replica, which may have a lock that the group has lifted since.
+        for copy in shared.store.copies() {
+            shared.store.set_schema_version(&copy, copy.schema_version(), self.machine.is_sealed(copy.id()));
         }
         let to = shared.effects(self.around.watcher.as_deref());
         for table in shared.store.copies().iter().map(|copy| copy.id()) {
@@ -178,8 +178,8 @@ impl Engine {
                 .iter()
                 .for_each(|watcher| watcher.reservation_ended(to.store, &reservation.name));
         }
-        shared.note_applied(self.base.index);
         shared.note_machine(&self.machine);
+        shared.note_applied(self.base.index);
         shared.names.send_replace(self.machine.claims.names().clone());
         let own = shared.proposals.lock().proposer();
         shared.proposals.lock().skip_to(self.machine.last_of(own.member, own.start));

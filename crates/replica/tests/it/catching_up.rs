@@ -1,6 +1,6 @@
-//! A member of a group in RAM that needs a snapshot while the others go on writing.
+//! A member of a RAM group that catches up by a snapshot.
 
-use mnemon_store::{Clock, SystemClock};
+use mnemon_store::{Clock, Fence, GuardedChange, Replica, SystemClock};
 use mnemon_table::schema::{AttributeType, Schema};
 use mnemon_term::{Record, TermRef};
 
@@ -44,4 +44,31 @@ fn snapshots_needed() -> usize {
 fn what_is_written_while_a_snapshot_is_sent_stays_in_the_log() {
     // On a busy machine the leader may change meanwhile, and the next one sends its own.
     assert!((0..10).any(|_| snapshots_needed() == 1));
+}
+
+#[test]
+fn a_snapshot_lifts_a_fence_that_was_lifted_while_the_member_was_cut_off() {
+    let group = Group::start(true);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    let schema =
+        Schema::builder("t").attribute("key", AttributeType::Int).attribute("value", AttributeType::Any);
+    let table = runtime.block_on(group.catalog.create(schema.build().unwrap())).unwrap();
+    let change = |change: GuardedChange| {
+        let is_applied = || runtime.block_on(group.copies[0].change_guarded(change.clone())).is_ok();
+        wait_until(is_applied, || format!("{change:?} is refused"));
+    };
+    let is_locked = || group.copies[2].store().copy(table.id()).unwrap().is_write_locked();
+    change(GuardedChange::Fence { table: table.id(), fence: Fence { id: 1, placeholder: None } });
+    group.assert_equal();
+    assert!(is_locked());
+
+    group.cut_off(3);
+    change(GuardedChange::Unfence { table: table.id(), fence: 1 });
+    let record = Record::new([TermRef::from(1), TermRef::from(&[0_u8; 1_000][..])]).unwrap();
+    for _ in 0..2 * WRITES {
+        wait_until(|| runtime.block_on(table.write(record.as_ref())).is_ok(), || "no write".to_owned());
+    }
+    group.cut_off(0);
+    group.assert_equal();
+    assert!(group.snapshots_sent() > 0 && !is_locked());
 }

@@ -1,0 +1,121 @@
+//! Applies [`GuardedChange`]s: fences, and the conditional changes that end a move.
+
+use std::collections::BTreeMap;
+
+use mnemon_store::{Fence, GuardedChange, SchemaChange, StoreError, TableId};
+use serde::{Deserialize, Serialize};
+
+use super::{Effects, StateMachine};
+use crate::entry::Proposer;
+
+/// The state that guarded changes are checked against.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Guards {
+    pub(super) fences: BTreeMap<TableId, Fence>,
+    /// The log index at which each table was created. Tables from older snapshots have no entry.
+    pub(super) created_at: BTreeMap<TableId, u64>,
+}
+
+impl Guards {
+    pub(super) fn forget(&mut self, table: TableId) {
+        self.fences.remove(&table);
+        self.created_at.remove(&table);
+    }
+}
+
+/// A table that refuses plain writes, because it is reserved, fenced or being restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct WriteLock {
+    pub(crate) table: TableId,
+    pub(crate) by: Proposer,
+    pub(crate) fence: Option<Fence>,
+}
+
+impl WriteLock {
+    /// Whether the lock ends when its owner restarts or leaves the group. A fence that the main group
+    /// decides does not: the table may already be serving elsewhere.
+    pub(crate) fn ends_with_owner(&self) -> bool {
+        self.fence.is_none_or(|fence| fence.placeholder.is_none())
+    }
+}
+
+impl StateMachine {
+    pub(crate) fn write_locks(&self) -> Vec<WriteLock> {
+        let fence = |table: &TableId| self.guards.fences.get(table).copied();
+        self.sealed
+            .iter()
+            .map(|(table, by)| WriteLock { table: *table, by: *by, fence: fence(table) })
+            .collect()
+    }
+
+    /// Refuses unconditional changes of a fenced table, which would lift the fence or be lost in the move.
+    /// Dropping the table is allowed, and makes the move fail.
+    pub(super) fn check_unfenced(&self, change: &SchemaChange) -> Result<(), StoreError> {
+        let table = match change {
+            SchemaChange::Drop { .. } => return Ok(()),
+            SchemaChange::Replace { replaces, .. } => *replaces,
+            other => other.table(),
+        };
+        if self.guards.fences.contains_key(&table) { Err(StoreError::WriteLocked(table)) } else { Ok(()) }
+    }
+
+    pub(super) fn change_guarded(
+        &mut self,
+        to: &Effects<'_>,
+        index: u64,
+        change: GuardedChange,
+        by: Proposer,
+    ) -> Result<(), StoreError> {
+        let next_version = |table| to.store.copy(table).map(|copy| copy.schema_version() + 1);
+        let change = match change {
+            GuardedChange::Fence { table, fence } => {
+                let version = next_version(table)?;
+                if self.has_fence(table, fence.id) {
+                    return Ok(());
+                }
+                if self.sealed.contains_key(&table) {
+                    return Err(StoreError::WriteLocked(table));
+                }
+                self.guards.fences.insert(table, fence);
+                SchemaChange::Version { table, version, sealed: true }
+            }
+            GuardedChange::Unfence { table, fence } => {
+                let version = next_version(table)?;
+                if !self.has_fence(table, fence) {
+                    return Ok(());
+                }
+                SchemaChange::Version { table, version, sealed: false }
+            }
+            GuardedChange::Replace { table, definition, replaces, fence } => {
+                if !self.has_fence(replaces, fence) || !self.is_reserved_by(table, by) {
+                    return Err(StoreError::Cancelled);
+                }
+                SchemaChange::Replace { table, definition, replaces }
+            }
+            GuardedChange::Release(table) if self.is_reserved_by(table, by) => SchemaChange::Drop { table },
+            GuardedChange::Revoke(table) if self.reserved.contains_key(&table) => {
+                SchemaChange::Drop { table }
+            }
+            GuardedChange::Drop { table, as_of }
+                if self.guards.created_at.get(&table).is_none_or(|created_at| *created_at <= as_of) =>
+            {
+                SchemaChange::Drop { table }
+            }
+            GuardedChange::Release(_) | GuardedChange::Revoke(_) | GuardedChange::Drop { .. } => {
+                return Ok(());
+            }
+        };
+        self.change_schema(to, index, &change, by)
+    }
+
+    fn has_fence(&self, table: TableId, id: u64) -> bool {
+        self.guards.fences.get(&table).is_some_and(|fence| fence.id == id)
+    }
+
+    fn is_reserved_by(&self, table: TableId, by: Proposer) -> bool {
+        self.reserved.get(&table).is_some_and(|reservation| reservation.by == by)
+    }
+}
+
+#[cfg(test)]
+mod tests;

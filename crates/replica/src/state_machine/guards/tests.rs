@@ -1,0 +1,149 @@
+//! Delayed and repeated steps of a move, applied to one state machine.
+
+use mnemon_store::{Kind, ManualClock, NewTable, Store, StoreConfig, TableOptions};
+
+use super::*;
+use crate::entry::{Body, DecodedEntry, ProposalHead};
+use crate::members::MemberChange;
+use crate::proposals::Answer;
+use crate::shared::Shared;
+
+const MOVER: Proposer = Proposer { member: 1, start: 1 };
+const OTHER: Proposer = Proposer { member: 2, start: 1 };
+const DECIDING: Fence = Fence { id: 7, placeholder: None };
+const DEPENDENT: Fence = Fence { id: 7, placeholder: Some(TableId::of_group(0, 300)) };
+
+struct Group {
+    machine: StateMachine,
+    shared: Shared,
+    index: u64,
+}
+
+impl Group {
+    /// A group with an open database.
+    fn with_table() -> (Self, TableId) {
+        let store = Store::new(StoreConfig::new(Box::new(ManualClock::at(1))));
+        let mut group =
+            Self { machine: StateMachine::knowing(1, &[]), shared: Shared::new(store, 9), index: 0 };
+        let table = group.create_database();
+        (group, table)
+    }
+
+    fn apply(&mut self, proposer: Proposer, body: Body<'_>) -> Answer {
+        self.index += 1;
+        let head = ProposalHead { proposer, number: 0, made_at: self.index };
+        self.machine.apply_proposal(&self.shared.effects(None), self.index, (&head, body), false).unwrap()
+    }
+
+    fn change(&mut self, by: Proposer, body: Body<'_>) -> Result<(), StoreError> {
+        let Answer::Schema(answer) = self.apply(by, body) else { panic!("not a schema change") };
+        answer
+    }
+
+    fn guarded(&mut self, by: Proposer, change: GuardedChange) -> Result<(), StoreError> {
+        self.change(by, Body::Guarded(change))
+    }
+
+    fn reserve(&mut self, by: Proposer, name: &str, number: Option<u32>) -> TableId {
+        let (name, spec) = (name.to_owned(), TableOptions::new(Kind::Set));
+        let new = NewTable { name, number, version: 1, spec, indexes: Vec::new(), definition: Vec::new() };
+        let Answer::Table(table) = self.apply(by, Body::Table(new)) else { panic!("not a table") };
+        table.unwrap()
+    }
+
+    fn create_database(&mut self) -> TableId {
+        let table = self.reserve(MOVER, "db1", Some(1));
+        self.change(MOVER, Body::Schema(SchemaChange::Version { table, version: 2, sealed: false })).unwrap();
+        table
+    }
+
+    fn restart_mover(&mut self) {
+        let head = ProposalHead { proposer: Proposer { start: 2, ..MOVER }, number: 1, made_at: 0 };
+        self.machine.applied.insert(MOVER.member, (MOVER.start, 0));
+        let entry = DecodedEntry { time_ms: 1, proposals: vec![(head, Body::Nothing)] };
+        self.machine.apply(&self.shared.effects(None), self.index + 1, entry).unwrap();
+    }
+
+    fn is_locked(&self, table: TableId) -> bool {
+        self.shared.store.copy(table).unwrap().is_write_locked()
+    }
+
+    fn has(&self, table: TableId) -> bool {
+        self.shared.store.copy(table).is_ok()
+    }
+}
+
+#[test]
+fn a_fence_that_the_main_group_decides_survives_the_restart_and_removal_of_the_mover() {
+    let (mut group, table) = Group::with_table();
+    group.guarded(MOVER, GuardedChange::Fence { table, fence: DEPENDENT }).unwrap();
+    group.restart_mover();
+    assert!(group.is_locked(table));
+    group.machine.change_members(&group.shared.effects(None), &MemberChange::Remove(MOVER.member)).unwrap();
+    assert!(group.is_locked(table));
+    group.guarded(OTHER, GuardedChange::Unfence { table, fence: DEPENDENT.id }).unwrap();
+    assert!(!group.is_locked(table));
+}
+
+#[test]
+fn a_deciding_fence_ends_with_the_mover() {
+    let (mut group, table) = Group::with_table();
+    group.guarded(MOVER, GuardedChange::Fence { table, fence: DECIDING }).unwrap();
+    group.restart_mover();
+    assert!(!group.is_locked(table) && group.machine.guards.fences.is_empty());
+}
+
+#[test]
+fn other_operations_cannot_lift_or_take_a_fence() {
+    let (mut group, table) = Group::with_table();
+    group.guarded(MOVER, GuardedChange::Fence { table, fence: DEPENDENT }).unwrap();
+    let locked = Err(StoreError::WriteLocked(table));
+    let unseal = SchemaChange::Version { table, version: 9, sealed: false };
+    assert_eq!(group.change(OTHER, Body::Schema(unseal)), locked);
+    assert_eq!(
+        group.change(OTHER, Body::Schema(SchemaChange::Define { table, definition: vec![1] })),
+        locked
+    );
+    assert_eq!(
+        group.guarded(OTHER, GuardedChange::Fence { table, fence: Fence { id: 8, ..DEPENDENT } }),
+        locked
+    );
+    group.guarded(OTHER, GuardedChange::Unfence { table, fence: 8 }).unwrap();
+    assert!(group.is_locked(table));
+}
+
+#[test]
+fn a_move_is_either_aborted_or_switched() {
+    for is_aborted_first in [true, false] {
+        let (mut group, old) = Group::with_table();
+        let new = group.reserve(MOVER, "db1~", None);
+        group.guarded(MOVER, GuardedChange::Fence { table: old, fence: DECIDING }).unwrap();
+        let abort = GuardedChange::Unfence { table: old, fence: DECIDING.id };
+        let switch =
+            GuardedChange::Replace { table: new, definition: vec![1], replaces: old, fence: DECIDING.id };
+        if is_aborted_first {
+            assert_eq!(group.guarded(OTHER, abort), Ok(()));
+            assert_eq!(group.guarded(MOVER, switch), Err(StoreError::Cancelled));
+        } else {
+            assert_eq!(group.guarded(MOVER, switch), Ok(()));
+            assert_eq!(group.guarded(OTHER, abort), Err(StoreError::NoTable(old)));
+        }
+        // The mover releases its reservation without knowing the outcome.
+        group.guarded(MOVER, GuardedChange::Release(new)).unwrap();
+        assert_eq!((group.has(old), group.has(new)), (is_aborted_first, !is_aborted_first));
+        assert!(group.machine.write_locks().is_empty());
+    }
+}
+
+#[test]
+fn a_delayed_drop_spares_a_newer_table_with_the_same_id() {
+    let (mut group, table) = Group::with_table();
+    let drop = GuardedChange::Drop { table, as_of: group.index };
+    group.guarded(MOVER, drop.clone()).unwrap();
+    assert!(!group.has(table));
+    assert_eq!(group.create_database(), table);
+    for delayed in [drop, GuardedChange::Release(table), GuardedChange::Revoke(table)] {
+        group.guarded(MOVER, delayed).unwrap();
+        assert!(group.has(table));
+    }
+}

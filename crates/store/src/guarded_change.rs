@@ -1,0 +1,79 @@
+//! Conditional schema changes, used to move or replace a replicated table.
+//!
+//! A proposal can be delayed for any length of time, and its author can be paused or cut off. Each change
+//! here therefore carries a condition that the group evaluates when it applies the change. If the condition
+//! no longer holds, the change has no effect on any replica.
+
+use serde::{Deserialize, Serialize};
+
+use crate::event::TableId;
+
+/// Blocks writes and schema changes on a table while its rows are copied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fence {
+    /// Identifies one attempt to move the table. Chosen at random.
+    pub id: u64,
+    /// The placeholder in the main group whose fence, with the same ID, decides the move.
+    ///
+    /// `None` marks the deciding fence itself. Lifting it aborts the move, so the group may lift it at any
+    /// time. Other fences may be lifted only after the deciding one.
+    pub placeholder: Option<TableId>,
+}
+
+/// A schema change with a condition. The log stores variants by position, so only append new ones.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GuardedChange {
+    /// Fences a table. Refused with `WriteLocked` if another operation has locked it.
+    Fence {
+        /// The table.
+        table: TableId,
+        /// The fence.
+        fence: Fence,
+    },
+    /// Lifts a fence if the table still has it. Refused with `NoTable` if the table is gone.
+    Unfence {
+        /// The table.
+        table: TableId,
+        /// The ID of the fence.
+        fence: u64,
+    },
+    /// Replaces a fenced table with a reserved one. Refused with `Cancelled` if the fence was lifted or the
+    /// reservation has ended.
+    Replace {
+        /// The reserved table.
+        table: TableId,
+        /// Its definition.
+        definition: Vec<u8>,
+        /// The fenced table.
+        replaces: TableId,
+        /// The ID of the fence.
+        fence: u64,
+    },
+    /// Drops a table if the proposer still holds its reservation.
+    Release(TableId),
+    /// Drops a table if it is still reserved, by any member.
+    Revoke(TableId),
+    /// Drops a table unless it was created after a log position. Databases and their partitions keep their
+    /// ID when they return to a group, so the ID alone could name a newer table.
+    Drop {
+        /// The table.
+        table: TableId,
+        /// A value of [`Group::position`](crate::Group::position).
+        as_of: u64,
+    },
+}
+
+impl GuardedChange {
+    /// The table that the change applies to.
+    #[must_use]
+    pub fn table(&self) -> TableId {
+        match self {
+            Self::Fence { table, .. }
+            | Self::Unfence { table, .. }
+            | Self::Replace { table, .. }
+            | Self::Release(table)
+            | Self::Revoke(table)
+            | Self::Drop { table, .. } => *table,
+        }
+    }
+}
