@@ -16,7 +16,7 @@ use crate::identity::NodeId;
 use crate::secret::Proof;
 
 /// The oldest and the newest version of the protocol that this node speaks.
-pub(crate) const VERSIONS: (u16, u16) = (1, 1);
+pub(crate) const VERSIONS: (u16, u16) = (2, 2);
 
 /// No part of the handshake is longer.
 pub(crate) const LONGEST: usize = 1024;
