@@ -106,8 +106,17 @@ async fn keep_groups(controller: GroupController, mut member: watch::Receiver<Op
         tokio::join!(
             controller.clone().keep(main.clone()),
             controller.clone().replicate_eventual(main.clone()),
+            clean_up(controller.catalog.clone()),
             controller.balance(main)
         );
+    }
+}
+
+/// Cleans up after interrupted moves and dropped tables until the node stops.
+async fn clean_up(catalog: Arc<Catalog>) {
+    loop {
+        tokio::time::sleep(LOOK_EVERY).await;
+        catalog.clean_up().await;
     }
 }
 

@@ -4,15 +4,18 @@ mod alteration;
 mod backpressure;
 mod bulk_load;
 mod changes;
+mod cleanup;
 mod commits;
 mod dropping;
 mod eventual;
 mod eventual_partitions;
+mod fencing;
 mod groups;
 mod lifecycle;
 mod maintenance;
 mod moving;
 mod name_conflicts;
+mod opened;
 mod partitioned_tables;
 mod partitioning;
 mod partitions;
@@ -21,6 +24,7 @@ mod placer;
 mod placing;
 mod relocating;
 mod remote;
+mod reservation;
 mod snapshot;
 mod storage;
 mod submission;
@@ -104,6 +108,8 @@ pub struct Catalog {
     tables: ArcSwap<Tables>,
     /// Held while `tables` is changed.
     showing: Mutex<()>,
+    /// Held while a schema change of a group is applied to this catalog. Each group has its own thread.
+    following: Mutex<()>,
     /// Counts changes of `tables`.
     changes: watch::Sender<u64>,
     databases: [OnceLock<Arc<Table>>; DATABASES],
@@ -222,6 +228,7 @@ impl Catalog {
             feed,
             tables: ArcSwap::default(),
             showing: Mutex::default(),
+            following: Mutex::default(),
             changes: watch::channel(0).0,
             databases: [const { OnceLock::new() }; DATABASES],
             // The first numbers belong to the databases, whichever of them is used first.

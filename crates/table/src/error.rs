@@ -227,6 +227,25 @@ impl TableError {
         )
     }
 
+    /// Converts the error of a later step of an operation whose first step, described by `done`, was applied.
+    /// Other errors promise that nothing was applied.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn after_partial(self, done: &str) -> Self {
+        Self::OutcomeUnknown(StoreError::OutcomeUnknown(format!("{done}, but a later step failed: {self}")))
+    }
+
+    /// Converts the error of a step that only prepares a change. Even if that step is applied later, the
+    /// change is not.
+    pub(crate) fn before_switch(self) -> Self {
+        match self {
+            Self::OutcomeUnknown(StoreError::OutcomeUnknown(cause)) => {
+                StoreError::NoQuorum(format!("the change was aborted and had no effect: {cause}")).into()
+            }
+            other => other,
+        }
+    }
+
     /// The refusal of a record whose key, or entry of an index, no table on disc only can hold.
     pub(crate) fn key_too_long(table: &str, bytes: usize, limit: usize) -> Self {
         let cause = format!("a key of {bytes} bytes; rows on disc and their indexes have at most {limit}");

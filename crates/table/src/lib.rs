@@ -26,7 +26,6 @@ mod time;
 mod transaction;
 mod transform;
 mod view;
-mod write_lease;
 
 pub use backup_handler::{BackupHandler, BackupRefused, BackupTaken, TakingBackup};
 pub use batch::epoch_checks;

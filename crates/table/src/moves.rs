@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_store::Group;
+use mnemon_store::{Group, TableId};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -30,8 +30,6 @@ type Following<'f> = Pin<Box<dyn Future<Output = Result<Reply, TableError>> + Se
 #[derive(Default)]
 pub(crate) struct Moves {
     names: Mutex<BTreeSet<String>>,
-    /// Those whose last move has come to its end: nobody may write to the rows that they had before.
-    moved: Mutex<BTreeSet<String>>,
     /// Whether there are any, so that others pay one read of memory.
     any: AtomicBool,
     /// The group of all nodes, which agrees on where tables are.
@@ -42,21 +40,7 @@ impl Moves {
     pub(crate) fn begin(&self, name: &str) {
         let mut names = self.names.lock();
         names.insert(name.to_owned());
-        self.moved.lock().remove(name);
         self.any.store(true, Ordering::SeqCst);
-    }
-
-    /// The records are in their new place, as all nodes have agreed.
-    pub(crate) fn complete(&self, name: &str) {
-        if self.has(name) {
-            self.moved.lock().insert(name.to_owned());
-            self.end(name);
-        }
-    }
-
-    /// Whether the last move of a table was completed, and not taken back.
-    pub(crate) fn is_complete(&self, name: &str) -> bool {
-        self.moved.lock().contains(name)
     }
 
     pub(crate) fn end(&self, name: &str) {
@@ -79,6 +63,12 @@ impl Moves {
             Some(main) => Ok(main.read().await?),
             None => Ok(()),
         }
+    }
+
+    /// Whether this node's replica of the main group has a placeholder.
+    pub(crate) fn has_placeholder(&self, placeholder: TableId) -> bool {
+        let main = self.main.lock().as_ref().and_then(Weak::upgrade);
+        main.is_some_and(|main| main.store().copy(placeholder).is_ok())
     }
 
     #[inline]

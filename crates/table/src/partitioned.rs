@@ -86,7 +86,8 @@ impl TableVersion {
             Request::Commit(_)
             | Request::Page { .. }
             | Request::CloseScan(_)
-            | Request::HoldWriters(_)
+            | Request::Fence(_)
+            | Request::Unfence(_)
             | Request::RowsUnder(_)
             | Request::Events { .. } => {
                 let cause = "rows are taken from and given to each partition by itself";
@@ -393,6 +394,10 @@ mod tests {
 
         fn all_nodes(&self) -> Vec<String> {
             Vec::new()
+        }
+
+        fn has_stopped(&self, _: &str) -> bool {
+            false
         }
 
         fn own_name(&self) -> String {

@@ -8,7 +8,7 @@ mod error;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
 
-use mnemon_store::{Replica, Row, StoreError, TableReplica};
+use mnemon_store::{Fence, Replica, Row, StoreError, TableReplica};
 use mnemon_term::{Record, RecordRef, Term, from_record, to_record};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -109,8 +109,10 @@ pub(crate) enum Request {
     },
     /// No more pages of this scan are wanted.
     CloseScan(u64),
-    /// Keeps writers out for who has this number: see `write_lease.rs`.
-    HoldWriters(u64),
+    /// Fences a partition while its table is made whole: see `catalog/fencing.rs`.
+    Fence(Fence),
+    /// Lifts the fence with this ID.
+    Unfence(u64),
     /// The rows under the bytes of these keys, all of one state.
     RowsUnder(Vec<ByteBuf>),
     /// What has changed since the last batch: see `remote_events.rs`.
@@ -141,7 +143,8 @@ impl Request {
             | Self::Size
             | Self::Page { .. }
             | Self::CloseScan(_)
-            | Self::HoldWriters(_)
+            | Self::Fence(_)
+            | Self::Unfence(_)
             | Self::RowsUnder(_)
             | Self::Events { .. } => true,
         }
@@ -361,7 +364,8 @@ impl TableVersion {
             | Request::Commit(_)
             | Request::Page { .. }
             | Request::CloseScan(_)
-            | Request::HoldWriters(_)
+            | Request::Fence(_)
+            | Request::Unfence(_)
             | Request::RowsUnder(_)
             | Request::Events { .. })
                 if self.is_remote() =>
@@ -369,7 +373,8 @@ impl TableVersion {
                 self.ask(request).await
             }
             Request::Commit(commit) => self.apply_commit(&commit).await,
-            Request::HoldWriters(owner) => self.hold_writers(owner).await,
+            Request::Fence(fence) => self.fence_partition(fence).await,
+            Request::Unfence(fence) => self.unfence_partition(fence).await,
             Request::RowsUnder(keys) => self.rows_under(&keys).await,
             Request::Page { scan, page } => self.page_of_scan(scan, page).await,
             Request::Events { reader, batch, is_detailed } => {

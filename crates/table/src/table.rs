@@ -96,6 +96,12 @@ impl Table {
     /// From here on all handles of this table mean that one.
     pub(crate) fn lead_to(&self, next: Arc<Self>) {
         let (store, copy) = (next.current.store(), next.current.shared_copy().clone());
+        if copy.id().is_shared() {
+            // Only the group's log may lock or unlock a replica. Otherwise this node would accept or refuse
+            // commits that the other nodes do not.
+            let _ = self.next.set(next.clone());
+            return store.begin_schema_epoch(&copy);
+        }
         let version = copy.schema_version();
         // What was prepared by the schema of before must not be written there: plain writers are let in when nobody finds the
         // old one any more.

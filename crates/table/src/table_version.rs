@@ -24,7 +24,6 @@ use crate::schema::{AccessMode, Schema};
 use crate::schema_history::SchemaHistory;
 use crate::table::{Shared, Table, TableVersionRef};
 use crate::transaction::RetryQueues;
-use crate::write_lease::WriteLease;
 use mnemon_store::Kind;
 use removal::Removals;
 
@@ -67,7 +66,6 @@ pub struct TableVersion {
     pub(crate) moves: Arc<Moves>,
     pub(crate) scans: Scans,
     pub(crate) readers: Readers,
-    pub(crate) write_lease: WriteLease,
 }
 
 /// Where a table's rows were before.
@@ -126,7 +124,6 @@ impl TableVersion {
             moves,
             scans: Scans::default(),
             readers: Readers::default(),
-            write_lease: WriteLease::default(),
         };
         current.set_schema(schema);
         current
@@ -262,6 +259,14 @@ impl TableVersion {
 
     pub(crate) fn replica(&self) -> &Arc<dyn Replica> {
         &self.replica
+    }
+
+    /// The replica that holds the rows, for schema changes.
+    ///
+    /// # Errors
+    /// `NoCopy` for a remote table, whose [`replica`](Self::replica) and ID are those of its placeholder.
+    pub(crate) fn replica_here(&self) -> Result<&Arc<dyn Replica>, TableError> {
+        self.remote.as_ref().map_or(Ok(&self.replica), |remote| Err(remote.no_copy(self.name())))
     }
 
     /// Whether what is submitted is answered when the call returns: always, unless other nodes have copies that must agree first.

@@ -26,6 +26,8 @@ mod http;
 #[cfg(unix)]
 mod idle_cluster;
 mod import;
+#[cfg(unix)]
+mod interrupted_moves;
 #[cfg(target_os = "linux")]
 mod kubernetes;
 #[cfg(target_os = "linux")]

@@ -169,7 +169,9 @@ impl GroupController {
             match self.peers.links().call(node, request.clone(), MOVE_WITHIN).await {
                 Ok(reply) => match decode(&reply) {
                     Some(Reply::Taken) => return Ok(()),
-                    Some(Reply::Refused(cause) | Reply::Later(cause)) => last = cause,
+                    Some(Reply::Refused(cause) | Reply::Later(cause) | Reply::OutcomeUnknown(cause)) => {
+                        last = cause
+                    }
                     _ => {}
                 },
                 Err(cause) => last = cause.to_string(),

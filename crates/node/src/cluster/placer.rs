@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_cluster::NodeId;
+use mnemon_cluster::{NodeId, Reachability};
 use mnemon_replica::{Member, Placed};
 use mnemon_store::{Replica as _, StoreError};
 use mnemon_table::schema::{Placement, Schema};
@@ -189,6 +189,9 @@ impl Placer for ClusterTables {
                         Some(Reply::Taken) => return Ok(()),
                         Some(Reply::TableExists) => return Err(TableError::TableExists(name)),
                         Some(Reply::Refused(cause)) => return Err(TableError::Elsewhere(cause)),
+                        Some(Reply::OutcomeUnknown(cause)) => {
+                            return Err(StoreError::OutcomeUnknown(cause).into());
+                        }
                         _ => {}
                     },
                     Err(cause) if cause.is_outcome_unknown() => {
@@ -219,7 +222,10 @@ impl Placer for ClusterTables {
             let (mut kept, new): (Vec<u128>, Vec<u128>) = nodes.into_iter().partition(stays);
             kept.extend(new);
             match main.member.place_group(group, kept.clone(), copies).await {
-                Ok(_) if kept.contains(&own) => settled(&controller, group, &kept).await.map(|_| true),
+                Ok(_) if kept.contains(&own) => match settled(&controller, group, &kept).await {
+                    Ok(_) => Ok(true),
+                    Err(cause) => Err(cause.after_partial("the new placement was committed")),
+                },
                 Ok(_) => Ok(true),
                 Err(StoreError::Exists(_)) => Ok(false),
                 Err(cause) => Err(cause.into()),
@@ -246,6 +252,7 @@ impl Placer for ClusterTables {
             match links.call(*node, request, RUN_WITHIN).await.map(|reply| decode(&reply)) {
                 Ok(Some(Reply::Taken)) => Ok(()),
                 Ok(Some(Reply::Refused(cause))) => Err(TableError::Elsewhere(cause)),
+                Ok(Some(Reply::OutcomeUnknown(cause))) => Err(StoreError::OutcomeUnknown(cause).into()),
                 Ok(_) => Err(TableError::Elsewhere("the other node's answer makes no sense".to_owned())),
                 Err(cause) => Err(StoreError::OutcomeUnknown(cause.to_string()).into()),
             }
@@ -275,6 +282,15 @@ impl Placer for ClusterTables {
         let mut members = self.members();
         members.retain(|member| self.controller.peers.can_reach(NodeId(member.node)));
         members.into_iter().map(|member| member.name).collect()
+    }
+
+    fn has_stopped(&self, node: &str) -> bool {
+        let GroupController { peers, copies, .. } = &self.controller;
+        copies.node_named(node).is_some_and(|node| match peers.links().presence_of(node) {
+            Some(Reachability::Stopped) => true,
+            Some(Reachability::Unused) => peers.absence(node).is_some_and(|absence| !absence.is_silent),
+            _ => false,
+        })
     }
 
     fn nodes(&self, group: u32) -> Vec<String> {

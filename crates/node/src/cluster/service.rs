@@ -7,7 +7,7 @@ use std::time::Duration;
 use mnemon_cluster::{BoxFuture, Handler, LONGEST_BODY, NodeId, Peer};
 use mnemon_replica::{Member, RaftReplica};
 use mnemon_resp::Forwarded;
-use mnemon_store::Replica as _;
+use mnemon_store::{Replica as _, StoreError};
 use mnemon_table::{Catalog, TableError};
 use serde::{Deserialize, Serialize};
 
@@ -119,6 +119,8 @@ pub(super) enum Reply {
     Joined { cluster: u128, number: u64, members: Vec<Member> },
     /// It cannot be, and to ask again would not help.
     Refused(String),
+    /// The change may or may not have been applied.
+    OutcomeUnknown(String),
     /// Ask again.
     Later(String),
     /// It is done: what was sent or agreed on is here.
@@ -374,7 +376,7 @@ async fn place_table(catalog: &Arc<Catalog>, table: &str, placement: &str) -> Re
         Ok(placement) => catalog.place_any(table, placement).await,
         Err(refused) => Err(refused),
     };
-    placed.map_or_else(|refused| Reply::Refused(refused.to_string()), |()| Reply::Taken)
+    placed.map_or_else(failed_change, |()| Reply::Taken)
 }
 
 async fn create_table(catalog: &Catalog, schema: &[u8]) -> Reply {
@@ -386,6 +388,13 @@ async fn create_table(catalog: &Catalog, schema: &[u8]) -> Reply {
     match catalog.create(schema).await {
         Ok(_) => Reply::Taken,
         Err(TableError::TableExists(_)) => Reply::TableExists,
-        Err(refused) => Reply::Refused(refused.to_string()),
+        Err(refused) => failed_change(refused),
+    }
+}
+
+fn failed_change(error: TableError) -> Reply {
+    match error {
+        TableError::OutcomeUnknown(StoreError::OutcomeUnknown(cause)) => Reply::OutcomeUnknown(cause),
+        refused => Reply::Refused(refused.to_string()),
     }
 }

@@ -1,4 +1,7 @@
 //! Changes of a table's schema that leave its records as they are: indexes, and who may write.
+//!
+//! Each change dereferences the handle once. All its steps then address the same rows, even if the table moves
+//! in between.
 
 use std::sync::Arc;
 
@@ -7,6 +10,7 @@ use mnemon_store::{SchemaJob, StoreError};
 use super::Catalog;
 use crate::error::TableError;
 use crate::schema::AccessMode;
+use crate::table_version::TableVersion;
 
 impl Catalog {
     /// Adds an index to a table that goes on being used. Returns when it serves; [`Catalog::changes`] tells how far it is, and
@@ -27,7 +31,7 @@ impl Catalog {
     }
 
     async fn add_index(&self, name: &str, attribute: &str, job: &Arc<SchemaJob>) -> Result<(), TableError> {
-        let table = self.user_table(name)?;
+        let table: &TableVersion = &*self.user_table(name)?;
         if table.schema().place_of(attribute).is_some_and(|place| table.schema().indexes().contains(&place)) {
             return Err(TableError::IndexExists { table: name.to_owned(), attribute: attribute.to_owned() });
         }
@@ -35,18 +39,20 @@ impl Catalog {
         let Some(place) = schema.place_of(attribute) else {
             return Ok(());
         };
-        match self.build_index(&table, place, job).await {
+        match self.build_index(table, place, job).await {
             // A crash came between the index and the schema that names it.
             Err(TableError::Store(StoreError::Exists(_))) => {}
             other => other?,
         }
         let installed = match job.decide() {
-            Ok(()) => self.install(&table, schema).await,
+            Ok(()) => self.install(table, schema).await,
             Err(cancelled) => Err(cancelled.into()),
         };
-        if installed.is_err() && !table.schema().indexes().contains(&place) {
+        let is_refused =
+            installed.as_ref().is_err_and(|cause| !matches!(cause, TableError::OutcomeUnknown(_)));
+        if is_refused && !table.schema().indexes().contains(&place) {
             // The refusal is what is told.
-            drop(self.drop_index(&table, place).await);
+            drop(self.drop_index(table, place).await);
         }
         installed
     }
@@ -57,12 +63,14 @@ impl Catalog {
     /// `NoTable`, `NoIndex`; `DiscFull`, `Store`: the index is still there.
     pub async fn del_table_index(&self, name: &str, attribute: &str) -> Result<(), TableError> {
         let _changing = self.changing.lock().await;
-        let table = self.user_table(name)?;
+        let table: &TableVersion = &*self.user_table(name)?;
         let place = table.indexed_place(attribute)?;
         let schema =
             table.schema().alter().unindex(attribute).version(table.next_schema_version()).build()?;
-        self.install(&table, schema).await?;
-        self.drop_index(&table, place).await
+        self.install(table, schema).await?;
+        self.drop_index(table, place)
+            .await
+            .map_err(|cause| cause.after_partial("the index was removed from the schema"))
     }
 
     /// Changes how long records live that are written from now on; those that are there keep their time.
@@ -71,9 +79,9 @@ impl Catalog {
     /// `NoTable`; `BadSchema` for 0.
     pub async fn change_table_ttl(&self, name: &str, ttl_ms: Option<u64>) -> Result<(), TableError> {
         let _changing = self.changing.lock().await;
-        let table = self.user_table(name)?;
+        let table: &TableVersion = &*self.user_table(name)?;
         let schema = table.schema().alter().ttl_ms(ttl_ms).version(table.next_schema_version()).build()?;
-        self.install(&table, schema).await
+        self.install(table, schema).await
     }
 
     /// Makes a table read-only, or writable again.
@@ -82,8 +90,8 @@ impl Catalog {
     /// `NoTable`; `DiscFull`, `Store`: the mode is what it was.
     pub async fn change_table_access_mode(&self, name: &str, access: AccessMode) -> Result<(), TableError> {
         let _changing = self.changing.lock().await;
-        let table = self.user_table(name)?;
+        let table: &TableVersion = &*self.user_table(name)?;
         let schema = table.schema().alter().access(access).version(table.next_schema_version()).build()?;
-        self.install(&table, schema).await
+        self.install(table, schema).await
     }
 }

@@ -9,12 +9,13 @@
 use std::sync::Arc;
 
 use mnemon_store::{
-    Check, Collection, Commit, Expiry, Op, Row, SchemaChange, SchemaJob, StoreError, TableId, TableOp, Value,
-    When,
+    Check, Collection, Commit, Expiry, Fence, GuardedChange, Op, Row, SchemaChange, SchemaJob, StoreError,
+    TableId, TableOp, Value, When,
 };
 use tokio::sync::MutexGuard;
 
-use super::placeholders::ReservedName;
+use super::fencing::MoveFences;
+use super::reservation::ReservedName;
 use super::{Catalog, database_number, definition};
 use crate::error::TableError;
 use crate::remote::Request;
@@ -51,12 +52,11 @@ enum Way {
     /// A table of several nodes that is reserved.
     Reserved {
         sealed: u64,
-        /// Its name among all nodes, if only some have it.
+        /// The fences on the table that this one replaces. Declared first, so that they are lifted before the
+        /// name is released.
+        fences: Option<MoveFences>,
+        /// Its placeholder, if it is in a data group.
         name: Option<ReservedName>,
-        /// The one whose place it takes in its group.
-        replaces: Option<TableId>,
-        /// The one whose rows it gets, and the version with which nobody writes to that; 0: not yet.
-        old: Option<(Arc<Table>, u64)>,
     },
     /// Its rows are on other nodes or in partitions, or other nodes write it by themselves. Writers go on.
     Elsewhere,
@@ -69,7 +69,7 @@ impl Catalog {
     /// `Unsupported` for a table on disc without a data directory and for `db0`…`db15`, `Loading`, `DiscFull`, `Store`.
     pub async fn bulk_load_aside(&self, schema: Schema) -> Result<BulkLoad<'_>, TableError> {
         let changing = self.changing.lock().await;
-        let there = self.tables.load().get(schema.name()).cloned();
+        let there = self.tables.load().get(schema.name()).map(Table::newest_handle);
         if there.is_none() && partition_of(schema.name()).is_some() {
             let cause = "it is a partition of a table that this node has no part of; make that table with its partitions first";
             return Err(TableError::Unsupported { table: schema.name().to_owned(), cause });
@@ -107,11 +107,8 @@ impl Catalog {
         &'c self,
         changing: MutexGuard<'c, ()>,
         table: Arc<Table>,
-        replaces: Option<Arc<Table>>,
     ) -> BulkLoad<'c> {
-        let (sealed, replaced) = (table.schema().version(), replaces.as_ref().map(|old| old.id()));
-        let old = replaces.map(|old| (old, 0));
-        let way = Way::Reserved { sealed, name: None, replaces: replaced, old };
+        let way = Way::Reserved { sealed: table.schema().version(), fences: None, name: None };
         BulkLoad { catalog: self, _changing: changing, table, way, finished: false }
     }
 
@@ -217,27 +214,16 @@ impl BulkLoad<'_> {
         }
     }
 
-    /// Takes the place of the table of this number when it is filled.
-    pub(super) fn replace(&mut self, table: TableId) {
-        if let Way::Reserved { replaces, .. } = &mut self.way {
-            *replaces = Some(table);
-        }
-    }
-
-    /// Gets the rows of this table, to which nobody writes from [`lock_replaced`](Self::lock_replaced) on.
-    pub(super) fn keep_out_of(&mut self, table: Arc<Table>) {
-        if let Way::Reserved { old, .. } = &mut self.way {
-            *old = Some((table, 0));
-        }
-    }
-
-    /// Keeps writers out of the table whose place this one takes.
-    pub(super) async fn lock_replaced(&mut self) -> Result<(), TableError> {
-        if let Way::Reserved { old: Some((old, sealed)), .. } = &mut self.way {
-            *sealed = old.next_schema_version();
-            self.catalog.set_version(old, *sealed, true).await?;
-        }
-        Ok(())
+    /// Fences the table that this one replaces when it is complete. Returns the fence for its partitions.
+    pub(super) async fn fence_replaced(&mut self, old: &Arc<Table>) -> Result<Fence, TableError> {
+        let Way::Reserved { fences, name, .. } = &mut self.way else {
+            return Err(TableError::NoTable(old.name()));
+        };
+        let decider = match name {
+            Some(_) => self.catalog.main_group(&old.name())?,
+            None => self.table.replica().clone(),
+        };
+        Ok(fences.insert(self.catalog.fence(old, decider).await?).dependent())
     }
 
     /// Takes out all rows.
@@ -291,6 +277,9 @@ impl BulkLoad<'_> {
             Err(StoreError::Conflict { .. } | StoreError::NoTable(_)) => {
                 Err(TableError::NoTable(self.table.name()))
             }
+            Err(cause) if matches!(self.way, Way::Reserved { .. }) => {
+                Err(TableError::from(cause).before_switch())
+            }
             answer => Ok(answer.map(drop)?),
         }
     }
@@ -321,11 +310,8 @@ impl BulkLoad<'_> {
             }
             Way::Reserved { .. } => {
                 job.decide()?;
-                self.prepare_name().await?;
-                let opened = self.open_reserved().await;
-                // What may have been agreed on must not be taken back: the table that it has replaced is gone then.
-                self.finished = matches!(opened, Ok(()) | Err(TableError::OutcomeUnknown(_)));
-                opened?;
+                self.open_reserved().await?;
+                self.finished = true;
                 // A client that hears of the table may ask another node for it.
                 self.catalog.tell_all().await;
                 Ok(())
@@ -339,38 +325,26 @@ impl BulkLoad<'_> {
         }
     }
 
-    /// Opens a table that gets its name from the group of all nodes. Of the one whose rows it has it makes certain that nobody has written to it
-    /// since: its group may have let writers in again because it took this node to be gone.
-    async fn prepare_name(&self) -> Result<(), TableError> {
-        let Way::Reserved { sealed, name, old, .. } = &self.way else { return Ok(()) };
-        if name.is_some() {
-            self.catalog.set_version(&self.table, sealed + 1, false).await?;
+    /// Makes a reserved table visible on all nodes, in place of the fenced table if there is one.
+    async fn open_reserved(&mut self) -> Result<(), TableError> {
+        let Self { catalog, table, way: Way::Reserved { sealed, fences, name }, .. } = self else {
+            return Ok(());
+        };
+        let Some(name) = name else {
+            return match fences {
+                Some(fences) => fences.switch(table.id(), definition(&table.schema())?).await,
+                None => Ok(catalog.set_version(table, *sealed + 1, false).await?),
+            };
+        };
+        let as_of = catalog.group_with(table.store()).map_or(0, |group| group.position());
+        let opened = match catalog.set_version(table, *sealed + 1, false).await {
+            Ok(()) => name.open(fences.as_mut()).await,
+            Err(cause) => Err(TableError::from(cause).before_switch()),
+        };
+        if opened.as_ref().is_err_and(|cause| !matches!(cause, TableError::OutcomeUnknown(_))) {
+            drop(table.replica().change_guarded(GuardedChange::Drop { table: table.id(), as_of }));
         }
-        if let Some((old, version @ 1..)) = old.as_ref().filter(|(old, _)| !old.is_in_group_of(&self.table)) {
-            let checks = vec![Check::Schema { table: old.id(), version: *version }];
-            let commit = Commit { time_ms: old.now_ms(), checks, ops: Vec::new(), with_before: false };
-            old.replica().commit(&commit).await.map_err(|_| TableError::Transforming(old.name()))?;
-        }
-        Ok(())
-    }
-
-    /// Lets the nodes see a table of several nodes, in the place of another one if it has one.
-    async fn open_reserved(&self) -> Result<(), TableError> {
-        let Way::Reserved { sealed, name, replaces, .. } = &self.way else { return Ok(()) };
-        match replaces {
-            None if name.is_some() => {}
-            None => self.catalog.set_version(&self.table, sealed + 1, false).await?,
-            Some(replaces) => {
-                let (table, replaces) = (self.table.id(), *replaces);
-                let definition = definition(&self.table.schema())?;
-                let replace = SchemaChange::Replace { table, definition, replaces };
-                self.table.replica().change_schema(&replace).await?;
-            }
-        }
-        match name {
-            Some(name) => name.open().await,
-            None => Ok(()),
-        }
+        opened
     }
 
     async fn index(&self, schema: &Schema, job: &Arc<SchemaJob>) -> Result<(), TableError> {
@@ -433,11 +407,9 @@ impl Drop for BulkLoad<'_> {
             _ if self.finished => {}
             Way::Aside { .. } => self.catalog.take_back(self.table.id()),
             Way::InPlace { begun: true, .. } | Way::Elsewhere => {}
-            Way::Reserved { old, .. } => {
-                drop(self.table.replica().change_schema(&SchemaChange::Drop { table: self.table.id() }));
-                if let Some((old, sealed @ 1..)) = old {
-                    drop(self.catalog.set_version(old, sealed + 1, false));
-                }
+            // This spares a table that has opened, in case the outcome of opening it was unknown.
+            Way::Reserved { .. } => {
+                drop(self.table.replica().change_guarded(GuardedChange::Release(self.table.id())))
             }
             Way::InPlace { sealed, .. } => drop(self.catalog.set_version(&self.table, sealed + 1, false)),
         }

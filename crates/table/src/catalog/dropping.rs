@@ -1,42 +1,29 @@
 //! Dropping tables that some nodes of a cluster have: the name first, on all nodes, then the rows.
 //!
-//! What must stay true: a name that is gone is gone everywhere, also when its rows are still there; who takes the name next drops them.
+//! The drop is complete once the main group has removed the name. Rows without a name are orphans, which
+//! `cleanup.rs` deletes.
 
 use std::sync::Arc;
 
 use mnemon_store::group::EVENTUAL_GROUP;
-use mnemon_store::{Group, SchemaChange, StoreError, TableId};
+use mnemon_store::{SchemaChange, TableId};
 
 use super::placeholders::{PARTITIONS, Placeholder};
 use super::{Catalog, is_partition};
 use crate::error::TableError;
-use crate::schema::partition_of;
 use crate::table::Table;
 
 impl Catalog {
-    /// Drops what was left in a group of a table that no node has seen: its maker ended before its name was open. To be called by who has
-    /// reserved the name.
-    pub(super) async fn drop_unnamed(
-        &self,
-        (number, group): (u32, &dyn Group),
-        name: &str,
-    ) -> Result<(), TableError> {
-        group.read().await?;
-        let left = self.places.lock().unnamed.remove(&(number, name.to_owned()));
-        let Some(table) = left else { return Ok(()) };
-        match group.change_schema(&SchemaChange::Drop { table }).await {
-            Err(StoreError::NoTable(_)) => Ok(()),
-            answer => Ok(answer?),
-        }
-    }
-
-    /// A table was dropped: if it was a placeholder, so is the table that it stood for.
+    /// Hides the table of a placeholder that was dropped.
+    ///
+    /// This must not propose anything to a data group. The node may be replaying an old entry, and the name
+    /// may belong to a newer table by now.
     pub(super) fn forget_placeholder(&self, id: TableId) {
         let name = {
             let mut places = self.places.lock();
-            places.unnamed.retain(|_, table| *table != id);
             let placeholder = places.placeholders.iter().find(|(_, of)| of.id == id);
-            let Some(name) = placeholder.map(|(name, _)| name.clone()) else { return };
+            let Some((name, group)) = placeholder.map(|(name, of)| (name.clone(), of.group)) else { return };
+            places.dropped.insert((group, name.clone()));
             places.placeholders.remove(&name);
             places.eventual.retain(|_, partition| partition.placeholder != id);
             if let Some(remote) = places.remote.remove(&name) {
@@ -45,13 +32,10 @@ impl Catalog {
             name
         };
         self.forget_partitions(&name);
-        if let Some(table) = self.tables.load().get(&name).cloned() {
-            if table.id().group() == Some(EVENTUAL_GROUP) || partition_of(&name).is_some() {
-                // Each node drops its own rows, and the first one those of a partition.
+        if let Some(table) = self.tables.load().get(&name).filter(|table| table.is_shared()).cloned() {
+            if table.id().group() == Some(EVENTUAL_GROUP) {
+                // This deletes only the replica on this node.
                 drop(table.replica().change_schema(&SchemaChange::Drop { table: table.id() }));
-            } else if let Some(group) = table.id().group() {
-                // Its rows go next. If that fails, who takes the name finds them.
-                self.places.lock().unnamed.insert((group, name.clone()), table.id());
             }
             table.mark_dropped();
             self.show(|tables| tables.remove(&name));
@@ -76,13 +60,15 @@ impl Catalog {
         Ok(())
     }
 
-    /// Drops a table that a group of some nodes has: its name first, then its rows.
+    /// Drops a table of a data group. Succeeds once the name is gone, even if the rows must be deleted later.
     pub(super) async fn drop_placed(&self, table: &Arc<Table>) -> Result<(), TableError> {
-        self.drop_name(&table.name()).await?;
-        match table.replica().change_schema(&SchemaChange::Drop { table: table.id() }).await {
-            // Who has reserved the name since has found them.
-            Err(StoreError::NoTable(_)) => Ok(()),
-            answer => Ok(answer?),
+        let (name, group) = (table.name(), table.id().group().zip(self.group_with(table.store())));
+        self.drop_name(&name).await?;
+        if let Some((number, group)) = group
+            && let Err(cause) = self.drop_orphans((number, &group), std::slice::from_ref(&name), None).await
+        {
+            tracing::warn!(table = name, %cause, "the table is dropped; its rows will be deleted when their nodes have a quorum");
         }
+        Ok(())
     }
 }

@@ -38,7 +38,7 @@ impl Catalog {
             return Err(TableError::TableExists(name));
         }
         let located = Located::new(&schema, EVENTUAL_GROUP);
-        self.reserve_place(&name, &located, None, false).await?.open().await?;
+        self.reserve_place(&name, &located, false).await?.open(None).await?;
         drop(changing);
         self.tell_all().await;
         self.table(&name)

@@ -69,7 +69,7 @@ impl Catalog {
         // The schema stays when the nodes change.
         let copies = Placement::Count(u16::try_from(nodes.len()).unwrap_or(u16::MAX));
         let schema = schema.alter().version(schema.version()).placement(copies).build()?;
-        self.reserve_place(schema.name(), &located(&schema, nodes, &[]), None, false).await?.open().await
+        self.reserve_place(schema.name(), &located(&schema, nodes, &[]), false).await?.open(None).await
     }
 
     /// Lets these nodes have an eventual partition, and no others. Those that are new to it load its rows from the rest.

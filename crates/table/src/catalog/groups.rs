@@ -14,7 +14,7 @@ use mnemon_store::{
 };
 
 use super::Catalog;
-use super::placeholders::MAIN;
+use super::placeholders::{Located, MAIN};
 use crate::error::TableError;
 use crate::schema::Schema;
 use crate::table::Table;
@@ -26,29 +26,30 @@ pub(super) type Groups = ArcSwap<Vec<Arc<dyn Group>>>;
 /// Lets a catalog follow a group without keeping it alive.
 struct Follower(Weak<Catalog>);
 
+impl Follower {
+    fn with_catalog(&self, follow: impl FnOnce(&Catalog)) {
+        if let Some(catalog) = self.0.upgrade() {
+            let _following = catalog.following.lock();
+            follow(&catalog);
+        }
+    }
+}
+
 impl SchemaWatcher for Follower {
     fn table_changed(&self, store: &Store, table: TableId) {
-        if let Some(catalog) = self.0.upgrade() {
-            catalog.follow(store, table);
-        }
+        self.with_catalog(|catalog| catalog.follow(store, table));
     }
 
     fn table_replaced(&self, store: &Store, old: TableId, new: TableId) {
-        if let Some(catalog) = self.0.upgrade() {
-            catalog.follow_replacement(store, old, new);
-        }
+        self.with_catalog(|catalog| catalog.follow_replacement(store, old, new));
     }
 
     fn table_reserved(&self, store: &Store, table: TableId, name: &str) {
-        if let Some(catalog) = self.0.upgrade() {
-            catalog.make_way(store, table, name);
-        }
+        self.with_catalog(|catalog| catalog.make_way(store, table, name));
     }
 
     fn reservation_ended(&self, store: &Store, name: &str) {
-        if let Some(catalog) = self.0.upgrade() {
-            catalog.take_back_way(store, name);
-        }
+        self.with_catalog(|catalog| catalog.take_back_way(store, name));
     }
 }
 
@@ -104,6 +105,11 @@ impl Catalog {
         self.groups.store(Arc::default());
     }
 
+    /// The group that this store belongs to, while this node has a replica of it.
+    pub(super) fn group_with(&self, store: &Store) -> Option<Arc<dyn Group>> {
+        self.groups.load().iter().find(|group| std::ptr::eq(group.store(), store)).cloned()
+    }
+
     /// Waits until `wanted` other nodes have on disc what was written before the call to tables of the same nodes as this one, or of all nodes
     /// if only this node has it. Says how many have; `within` at most, without it until it is so. 0 outside of a cluster.
     pub fn wait_for_copies(
@@ -112,9 +118,7 @@ impl Catalog {
         wanted: usize,
         within: Option<Duration>,
     ) -> impl Future<Output = usize> + Send + use<> {
-        let groups = self.groups.load();
-        let group = groups.iter().find(|group| std::ptr::eq(group.store(), table.store()));
-        let group = group.or(groups.first()).cloned();
+        let group = self.group_with(table.store()).or_else(|| self.groups.load().first().cloned());
         async move {
             match group {
                 Some(group) => group.copied(Some(wanted), within).await,
@@ -126,16 +130,13 @@ impl Catalog {
     /// The nodes that have copies of a table; `None`: only this one has it.
     #[must_use]
     pub fn holders(&self, table: &Table) -> Option<Holders> {
-        let groups = self.groups.load();
-        let group = groups.iter().find(|group| std::ptr::eq(group.store(), table.store()));
-        group.map(|group| group.holders())
+        self.group_with(table.store()).map(|group| group.holders())
     }
 
     /// The writes of other nodes to a table that were lost to later ones of this node; `None`: the nodes agree on each write.
     #[must_use]
     pub fn lost_writes(&self, table: &Table) -> Option<Conflicts> {
-        let groups = self.groups.load();
-        groups.iter().find(|group| std::ptr::eq(group.store(), table.store()))?.conflicts(table.id())
+        self.group_with(table.store())?.conflicts(table.id())
     }
 
     /// Waits until all nodes that can be reached have on disc all that was written before the call.
@@ -193,41 +194,68 @@ impl Catalog {
         read.map_err(|refused| self.explain(refused))
     }
 
-    /// Lets the catalog have of a group's table what the store has.
-    fn follow(&self, store: &Store, id: TableId) {
-        // A database keeps the handle of a copy that is gone, and the next one has the same number.
+    /// Brings the catalog in line with a table in a group's store.
+    pub(super) fn follow(&self, store: &Store, id: TableId) {
         let is_it = |table: &Arc<Table>| table.id() == id && std::ptr::eq(table.store(), store);
         let known = self.tables().into_iter().find(is_it);
-        let schema = match store.copy(id) {
-            Ok(copy) if copy.definition().is_empty() => return,
-            Ok(copy) => serde_json::from_slice::<Schema>(&copy.definition()).map(|schema| (copy, schema)),
-            Err(_) => {
-                self.forget_placeholder(id);
-                // Programs here may have used it on other nodes.
-                self.changes.send_modify(|changes| *changes += 1);
-                if let Some(dropped) = known {
-                    dropped.mark_dropped();
-                    self.show(|tables| tables.remove(&dropped.name()));
-                    self.feed.close(id);
-                }
+        let Ok(copy) = store.copy(id) else { return self.follow_drop(store, id, known) };
+        if copy.definition().is_empty() {
+            return;
+        }
+        let Located { schema, placeholder, .. } = match serde_json::from_slice::<Located<Schema>>(
+            &copy.definition(),
+        ) {
+            Ok(located) => located,
+            Err(cause) => {
+                tracing::error!(table = id.0, %cause, "a table of the cluster has a schema that this version cannot read");
                 return;
             }
         };
-        match (schema, known) {
-            (Ok((_, schema)), Some(table)) if **table.schema() == schema => {}
-            (Ok((_, schema)), Some(table)) => table.set_schema(schema),
-            (Ok((copy, _)), None)
-                if self.is_of_all(store) && self.note_placeholder(id, &copy.definition()) => {}
-            (Ok((_, schema)), None) if !self.is_of_all(store) && !self.is_named(schema.name(), id) => {}
-            (Ok((copy, schema)), None) => self.take_in(store, copy, schema),
-            (Err(cause), _) => {
-                tracing::error!(table = id.0, %cause, "a table of the cluster has a schema that this version cannot read");
-            }
+        let is_named = self.is_of_all(store) || self.note_opened(schema.name(), id, placeholder);
+        // A database that returns to a group has its old ID, and its handle may still hold the dropped rows.
+        match known.filter(|table| table.is_in_store() && !table.is_dropped()) {
+            // A snapshot has replaced its rows with those of a later stay in this group.
+            Some(table) if !is_named => self.hide(store, &table),
+            Some(table) if **table.schema() == schema => {}
+            Some(table) => table.set_schema(schema),
+            None if self.is_of_all(store) && self.note_placeholder(id, &copy.definition()) => {}
+            None if is_named => self.take_in(store, copy, schema),
+            None => {}
         }
+    }
+
+    fn follow_drop(&self, store: &Store, id: TableId, known: Option<Arc<Table>>) {
+        if self.is_of_all(store) {
+            self.forget_placeholder(id);
+        } else {
+            self.forget_opened(id);
+        }
+        // Programs here may have used it on other nodes.
+        self.changes.send_modify(|changes| *changes += 1);
+        if let Some(dropped) = known {
+            self.hide(store, &dropped);
+        }
+    }
+
+    /// Stops serving a table whose rows are gone from this store.
+    fn hide(&self, store: &Store, table: &Arc<Table>) {
+        let name = table.name();
+        if !self.is_of_all(store) && !table.is_numbered() && self.group_of(&name).is_some() {
+            // The main group lags here. It will say whether the table was moved or dropped.
+            return self.let_go(table);
+        }
+        table.mark_dropped();
+        self.show(|tables| tables.remove(&name));
+        self.feed.close(table.id());
     }
 }
 
 impl TableVersion {
+    /// Whether the store still has these rows under this version's ID.
+    pub(super) fn is_in_store(&self) -> bool {
+        self.store().copy(self.id()).is_ok_and(|copy| Arc::ptr_eq(&copy, self.shared_copy()))
+    }
+
     /// Waits until this node's copy has all that was answered to anybody, on any node, before the call. At once for a table that only
     /// this node has, or of which it has no copy.
     ///
@@ -258,9 +286,7 @@ impl TableVersion {
     /// more than the write lock that such a move begins with.
     #[must_use]
     pub fn may_have_moved(&self) -> bool {
-        self.copy().is_write_locked()
-            && !self.is_read_only()
-            && self.id().group().is_some_and(|group| group != MAIN)
+        self.copy().is_write_locked() && self.id().group().is_some_and(|group| group != MAIN)
     }
 
     /// As `caught_up`, for who goes on at once if nobody has to be asked.

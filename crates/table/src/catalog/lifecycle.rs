@@ -11,6 +11,7 @@ use super::{Catalog, Ordering, check_whole, database_number, definition, partiti
 use crate::error::TableError;
 use crate::schema::{Placement, Schema};
 use crate::table::Table;
+use crate::table_version::TableVersion;
 
 /// A table in the store that has no definition yet. Dropped before it is [`defined`](Self::defined), it takes the table back.
 pub(super) struct Undefined<'c> {
@@ -115,9 +116,10 @@ impl Catalog {
         if self.partitioned_table(name).is_some() {
             return self.drop_partitioned(name).await;
         }
+        // A node may have started to partition it.
+        let partitions = self.partition_placeholders(name);
         self.drop_unpartitioned(name).await?;
-        // Somebody may have begun to partition it.
-        self.drop_partitions(name).await;
+        self.drop_placeholders(name, partitions).await;
         Ok(())
     }
 
@@ -188,16 +190,22 @@ impl Catalog {
     /// Puts a new schema in force, here and for the next start: transactions that read the old one are refused from here on.
     ///
     /// # Errors
-    /// `DiscFull`, `Store`: the old one is in force.
-    pub(crate) async fn install(&self, table: &Table, schema: Schema) -> Result<(), TableError> {
+    /// `DiscFull`, `Store`: the old one is in force. `OutcomeUnknown`: the new one may be.
+    pub(crate) async fn install(&self, table: &TableVersion, schema: Schema) -> Result<(), TableError> {
         let define = SchemaChange::Define { table: table.id(), definition: definition(&schema)? };
         let mut enforced = None;
-        self.change(&**table.replica(), &define, || enforced = Some(self.enforce(table, schema))).await?;
-        match enforced {
-            Some(enforced) => enforced.await,
-            None => Ok(()),
-        }?;
-        self.remember_schema(table).await
+        let in_force = || enforced = Some(self.enforce(table, schema));
+        self.change(&**table.replica_here()?, &define, in_force).await.map_err(|refused| match refused {
+            TableError::Store(refused) => table.explain(refused),
+            other => other,
+        })?;
+        let finished = async {
+            if let Some(enforced) = enforced {
+                enforced.await.map_err(|refused| table.explain(refused))?;
+            }
+            self.remember_schema(table).await
+        };
+        finished.await.map_err(|cause| cause.after_partial("the new schema was committed"))
     }
 
     /// Notes a table's schema for the next start; here the old one stays in force.
@@ -210,7 +218,11 @@ impl Catalog {
     }
 
     /// Puts a schema in force that the disc knows already; see [`Catalog::set_version`].
-    pub(crate) fn enforce(&self, table: &Table, schema: Schema) -> CommitResult<Result<(), StoreError>> {
+    pub(crate) fn enforce(
+        &self,
+        table: &TableVersion,
+        schema: Schema,
+    ) -> CommitResult<Result<(), StoreError>> {
         let version = schema.version();
         table.set_schema(schema);
         self.set_version(table, version, false)
@@ -221,33 +233,39 @@ impl Catalog {
     /// refuse.
     pub(crate) fn set_version(
         &self,
-        table: &Table,
+        table: &TableVersion,
         version: u64,
         sealed: bool,
     ) -> CommitResult<Result<(), StoreError>> {
+        if table.is_remote() {
+            return CommitResult::Ready(Err(StoreError::Closed));
+        }
         table.replica().change_schema(&SchemaChange::Version { table: table.id(), version, sealed })
     }
 
     /// Builds an index where that holds nobody up. Whether it counts is still to be decided.
     pub(crate) async fn build_index(
         &self,
-        table: &Table,
+        table: &TableVersion,
         attribute: u16,
         job: &Arc<SchemaJob>,
     ) -> Result<(), TableError> {
         job.enter("indexing", table.size() as u64);
-        let (replica, id, job) = (table.replica().clone(), table.id(), job.clone());
+        let (replica, id, job) = (table.replica_here()?.clone(), table.id(), job.clone());
         let built = tokio::task::spawn_blocking(move || replica.build_index(id, attribute, &job)).await;
         match built {
-            Ok(result) => Ok(result.await?),
+            Ok(result) => result.await.map_err(|refused| match refused {
+                StoreError::WriteLocked(_) => table.explain(refused),
+                other => other.into(),
+            }),
             Err(stopped) => Err(TableError::Aborted(format!("the building of the index stopped: {stopped}"))),
         }
     }
 
     /// Drops an index that no schema names. Where the log has no room to say so, the next start builds it once more, unseen.
-    pub(crate) async fn drop_index(&self, table: &Table, attribute: u16) -> Result<(), TableError> {
+    pub(crate) async fn drop_index(&self, table: &TableVersion, attribute: u16) -> Result<(), TableError> {
         let del = SchemaChange::DelIndex { table: table.id(), attribute };
-        match table.replica().change_schema(&del).await {
+        match table.replica_here()?.change_schema(&del).await {
             Err(StoreError::DiscFull(_) | StoreError::Disc(_)) => {
                 Ok(table.store().del_index(table.copy(), attribute)?)
             }

@@ -41,7 +41,7 @@ impl Catalog {
         mapping: Option<RowMapping>,
         listed: &Listed<'_>,
     ) -> Result<u64, TableError> {
-        let old = self.user_table(schema.name())?;
+        let old = self.user_table(schema.name())?.newest_handle();
         let is_reshaped = mapping.is_some();
         let mut bulk_load = self.begin_move(changing, schema).await?;
         listed.begin()?;
@@ -97,8 +97,10 @@ impl Catalog {
         let retired: Vec<Arc<Table>> = {
             let mut moved = self.moved.lock();
             let is_unseen = |moved: &mut Moved| {
-                let store = moved.table.first_version().store();
-                moved.clock.is_some_and(|clock| store.sees_nothing_before(clock))
+                let old = moved.table.first_version();
+                // A replica that lags still applies commits to the old rows, until its group drops them.
+                let is_replicated = self.group_with(old.store()).is_some() && old.is_in_store();
+                !is_replicated && moved.clock.is_some_and(|clock| old.store().sees_nothing_before(clock))
             };
             moved.extract_if(.., is_unseen).map(|moved| moved.table).collect()
         };
@@ -117,7 +119,10 @@ impl Catalog {
     }
 }
 
-/// Brings all rows of a table that nobody writes.
+/// Copies all rows of a table that is locked against writes.
+///
+/// Reads the first version of `old`, which must be the version that was locked. If this node loses its
+/// replica during the copy, the handle leads on to an empty placeholder.
 pub(super) async fn copy_rows(
     old: &Arc<Table>,
     bulk_load: &mut BulkLoad<'_>,
@@ -125,12 +130,13 @@ pub(super) async fn copy_rows(
     job: &SchemaJob,
 ) -> Result<u64, TableError> {
     let phase = if mapping.is_some() { "transforming" } else { "copying records" };
-    job.enter(phase, old.size() as u64);
+    job.enter(phase, old.first_version().size() as u64);
     let (mut scan, mut count) = (Scan::all(), 0);
     loop {
         let (source, mut own) = (old.clone(), scan);
         // The disc may have to be waited for, and what is done to a row may take its time.
         let page = tokio::task::spawn_blocking(move || {
+            let source = source.first_version();
             let page = own.next_page(source.store(), source.copy(), None);
             let rows = page.map(|page| page.map(|page| map_all(page.rows, mapping.as_ref())));
             (own, mapping, rows)

@@ -22,9 +22,10 @@ impl Catalog {
     /// Makes way for a table that another node has asked for, or says what is in the way. Called by the thread that applies the group's
     /// commits.
     pub(super) fn make_way(&self, store: &Store, table: TableId, name: &str) {
-        let groups = self.groups.load();
-        let Some(group) = groups.iter().find(|group| std::ptr::eq(group.store(), store)) else { return };
+        let Some(group) = self.group_with(store) else { return };
         if !self.is_of_all(store) {
+            // A snapshot can turn an open database into a reserved one with the same ID.
+            self.forget_opened(table);
             // The name was given by the group of all nodes. Here it is only known that the table's records get another shape.
             if name.ends_with(ASIDE) {
                 self.reserved.lock().insert(name.to_owned());
@@ -119,8 +120,7 @@ impl Catalog {
     /// Shows a table of a group that has opened, in the place of what this node has given up for it.
     pub(super) fn take_in(&self, store: &Store, copy: Arc<TableReplica>, schema: Schema) {
         let name = schema.name().to_owned();
-        let groups = self.groups.load();
-        let Some(group) = groups.iter().find(|group| std::ptr::eq(group.store(), store)) else { return };
+        let Some(group) = self.group_with(store) else { return };
         self.reserved.lock().remove(&name);
         let own = match database_number(&name) {
             Some(number) => Some(self.database(number).clone()),

@@ -9,8 +9,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use mnemon_store::{SchemaChange, StoreError, TableId};
+
 use super::partitions::spread;
-use super::placeholders::{Located, PARTITIONS};
 use super::placing::aside;
 use super::{Catalog, Partitioned, partition_number};
 use crate::error::TableError;
@@ -104,11 +105,10 @@ impl Catalog {
     /// `TableExists`, `Occupied`, `NoQuorum`; `BadSchema` for more copies than nodes.
     pub(super) async fn create_partitioned(&self, schema: Schema) -> Result<(), TableError> {
         let placements = self.placements_of_partitions(&schema)?;
-        let located = Located::new(&schema, PARTITIONS);
-        let reserved = self.reserve_place(schema.name(), &located, None, false).await?;
+        let mut reserved = self.reserve_partitioned(&schema, false).await?;
         let _moving = self.moving(schema.name());
         match self.create_partitions(&schema, placements).await {
-            Ok(()) => reserved.open().await?,
+            Ok(()) => reserved.open(None).await?,
             Err(cause) => {
                 self.drop_partitions(schema.name()).await;
                 return Err(cause);
@@ -164,24 +164,46 @@ impl Catalog {
 
     /// Drops a table that is divided, with all partitions.
     pub(super) async fn drop_partitioned(&self, name: &str) -> Result<(), TableError> {
+        let partitions = self.partition_placeholders(name);
         self.drop_name(name).await?;
-        self.drop_partitions(name).await;
+        self.drop_placeholders(name, partitions).await;
         Ok(())
     }
 
-    /// Drops the partitions of a table that is not partitioned any more, or not yet.
+    /// Drops the partitions of a table that is not partitioned. The caller must know that no other node is
+    /// creating them, usually because it holds the reservation.
     pub(super) async fn drop_partitions(&self, table: &str) {
-        for partition in self.partitions_left() {
-            if partition_of(&partition).is_none_or(|(of, _)| of != table) {
-                continue;
-            }
-            match self.drop_name(&partition).await {
-                Ok(()) | Err(TableError::NoTable(_)) => {}
+        // In this order, the partitions of a table that opens in between are kept.
+        let partitions = self.partition_placeholders(table);
+        if self.partitioned_table(table).is_none() {
+            self.drop_placeholders(table, partitions).await;
+        }
+    }
+
+    /// The placeholders of a table's partitions.
+    ///
+    /// Collect them before the table's name is released. Afterwards another node can create a new table whose
+    /// partitions have the same names.
+    pub(super) fn partition_placeholders(&self, table: &str) -> Vec<TableId> {
+        let places = self.places.lock();
+        let of_table = places.placeholders.iter().filter(|(name, _)| table_of_partition(name) == Some(table));
+        of_table.map(|(_, placeholder)| placeholder.id).collect()
+    }
+
+    /// Drops placeholders of partitions. Any that remain are dropped later by [`drop_remains`](Self::drop_remains).
+    pub(super) async fn drop_placeholders(&self, table: &str, placeholders: Vec<TableId>) {
+        let Some(main) = self.main_group(table).ok().filter(|_| !placeholders.is_empty()) else { return };
+        let drops: Vec<_> =
+            placeholders.into_iter().map(|table| main.change_schema(&SchemaChange::Drop { table })).collect();
+        for dropped in drops {
+            match dropped.await {
+                Ok(()) | Err(StoreError::NoTable(_)) => {}
                 Err(cause) => {
-                    tracing::warn!(partition, %cause, "a partition of a table that is gone stays for now, and is dropped later");
+                    return tracing::warn!(table, %cause, "unused partitions could not be dropped; this will be retried");
                 }
             }
         }
+        self.tell_all().await;
     }
 
     /// The partitions whose table is not partitioned: it is about to be, or the node that made or dropped them has ended half-way.

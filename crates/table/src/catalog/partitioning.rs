@@ -10,12 +10,13 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
-use mnemon_store::{Cause, Check, Commit, Kind, Op, Row, Scan, SchemaChange, StoreError, TableOp};
+use mnemon_store::{Cause, Kind, Op, Row, Scan, SchemaChange, TableOp};
 
 use super::bulk_load::put_row;
 use super::changes::Listed;
-use super::placeholders::{Located, MAIN, PARTITIONS, ReservedName};
-use super::placing::aside;
+use super::fencing::check_current;
+use super::placeholders::PARTITIONS;
+use super::reservation::ReservedName;
 use super::{Catalog, Partitioned, Placer};
 use crate::error::TableError;
 use crate::feed::{Event, Subscription};
@@ -55,7 +56,7 @@ impl Catalog {
             let cause = "it is partitioned already; T.PLACE table COPIES n makes it whole again";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
-        let table = self.table(name)?;
+        let table = self.table(name)?.newest_handle();
         table.check_exists()?;
         if table.schema().is_eventual() {
             return Err(TableError::eventual(name));
@@ -64,83 +65,57 @@ impl Catalog {
             let cause = "tables of several nodes are kept as disc or as ram; change it with T.STORAGE first";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
-        let schema = table.schema().alter().placement(Placement::Count(copies)).partitioned(count);
-        let schema = schema.storage(storage.unwrap_or_else(|| table.schema().storage()));
+        let before = Arc::clone(&table.schema());
+        let schema = before.alter().placement(Placement::Count(copies)).partitioned(count);
+        let schema = schema.storage(storage.unwrap_or_else(|| before.storage()));
         let schema = schema.version(table.next_schema_version()).build()?;
         let catalog = self.clone();
         let partitioned = tokio::spawn(async move {
             let listed = catalog.list_change(&table.name(), format!("partitions {count}, copies {copies}"));
-            listed.end(catalog.divide_table(&table, schema, &listed).await)
+            listed.end(catalog.divide_table((&table, before.version()), schema, &listed).await)
         });
         partitioned.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
     }
 
+    /// `before` is the schema version from which `schema` was derived.
     async fn divide_table(
         &self,
-        table: &Arc<Table>,
+        (table, before): (&Arc<Table>, u64),
         schema: Schema,
         listed: &Listed<'_>,
     ) -> Result<(), TableError> {
         let placements = self.placements_of_partitions(&schema)?;
         listed.begin()?;
-        let reserved = self.reserve_partitioned(table, &schema).await?;
+        let mut reserved = if table.is_shared() {
+            self.reserve_successor(&schema, PARTITIONS).await?
+        } else {
+            self.reserve_partitioned(&schema, true).await?
+        };
         let _moving = self.moving(schema.name());
+        // If the table was dropped before the reservation, partitions of its name belong to another table.
+        check_current(table)?;
         let done = match self.create_partitions(&schema, placements).await {
-            Ok(()) => self.fill_partitions(table, &schema, &reserved, listed).await,
+            Ok(()) => self.fill_partitions((table, before), &schema, &mut reserved, listed).await,
             refused => refused,
         };
-        if done.is_err() && reserved.is_held() {
+        let is_refused = done.as_ref().is_err_and(|cause| !matches!(cause, TableError::OutcomeUnknown(_)));
+        if is_refused && reserved.is_held() {
             self.drop_partitions(schema.name()).await;
         }
         done
     }
 
-    /// Reserves the name on all nodes, beside the table if several nodes have that.
-    async fn reserve_partitioned(&self, table: &Table, schema: &Schema) -> Result<ReservedName, TableError> {
-        let (name, by) = (schema.name(), self.placer(schema.name())?.own_name());
-        let located = Located { by: Some(by), ..Located::new(schema, PARTITIONS) };
-        if !table.is_shared() {
-            return self.reserve_place(name, &located, None, true).await;
-        }
-        let replaces = Some(self.id_among_all(table));
-        match self.reserve_place(&aside(name), &located, replaces, false).await {
-            Err(TableError::TableExists(_)) if self.take_over(name).await? => {
-                self.reserve_place(&aside(name), &located, replaces, false).await
-            }
-            Err(TableError::TableExists(_)) => Err(TableError::Transforming(name.to_owned())),
-            reserved => reserved,
-        }
-    }
-
-    /// Frees the place beside a table if the node that has reserved it cannot be reached.
-    async fn take_over(&self, name: &str) -> Result<bool, TableError> {
-        let main = self.main_group(name)?;
-        let beside = self.places.lock().beside.get(name).copied();
-        let Some(copy) = beside.and_then(|id| main.store().copy(id).ok()) else { return Ok(false) };
-        let by = serde_json::from_slice::<Located<Schema>>(&copy.definition()).ok().and_then(|of| of.by);
-        if by.is_none_or(|by| self.placer(name).is_ok_and(|placer| placer.nodes_up().contains(&by))) {
-            return Ok(false);
-        }
-        match main.change_schema(&SchemaChange::Drop { table: copy.id() }).await {
-            Ok(()) | Err(StoreError::NoTable(_)) => Ok(true),
-            Err(cause) => Err(cause.into()),
-        }
-    }
-
     async fn fill_partitions(
         &self,
-        table: &Arc<Table>,
+        (table, before): (&Arc<Table>, u64),
         schema: &Schema,
-        reserved: &ReservedName,
+        reserved: &mut ReservedName,
         listed: &Listed<'_>,
     ) -> Result<(), TableError> {
         let _changing = self.changing.lock().await;
         table.check_exists()?;
-        let before = table.schema().version();
         let filling = Filling::begin(self, table, schema)?;
         let mut changed = ChangedKeys::of(table);
-        // Where the rows are: the handle leads to the partitions afterwards.
-        let (replica, id) = (table.replica().clone(), table.id());
         listed.job().enter("copying records", table.size() as u64);
         filling.copy_all(&mut changed, listed).await?;
         for _ in 0..ROUNDS {
@@ -150,7 +125,12 @@ impl Catalog {
             filling.bring_changed(changed.take()).await?;
             listed.job().check()?;
         }
-        let mut lock = WriteLock::take(self, table).await?;
+        let (mut fences, mut lock) = (None, None);
+        if table.is_shared() {
+            fences = Some(self.fence(table, self.main_group(schema.name())?).await?);
+        } else {
+            lock = Some(WriteLock::take(self, table).await?);
+        }
         changed.gather();
         if changed.is_incomplete {
             // Too much was written, or all of it deleted.
@@ -162,29 +142,21 @@ impl Catalog {
         if table.schema().version() != before {
             return Err(TableError::Transforming(table.name()));
         }
-        // The group lets writers in again that takes this node to be gone.
-        let checks = vec![Check::Schema { table: id, version: lock.version }];
-        let commit = Commit { time_ms: table.now_ms(), checks, ops: Vec::new(), with_before: false };
-        replica.commit(&commit).await.map_err(|_| TableError::Transforming(table.name()))?;
+        // Rows and changes were read through the handle, which must have led to the same replica throughout.
+        check_current(table)?;
         listed.job().decide()?;
-        if !id.is_shared() {
+        if let Some(lock) = &mut lock {
             // On disc before the partitions open: after a crash in between they are the table, if they are there.
             self.mark_given_up(table, true)?;
             lock.is_given_up = true;
             self.store().all_synced().await?;
         }
-        let opened = reserved.open().await;
-        lock.is_over = matches!(opened, Ok(()) | Err(TableError::OutcomeUnknown(_)));
+        let opened = reserved.open(fences.as_mut()).await;
+        if let Some(lock) = &mut lock {
+            lock.is_over = matches!(opened, Ok(()) | Err(TableError::OutcomeUnknown(_)));
+        }
         opened?;
         self.tell_all().await;
-        if id.group().is_some_and(|group| group != MAIN) {
-            match replica.change_schema(&SchemaChange::Drop { table: id }).await {
-                Ok(()) | Err(StoreError::NoTable(_)) => {}
-                Err(cause) => {
-                    tracing::warn!(table = schema.name(), %cause, "the rows of before stay until a table of that name is made");
-                }
-            }
-        }
         Ok(())
     }
 
@@ -244,7 +216,7 @@ impl Drop for Moving<'_> {
     }
 }
 
-/// Keeps writers out of a table. They are let in again when this is dropped, unless the table is over.
+/// Keeps writers out of a local table. They are let in again when this is dropped, unless the table is over.
 struct WriteLock<'c> {
     catalog: &'c Catalog,
     table: Arc<Table>,

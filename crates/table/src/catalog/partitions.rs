@@ -15,8 +15,9 @@ use mnemon_store::group::FIRST_UNNUMBERED;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::placeholders::{Located, PARTITIONS, ReservedName};
+use super::placeholders::{Located, PARTITIONS};
 use super::placing::aside;
+use super::reservation::ReservedName;
 use super::{Catalog, DATABASES, database_number};
 use crate::error::TableError;
 use crate::schema::{AttributeType, Consistency, PARTITION, Placement, Schema, SchemaBuilder, Storage};
@@ -314,7 +315,7 @@ impl Catalog {
         let located = Located::new(&schema, PARTITIONS);
         let until = Instant::now() + TURN_WITHIN;
         loop {
-            match self.reserve_place(&aside("-partitions"), &located, None, false).await {
+            match self.reserve_place(&aside("-partitions"), &located, false).await {
                 Err(TableError::TableExists(_)) if Instant::now() < until => sleep(LOOK_EVERY).await,
                 Err(TableError::TableExists(_)) => {
                     let (table, cause) = (database.to_owned(), "another database is being partitioned");

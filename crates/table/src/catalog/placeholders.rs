@@ -6,20 +6,22 @@
 //! What must stay true: a table of such a group is seen where its placeholder is open and nowhere else; a node without a copy says who has
 //! one, and never shows an empty table.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use mnemon_store::group::{EVENTUAL_GROUP, GROUPS_MAX};
-use mnemon_store::{Group, NewTable, SchemaChange, Store, StoreError, TableId};
+use mnemon_store::{Group, SchemaChange, Store, TableId};
 use serde::{Deserialize, Serialize};
 
 use super::eventual_partitions::{EventualPartition, PartitionReplica, group_of_placeholder};
-use super::placing::{aside, new_table, reservation_refused};
+use super::opened::OpenedTable;
+use super::placing::new_table;
 use super::{Catalog, PartitionLayout, Placer, database_number};
 use crate::error::TableError;
 use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
+use crate::table_version::TableVersion;
 
 /// The group of all nodes.
 pub(super) const MAIN: u32 = 0;
@@ -46,59 +48,24 @@ pub(super) struct Located<S> {
     /// Of a database that is divided: how. Data directories have it by its first name.
     #[serde(rename = "division", default, skip_serializing_if = "Option::is_none")]
     pub(super) partition_layout: Option<PartitionLayout>,
-    /// The node that brings the rows into partitions; another one may take over when it has gone.
+    /// The node that moves the table. Another node may take over if that one has stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) by: Option<String>,
     /// Of an eventual partition: who has it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) replicas: Vec<PartitionReplica>,
+    /// Of a table in a data group: the placeholder that it was created for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) placeholder: Option<TableId>,
 }
 
 impl<S: Serialize> Located<S> {
     pub(super) fn new(schema: S, group: u32) -> Self {
-        Self { schema, group, partition_layout: None, by: None, replicas: Vec::new() }
+        Self { schema, group, partition_layout: None, by: None, replicas: Vec::new(), placeholder: None }
     }
 
     pub(super) fn to_bytes(&self) -> Result<Vec<u8>, TableError> {
         serde_json::to_vec(self).map_err(|cause| TableError::BadSchema(cause.to_string()))
-    }
-}
-
-/// A name that is reserved on all nodes. It is free again when this is dropped before the placeholder is open.
-pub(super) struct ReservedName {
-    main: Arc<dyn Group>,
-    id: TableId,
-    version: u64,
-    /// What had the name until now, and the definition of what gets it.
-    replaces: Option<(TableId, Vec<u8>)>,
-    is_open: AtomicBool,
-}
-
-impl ReservedName {
-    /// Whether this node still has the name for itself, and no other one has taken it over.
-    pub(super) fn is_held(&self) -> bool {
-        !self.is_open.load(Ordering::SeqCst) && self.main.store().copy(self.id).is_ok()
-    }
-
-    /// Lets all nodes see the table.
-    pub(super) async fn open(&self) -> Result<(), TableError> {
-        let (table, version) = (self.id, self.version + 1);
-        let open = match self.replaces.clone() {
-            Some((replaces, definition)) => SchemaChange::Replace { table, definition, replaces },
-            None => SchemaChange::Version { table, version, sealed: false },
-        };
-        let opened = self.main.change_schema(&open).await;
-        // It may be open when nobody knows it: then it stays.
-        self.is_open.store(matches!(opened, Ok(()) | Err(StoreError::OutcomeUnknown(_))), Ordering::SeqCst);
-        Ok(opened?)
-    }
-}
-
-impl Drop for ReservedName {
-    fn drop(&mut self) {
-        if !self.is_open.load(Ordering::SeqCst) {
-            drop(self.main.change_schema(&SchemaChange::Drop { table: self.id }));
-        }
     }
 }
 
@@ -155,16 +122,22 @@ impl Catalog {
         names
     }
 
-    /// Whether this node has a copy of a table that this group has.
-    fn has_copy(&self, name: &str, group: u32) -> bool {
-        let table = match database_number(name) {
+    /// The handle of a table or database in this catalog, whatever its placeholder says.
+    pub(super) fn handle_here(&self, name: &str) -> Option<Arc<Table>> {
+        match database_number(name) {
             Some(number) => self.databases[number].get().cloned(),
             None => self.tables.load().get(name).cloned(),
-        };
+        }
+    }
+
+    /// Whether this node has a copy of a table that this group has.
+    fn has_copy(&self, name: &str, group: u32) -> bool {
+        let table = self.handle_here(name);
         let groups = self.groups.load();
         let is_leaving = self.places.lock().leaving.contains_key(&group);
         table.filter(|_| !is_leaving).is_some_and(|table| {
             table.id().group() == Some(group % GROUPS_MAX)
+                && !table.is_dropped()
                 && groups.iter().any(|group| std::ptr::eq(group.store(), table.store()))
         })
     }
@@ -202,21 +175,6 @@ impl Catalog {
         self.table(&name).map(Some)
     }
 
-    /// Reserves the name of a table on all nodes, of which one group is to have the rows. `replaces`: what has the name until then.
-    pub(super) async fn reserve_name(
-        &self,
-        schema: &Schema,
-        group: u32,
-        replaces: Option<TableId>,
-        by_all: bool,
-    ) -> Result<ReservedName, TableError> {
-        let name = match replaces {
-            None => schema.name().to_owned(),
-            Some(_) => aside(schema.name()),
-        };
-        self.reserve_place(&name, &Located::new(schema, group), replaces, by_all).await
-    }
-
     /// Lets a database, which must be empty on all nodes, be that of a group, or one that is divided into partitions.
     pub(super) async fn open_database(
         &self,
@@ -233,50 +191,25 @@ impl Catalog {
         let schema = own.schema().alter().placement(Placement::All).build()?;
         let schema = if group == EVENTUAL_GROUP { schema.eventual()? } else { schema };
         let located = Located { partition_layout, ..Located::new(&schema, group) };
-        let reserved = self.reserve_place(&name, &located, None, true).await?;
+        let mut reserved = self.reserve_place(&name, &located, true).await?;
         if self.give_up_database(&own).is_err() {
             let (node, keys) = ("this one".to_owned(), Some(own.size() as u64));
             return Err(TableError::Occupied { table: name, node, keys });
         }
-        reserved.open().await?;
+        reserved.open(None).await?;
         self.tell_all().await;
         Ok(())
     }
 
-    pub(super) async fn reserve_place(
-        &self,
-        name: &str,
-        located: &Located<&Schema>,
-        replaces: Option<TableId>,
-        by_all: bool,
-    ) -> Result<ReservedName, TableError> {
-        let (main, schema) = (self.main_group(name)?, located.schema);
-        let new = NewTable {
-            name: name.to_owned(),
-            number: None,
-            version: schema.version(),
-            spec: schema.copy_spec(),
-            indexes: Vec::new(),
-            definition: located.to_bytes()?,
-        };
-        let replaces = replaces.map(|replaces| (replaces, new.definition.clone()));
-        let version = new.version;
-        let id = main.reserve_table(new).await.map_err(|refused| reservation_refused(name, refused))?;
-        let reserved = ReservedName { main, id, version, replaces, is_open: AtomicBool::new(false) };
-        reserved.main.vacated(id, by_all).await.map_err(|refused| reservation_refused(name, refused))?;
-        Ok(reserved)
-    }
-
     /// Notes the schema of a table in RAM where it outlives all copies.
-    pub(super) async fn remember_schema(&self, table: &Table) -> Result<(), TableError> {
-        let (schema, placeholder) = (table.schema().clone(), self.id_among_all(table));
-        if !table.is_shared() || schema.storage() != Storage::Ram || placeholder == table.id() {
-            return Ok(());
-        }
-        let group = table.id().group().unwrap_or(MAIN);
+    pub(super) async fn remember_schema(&self, table: &TableVersion) -> Result<(), TableError> {
+        let schema = table.schema().clone();
+        let placeholder = self.placeholder_of(table).filter(|_| schema.storage() == Storage::Ram);
+        let Some((placeholder, group)) = placeholder.zip(table.id().group()) else { return Ok(()) };
         let definition = Located::new(&*schema, group).to_bytes()?;
         let main = self.main_group(schema.name())?;
-        Ok(main.change_schema(&SchemaChange::Define { table: placeholder, definition }).await?)
+        let defined = main.change_schema(&SchemaChange::Define { table: placeholder, definition }).await;
+        defined.map_err(|refused| table.explain(refused))
     }
 
     /// Makes the tables of a group in RAM again of which all copies have ended. They are empty.
@@ -318,7 +251,7 @@ impl Catalog {
         if group == PARTITIONS {
             self.give_way_to_partitions(&name);
         }
-        if !self.take_in_unnamed(&name, group) {
+        if !self.take_in_opened(&name, group) {
             // Those who wait for the table hear that it is there.
             self.show(|_| None);
         }
@@ -366,28 +299,6 @@ impl Catalog {
         Some((schema, Some(group)))
     }
 
-    /// Shows this node's copy of a table that has just got its name, if there is one.
-    pub(super) fn take_in_unnamed(&self, name: &str, group: u32) -> bool {
-        let id = self.places.lock().unnamed.remove(&(group, name.to_owned()));
-        let groups = self.groups.load();
-        let found =
-            id.and_then(|id| groups.iter().find_map(|group| Some((group, group.store().copy(id).ok()?))));
-        let Some((group, copy)) = found else { return false };
-        let Ok(schema) = serde_json::from_slice(&copy.definition()) else { return false };
-        self.take_in(group.store(), copy, schema);
-        true
-    }
-
-    /// Whether a table that a group of some nodes has is to be seen: its placeholder is open. If not it is, as soon as that opens.
-    pub(super) fn is_named(&self, name: &str, table: TableId) -> bool {
-        let (mut places, group) = (self.places.lock(), table.group().unwrap_or(MAIN));
-        let is_named = places.placeholders.get(name).is_some_and(|of| of.group == group);
-        if !is_named {
-            places.unnamed.insert((group, name.to_owned()), table);
-        }
-        is_named
-    }
-
     /// The tables that a group of some nodes has, by name.
     #[must_use]
     pub fn tables_of_group(&self, group: u32) -> Vec<String> {
@@ -403,9 +314,11 @@ impl Catalog {
         self.places.lock().placeholders.values().filter(|of| of.group == group).count() == 1
     }
 
-    /// The number that a table, or its placeholder, has in the group of all nodes.
-    pub(super) fn id_among_all(&self, table: &Table) -> TableId {
-        self.places.lock().placeholders.get(&table.name()).map_or(table.id(), |of| of.id)
+    /// The placeholder that refers to the group of this replica. `None` if the table has moved since, or
+    /// needs no placeholder.
+    pub(super) fn placeholder_of(&self, table: &TableVersion) -> Option<TableId> {
+        let placeholder = self.places.lock().placeholders.get(&table.name()).copied()?;
+        (Some(placeholder.group) == table.id().group()).then_some(placeholder.id)
     }
 
     /// Whether this node is about to give up the copy of any group.
@@ -425,8 +338,10 @@ pub(super) struct Places {
     pub(super) placeholders: HashMap<String, Placeholder>,
     /// Eventual partitions, by their groups.
     pub(super) eventual: BTreeMap<u32, Arc<EventualPartition>>,
-    /// Tables on this node whose placeholder is not open.
-    pub(super) unnamed: HashMap<(u32, String), TableId>,
+    /// The open tables in this node's data groups, by group and name, whether or not a placeholder refers to them.
+    pub(super) opened: HashMap<(u32, String), OpenedTable>,
+    /// Groups and names whose placeholder was dropped and whose rows may still exist.
+    pub(super) dropped: BTreeSet<(u32, String)>,
     /// Groups of which this node's copy is about to go, with their tables.
     pub(super) leaving: BTreeMap<u32, Vec<Arc<Table>>>,
     /// Those that programs of this node use, which has no copy of them.

@@ -46,6 +46,9 @@ pub trait Placer: Send + Sync {
     /// The names of those that can be reached, this one included.
     fn nodes_up(&self) -> Vec<String>;
 
+    /// Whether the named node is known not to be running. A node that is only silent may still be working.
+    fn has_stopped(&self, node: &str) -> bool;
+
     /// The names of the nodes that have the group.
     fn nodes(&self, group: u32) -> Vec<String>;
 

@@ -13,7 +13,8 @@ use tokio::sync::MutexGuard;
 
 use super::changes::Listed;
 use super::moving::{RowMapping, copy_rows};
-use super::placeholders::MAIN;
+use super::placeholders::{Located, MAIN};
+use super::reservation::ReservedName;
 use super::{BulkLoad, Catalog, GroupPlace, database_number, definition, partition_number};
 use crate::error::TableError;
 use crate::schema::{Placement, Schema, Storage};
@@ -119,7 +120,9 @@ impl Catalog {
         listed: &Listed<'_>,
     ) -> Result<(), TableError> {
         listed.begin()?;
+        let own = &own.newest_handle();
         own.check_exists()?;
+        own.check_own("another change has just replicated it; retry")?;
         let storage = if own.is_database() { Storage::Disc } else { own.schema().storage() };
         if storage == Storage::DiscOnly {
             let cause = "tables of several nodes are kept as disc or as ram; change it with T.STORAGE first";
@@ -185,12 +188,13 @@ impl Catalog {
         listed: &Listed<'_>,
     ) -> Result<u64, TableError> {
         listed.begin()?;
-        let old = self.user_table(schema.name())?;
+        let old = self.user_table(schema.name())?.newest_handle();
         let mut bulk_load = self.begin_shared(changing, Some(old.clone()), schema).await?;
         let count = copy_rows(&old, &mut bulk_load, Some(mapping), listed.job()).await?;
         bulk_load.complete(listed.job()).await?;
         drop(bulk_load);
-        self.remember_schema(&old.newest_handle()).await?;
+        let remembered = self.remember_schema(&old).await;
+        remembered.map_err(|cause| cause.after_partial("the records were transformed"))?;
         Ok(count)
     }
 
@@ -202,6 +206,9 @@ impl Catalog {
         schema: Schema,
     ) -> Result<BulkLoad<'c>, TableError> {
         let name = schema.name().to_owned();
+        if old.as_ref().is_some_and(|old| old.schema().is_eventual()) {
+            return Err(TableError::eventual(&name));
+        }
         let version = old.as_ref().map_or(1, |old| old.next_schema_version());
         let placement =
             old.as_ref().map_or(schema.placement().clone(), |old| old.schema().placement().clone());
@@ -210,7 +217,7 @@ impl Catalog {
             kept => kept,
         };
         let schema = schema.alter().storage(storage).placement(placement).version(version).build()?;
-        match self.reserve(changing, schema, old, false).await {
+        match self.reserve(changing, schema, old.as_deref(), false).await {
             Err(TableError::TableExists(_)) => {
                 // Another node is at it.
                 self.wait_for_reserved(&aside(&name)).await;
@@ -218,7 +225,9 @@ impl Catalog {
             }
             reserved => {
                 let mut bulk_load = reserved?;
-                bulk_load.lock_replaced().await?;
+                if let Some(old) = &old {
+                    bulk_load.fence_replaced(old).await?;
+                }
                 Ok(bulk_load)
             }
         }
@@ -229,15 +238,20 @@ impl Catalog {
         if self.is_of_all(store) && self.follow_to_group(store, old, new) {
             return;
         }
-        let known = self.tables().into_iter().find(|table| table.id() == old);
-        let groups = self.groups.load();
-        let group = groups.iter().find(|group| std::ptr::eq(group.store(), store));
-        let Some(((own, group), copy)) = known.zip(group).zip(store.copy(new).ok()) else { return };
+        let Some(own) = self.tables().into_iter().find(|table| table.id() == old) else {
+            // The placeholder has not opened on this node yet.
+            self.forget_opened(old);
+            return self.follow(store, new);
+        };
+        let Some((group, copy)) = self.group_with(store).zip(store.copy(new).ok()) else { return };
+        if !self.is_of_all(store) {
+            self.note_opened(&own.name(), new, None);
+        }
         self.end_aside(&own.name());
         match serde_json::from_slice::<Schema>(&copy.definition()) {
             Ok(schema) => {
                 let (made_at, shape) = (copy.made_at(), schema.clone());
-                let next = Table::after(&own, schema, copy, group.clone());
+                let next = Table::after(&own, schema, copy, group);
                 next.begin_shape_after(made_at, &shape);
                 self.expect_move(&own);
                 self.lead_on(&own.name(), &own, &next);
@@ -252,7 +266,7 @@ impl Catalog {
     pub(super) fn end_aside(&self, name: &str) {
         self.reserved.lock().remove(&aside(name));
         self.places.lock().beside.remove(name);
-        self.moves.complete(name);
+        self.moves.end(name);
     }
 
     /// The group of all nodes.
@@ -269,15 +283,11 @@ impl Catalog {
         &'c self,
         changing: MutexGuard<'c, ()>,
         schema: Schema,
-        replaces: Option<Arc<Table>>,
+        replaces: Option<&Table>,
         by_all: bool,
     ) -> Result<BulkLoad<'c>, TableError> {
-        let group = match &replaces {
-            Some(old) => {
-                let groups = self.groups.load();
-                let group = groups.iter().find(|group| std::ptr::eq(group.store(), old.store()));
-                group.cloned().ok_or_else(|| TableError::NoTable(old.name()))?
-            }
+        let group = match replaces.map(Table::first_version) {
+            Some(old) => self.group_with(old.store()).ok_or_else(|| TableError::NoTable(old.name()))?,
             None if schema.is_of_all() => self.main_group(schema.name())?,
             None => {
                 let in_ram = schema.storage() == Storage::Ram;
@@ -286,7 +296,8 @@ impl Catalog {
                 return self.reserve_in(changing, schema, place, by_all).await;
             }
         };
-        self.reserve_of(changing, group, schema, replaces, by_all).await
+        let name = if replaces.is_some() { aside(schema.name()) } else { schema.name().to_owned() };
+        self.reserve_of(changing, group, new_table(&name, &schema)?, schema, by_all).await
     }
 
     /// The same for a table that a group of some nodes is to have.
@@ -301,33 +312,47 @@ impl Catalog {
             let cause = "the rows are on this node, so it has to be one of those that have copies";
             return Err(TableError::Unsupported { table: schema.name().to_owned(), cause });
         };
-        let name = self.reserve_name(&schema, place.number, None, by_all).await?;
-        self.drop_unnamed((place.number, &*group), schema.name()).await?;
-        let mut bulk_load = self.reserve_of(changing, group, schema, None, false).await?;
-        bulk_load.name_with(name);
-        Ok(bulk_load)
+        let name = self.reserve_place(schema.name(), &Located::new(&schema, place.number), by_all).await?;
+        self.reserve_rows(changing, schema, (place.number, group), name).await
     }
 
-    /// Reserves room in another group for a table that several nodes have, whose name it gets when it is filled.
+    /// Reserves the table that a replicated table is copied into, in another group.
     pub(super) async fn reserve_moved<'c>(
         &'c self,
         changing: MutexGuard<'c, ()>,
         schema: Schema,
         place: GroupPlace,
-        old: Arc<Table>,
     ) -> Result<BulkLoad<'c>, TableError> {
-        let replaces = self.id_among_all(&old);
-        let group = place.here.ok_or_else(|| TableError::NoTable(old.name()))?;
-        if place.number == MAIN {
-            let mut bulk_load = self.reserve_of(changing, group, schema, Some(old), false).await?;
-            bulk_load.replace(replaces);
-            return Ok(bulk_load);
-        }
-        let name = self.reserve_name(&schema, place.number, Some(replaces), false).await?;
-        self.drop_unnamed((place.number, &*group), schema.name()).await?;
-        let mut bulk_load = self.reserve_of(changing, group, schema, None, false).await?;
-        bulk_load.name_with(name);
-        bulk_load.keep_out_of(old);
+        let name = schema.name().to_owned();
+        let group = place.here.ok_or_else(|| TableError::NoTable(name.clone()))?;
+        let reserved = if place.number == MAIN {
+            self.reserve_of(changing, group, new_table(&aside(&name), &schema)?, schema, false).await
+        } else {
+            let placeholder = self.reserve_successor(&schema, place.number).await?;
+            self.reserve_rows(changing, schema, (place.number, group), placeholder).await
+        };
+        reserved.map_err(|refused| match refused {
+            // Another node is moving the table, or was interrupted while it did.
+            TableError::TableExists(_) => TableError::Transforming(name),
+            other => other,
+        })
+    }
+
+    /// Reserves the table in a data group that a reserved placeholder refers to.
+    async fn reserve_rows<'c>(
+        &'c self,
+        changing: MutexGuard<'c, ()>,
+        schema: Schema,
+        (number, group): (u32, Arc<dyn Group>),
+        placeholder: ReservedName,
+    ) -> Result<BulkLoad<'c>, TableError> {
+        let name = schema.name().to_owned();
+        self.drop_orphans((number, &group), std::slice::from_ref(&name), Some(placeholder.id)).await?;
+        let definition =
+            Located { placeholder: Some(placeholder.id), ..Located::new(&schema, MAIN) }.to_bytes()?;
+        let new = NewTable { definition, ..new_table(&name, &schema)? };
+        let mut bulk_load = self.reserve_of(changing, group, new, schema, false).await?;
+        bulk_load.name_with(placeholder);
         Ok(bulk_load)
     }
 
@@ -335,21 +360,17 @@ impl Catalog {
         &'c self,
         changing: MutexGuard<'c, ()>,
         group: Arc<dyn Group>,
+        new: NewTable,
         schema: Schema,
-        replaces: Option<Arc<Table>>,
         by_all: bool,
     ) -> Result<BulkLoad<'c>, TableError> {
-        let name = match &replaces {
-            None => schema.name().to_owned(),
-            Some(_) => aside(schema.name()),
-        };
-        let new = new_table(&name, &schema)?;
-        let table = group.reserve_table(new).await.map_err(|refused| reservation_refused(&name, refused))?;
+        let name = &new.name.clone();
+        let table = group.reserve_table(new).await.map_err(|refused| reservation_refused(name, refused))?;
         let filled = Table::new(schema, group.store().copy(table)?, group.clone(), self.shared());
         // Given up from here on when it is dropped.
-        let bulk_load = self.bulk_load_reserved(changing, filled, replaces);
+        let bulk_load = self.bulk_load_reserved(changing, filled);
         if self.is_of_all(group.store()) {
-            group.vacated(table, by_all).await.map_err(|refused| reservation_refused(&name, refused))?;
+            group.vacated(table, by_all).await.map_err(|refused| reservation_refused(name, refused))?;
         }
         Ok(bulk_load)
     }

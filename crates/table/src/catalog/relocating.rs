@@ -5,16 +5,17 @@
 
 use std::sync::Arc;
 
-use mnemon_store::{SchemaChange, Store, StoreError, TableId};
+use mnemon_store::{Store, TableId};
 
 use super::changes::Listed;
 use super::moving::copy_rows;
 use super::placeholders::MAIN;
 use super::placer::GroupPlace;
-use super::{Catalog, check_whole, database_number};
+use super::{Catalog, check_whole};
 use crate::error::TableError;
 use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
+use crate::table_version::TableVersion;
 
 /// A change of which nodes have a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,7 +93,8 @@ impl Catalog {
         {
             // Somebody has to have the rows whom the new node can get them from.
             Box::pin(self.change_copies(name, CopyChange::Add(to.clone()))).await?;
-            return Box::pin(self.change_copies(name, CopyChange::Drop(from.clone()))).await;
+            let dropped = Box::pin(self.change_copies(name, CopyChange::Drop(from.clone()))).await;
+            return dropped.map_err(|cause| cause.after_partial(&format!("node {to:?} has received a copy")));
         }
         let nodes =
             change.apply(nodes).map_err(|cause| TableError::BadSchema(format!("table {name:?}: {cause}")))?;
@@ -106,19 +108,25 @@ impl Catalog {
         placement: Placement,
         storage: Storage,
     ) -> Result<(), TableError> {
+        let handle = table.newest_handle();
+        // The handle leads to the placeholder if this node loses its replica, so all steps use this version.
+        let table = handle.first_version();
+        table.check_exists()?;
         let (name, own_group) = (table.name(), table.id().group().unwrap_or(MAIN));
         let placer = self.placer(&name)?;
         let schema = table.schema().alter().placement(placement.clone()).storage(storage).build()?;
         let is_kept_alike = storage == table.schema().storage();
         if own_group != MAIN && !schema.is_of_all() && is_kept_alike && self.is_alone(own_group) {
-            // Noted first: this node may have no say afterwards.
+            // Recorded first, because this node may not be a member afterwards.
             let before = table.schema().placement().clone();
-            self.note_placement(&table, placement.clone()).await?;
+            self.note_placement(table, placement.clone()).await?;
             match placer.move_group(own_group, &name, &placement).await {
                 Ok(true) => return Ok(()),
-                moved => {
-                    self.note_placement(&table, before).await?;
-                    moved?;
+                Err(unknown @ TableError::OutcomeUnknown(_)) => return Err(unknown),
+                refused => {
+                    let restored = self.note_placement(table, before).await;
+                    restored.map_err(|cause| cause.after_partial("the new placement was recorded"))?;
+                    refused?;
                 }
             }
         }
@@ -141,12 +149,12 @@ impl Catalog {
         let catalog = self.clone();
         let moved = tokio::spawn(async move {
             let listed = catalog.list_change(&name, format!("copies {placement}, storage {storage}"));
-            listed.end(catalog.copy_to_group(&table, schema, place, &listed).await)
+            listed.end(catalog.copy_to_group(&handle, schema, place, &listed).await)
         });
         moved.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
     }
 
-    async fn note_placement(&self, table: &Table, placement: Placement) -> Result<(), TableError> {
+    async fn note_placement(&self, table: &TableVersion, placement: Placement) -> Result<(), TableError> {
         let version = table.next_schema_version();
         let schema = table.schema().alter().placement(placement).version(version).build()?;
         self.install(table, schema).await
@@ -161,23 +169,20 @@ impl Catalog {
     ) -> Result<(), TableError> {
         let changing = self.changing.lock().await;
         listed.begin()?;
-        old.check_exists()?;
-        // The handle goes over to the new rows.
-        let (replica, id) = (old.replica().clone(), old.id());
-        let now = old.schema().alter().placement(schema.placement().clone()).storage(schema.storage());
-        let schema = now.version(old.next_schema_version()).build()?;
-        let mut bulk_load = self.reserve_moved(changing, schema, place, old.newest_handle()).await?;
-        bulk_load.lock_replaced().await?;
+        let source = old.first_version();
+        source.check_exists()?;
+        let before = Arc::clone(&source.schema());
+        let now = before.alter().placement(schema.placement().clone()).storage(schema.storage());
+        let schema = now.version(source.next_schema_version()).build()?;
+        let mut bulk_load = self.reserve_moved(changing, schema, place).await?;
+        bulk_load.fence_replaced(old).await?;
+        if **source.schema() != *before {
+            // Another node has altered the table, and the copy would undo that.
+            return Err(TableError::Transforming(source.name()));
+        }
         copy_rows(old, &mut bulk_load, None, listed.job()).await?;
-        bulk_load.complete(listed.job()).await?;
-        if id.group() == Some(MAIN) {
-            // It went when the name did.
-            return Ok(());
-        }
-        match replica.change_schema(&SchemaChange::Drop { table: id }).await {
-            Err(StoreError::NoTable(_)) => Ok(()),
-            answer => Ok(answer?),
-        }
+        // The old rows stay fenced until `cleanup.rs` deletes them.
+        bulk_load.complete(listed.job()).await
     }
 
     /// Follows a table to the nodes that have it from now on. `false`: only its records have another shape.
@@ -190,12 +195,12 @@ impl Catalog {
             self.take_in(main, copy, schema);
             return true;
         };
-        if self.take_in_unnamed(&name, group) {
+        if self.take_in_opened(&name, group) {
             return true;
         }
         // The others have it from now on.
         let known = self.tables.load().get(&name).cloned();
-        if let Some(known) = known.filter(|_| database_number(&name).is_none()) {
+        if let Some(known) = known.filter(|known| known.is_shared()) {
             self.let_go(&known);
         }
         true

@@ -160,6 +160,8 @@ impl Catalog {
     /// Lets a group of some nodes go that this node has no copy of any more.
     pub fn remove_group(&self, group: &Arc<dyn Group>) {
         let is_it = |other: &Arc<dyn Group>| std::ptr::eq(other.store(), group.store());
+        let _following = self.following.lock();
+        self.places.lock().opened.retain(|_, table| group.store().copy(table.id).is_err());
         self.groups.rcu(|groups| groups.iter().filter(|other| !is_it(other)).cloned().collect::<Vec<_>>());
         for tables in self.places.lock().leaving.values_mut() {
             tables.retain(|table| !std::ptr::eq(table.first_version().store(), group.store()));

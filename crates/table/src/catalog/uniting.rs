@@ -5,6 +5,8 @@
 
 use std::sync::{Arc, Weak};
 
+use mnemon_store::Fence;
+
 use super::changes::Listed;
 use super::placeholders::MAIN;
 use super::placer::GroupPlace;
@@ -12,8 +14,7 @@ use super::{BulkLoad, Catalog, Partitioned, Placer};
 use crate::error::TableError;
 use crate::partitioned::asking;
 use crate::remote::{Reply, Request};
-use crate::row_transfer::random_number;
-use crate::schema::{Placement, Schema, Storage, partition_of};
+use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
 
 impl Catalog {
@@ -27,7 +28,7 @@ impl Catalog {
             let cause = "several nodes have it; export it, drop it and import it into a table of this node";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
-        let table = self.table_anywhere(name)?;
+        let table = self.table_anywhere(name)?.newest_handle();
         if table.schema().is_eventual() {
             let cause = "an eventual table keeps its partitions; export it, and import it into a new table";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
@@ -63,45 +64,46 @@ impl Catalog {
         let of = self.partitioned_table(&name).ok_or_else(|| TableError::NoTable(name.clone()))?;
         let changing = self.changing.lock().await;
         listed.begin()?;
-        let reserved = self.reserve_moved(changing, schema, place, table.clone()).await;
-        let mut bulk_load = reserved.map_err(|refused| match refused {
-            // Another node is at it, or has ended half-way.
-            TableError::TableExists(_) => TableError::Transforming(name.clone()),
-            other => other,
-        })?;
+        let mut bulk_load = self.reserve_moved(changing, schema, place).await?;
         let moving = self.moving(&name);
-        let closed = ClosedPartitions::close(Arc::downgrade(&self.placer(&name)?), of).await?;
-        listed.job().enter("copying records", table.count_rows().await?);
-        for partition in 0..closed.of.names().len() {
-            closed.copy(partition, &mut bulk_load, listed).await?;
+        let fence = bulk_load.fence_replaced(table).await?;
+        let partitions = FencedPartitions { placer: Arc::downgrade(&self.placer(&name)?), of, fence };
+        let placeholders = self.partition_placeholders(&name);
+        let united = match partitions.copy_all(table, &mut bulk_load, listed).await {
+            Ok(()) => bulk_load.complete(listed.job()).await,
+            failed => failed,
+        };
+        match &united {
+            Ok(()) => self.drop_placeholders(&name, placeholders).await,
+            // The table stays marked as moving until the main group has applied the switch or the release.
+            Err(TableError::OutcomeUnknown(_)) => std::mem::forget(moving),
+            Err(_) => partitions.unfence().await,
         }
-        closed.check().await?;
-        let completed = bulk_load.complete(listed.job()).await;
-        if matches!(completed, Err(TableError::OutcomeUnknown(_))) {
-            // The whole table may still come. Until that is known nobody may write to the partitions.
-            std::mem::forget(moving);
-        }
-        completed?;
-        self.drop_partitions(&name).await;
-        Ok(())
+        united
     }
 }
 
-/// Partitions that take no writes while their table is moving.
-struct ClosedPartitions {
+/// The partitions of a table that is being made whole.
+struct FencedPartitions {
     placer: Weak<dyn Placer>,
     of: Arc<Partitioned>,
-    owner: u64,
-    /// The versions of their schemas meanwhile.
-    versions: Vec<i64>,
+    fence: Fence,
 }
 
-impl ClosedPartitions {
-    async fn close(placer: Weak<dyn Placer>, of: Arc<Partitioned>) -> Result<Self, TableError> {
-        let owner = random_number();
-        let mut closed = Self { placer, of, owner, versions: Vec::new() };
-        closed.versions = closed.hold_writers().await?;
-        Ok(closed)
+impl FencedPartitions {
+    async fn copy_all(
+        &self,
+        table: &Table,
+        bulk_load: &mut BulkLoad<'_>,
+        listed: &Listed<'_>,
+    ) -> Result<(), TableError> {
+        let versions = self.fence().await?;
+        listed.job().enter("copying records", table.count_rows().await?);
+        for partition in 0..self.of.names().len() {
+            self.copy(partition, bulk_load, listed).await?;
+        }
+        // A partition in RAM that has lost all its replicas restarts without the fence.
+        if self.fence().await? == versions { Ok(()) } else { Err(TableError::Transforming(table.name())) }
     }
 
     async fn ask(&self, partition: usize, request: Request) -> Result<Reply, TableError> {
@@ -109,18 +111,25 @@ impl ClosedPartitions {
         asking(self.placer.clone(), name, request).await
     }
 
-    /// Keeps writers out of all partitions. Gives their versions.
-    async fn hold_writers(&self) -> Result<Vec<i64>, TableError> {
-        let ask = |name: &String| {
-            tokio::spawn(asking(self.placer.clone(), name.clone(), Request::HoldWriters(self.owner)))
-        };
+    /// Sends a request to all partitions at once.
+    async fn ask_all(&self, request: Request) -> Vec<Result<Reply, TableError>> {
+        let ask = |name: &String| tokio::spawn(asking(self.placer.clone(), name.clone(), request.clone()));
         let asked: Vec<_> = self.of.names().iter().map(ask).collect();
-        let mut versions = Vec::with_capacity(asked.len());
-        for answer in asked {
-            let answer = answer.await.map_err(|stopped| TableError::Aborted(stopped.to_string()))?;
-            versions.push(answer?.count()?);
+        let mut replies = Vec::with_capacity(asked.len());
+        for reply in asked {
+            replies.push(reply.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string()))));
         }
-        Ok(versions)
+        replies
+    }
+
+    /// Fences all partitions and returns their schema versions. Idempotent.
+    async fn fence(&self) -> Result<Vec<i64>, TableError> {
+        self.ask_all(Request::Fence(self.fence)).await.into_iter().map(|reply| reply?.count()).collect()
+    }
+
+    /// Lifts the fences after an abort. `cleanup.rs` lifts any that this misses.
+    async fn unfence(&self) {
+        self.ask_all(Request::Unfence(self.fence.id)).await;
     }
 
     async fn copy(
@@ -129,7 +138,7 @@ impl ClosedPartitions {
         bulk_load: &mut BulkLoad<'_>,
         listed: &Listed<'_>,
     ) -> Result<(), TableError> {
-        let scan = self.owner;
+        let scan = self.fence.id;
         self.ask(partition, Request::Page { scan, page: 0 }).await?;
         for page in 1.. {
             let rows = self.ask(partition, Request::Page { scan, page }).await?.rows()?;
@@ -141,14 +150,5 @@ impl ClosedPartitions {
             listed.job().check()?;
         }
         self.ask(partition, Request::CloseScan(scan)).await.map(drop)
-    }
-
-    /// Makes certain that nobody has written since the partitions were closed: a node that has started again lets writers in.
-    async fn check(&self) -> Result<(), TableError> {
-        if self.hold_writers().await? == self.versions {
-            return Ok(());
-        }
-        let name = self.of.names().first().and_then(|name| partition_of(name)).map(|(table, _)| table);
-        Err(TableError::Transforming(name.unwrap_or_default().to_owned()))
     }
 }

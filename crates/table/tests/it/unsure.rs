@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use mnemon_store::{
-    Applied, Commit, CommitResult, Group, Holders, LocalReplica, ManualClock, NewTable, Occupied, Op,
-    OpResult, Precondition, Replica, SchemaChange, SchemaWatcher, Store, StoreError, TableId, TableReplica,
+    Applied, Commit, CommitResult, Group, GuardedChange, Holders, LocalReplica, ManualClock, NewTable,
+    Occupied, Op, OpResult, Precondition, Replica, SchemaChange, SchemaWatcher, Store, StoreError, TableId,
+    TableReplica,
 };
 use mnemon_table::schema::{AttributeType, Placement, Schema, Storage};
 use mnemon_table::{Catalog, Reshape, TableError};
@@ -67,6 +68,21 @@ impl Replica for Unsure {
             _ => {}
         }
         CommitResult::Ready(applied)
+    }
+
+    fn change_guarded(&self, change: GuardedChange) -> CommitResult<Result<(), StoreError>> {
+        let is_reserved = |table| self.store().copy(table).is_ok_and(|copy| copy.is_write_locked());
+        self.change_schema(&match change {
+            GuardedChange::Fence { table, .. } => SchemaChange::Version { table, version: 7, sealed: true },
+            GuardedChange::Unfence { table, .. } => {
+                SchemaChange::Version { table, version: 8, sealed: false }
+            }
+            GuardedChange::Replace { table, definition, replaces, .. } => {
+                SchemaChange::Replace { table, definition, replaces }
+            }
+            GuardedChange::Release(table) if is_reserved(table) => SchemaChange::Drop { table },
+            _ => return CommitResult::Ready(Ok(())),
+        })
     }
 }
 

@@ -1,0 +1,235 @@
+//! Moves and drops of replicated tables that are interrupted by a cut or a restart, or replayed later.
+
+use std::thread::{JoinHandle, spawn};
+
+use redis::{Connection, RedisResult};
+
+use crate::cluster::{Cluster, ask, refusal};
+use crate::operator::get;
+use crate::partitioned_tables::{ids, size};
+use crate::process::wait_until;
+
+const FLAGS: [&str; 3] = ["--lab", "--quorum-wait", "2"];
+
+fn cluster(name: &str, nodes: usize) -> Cluster {
+    let mut cluster = Cluster::found(name, &FLAGS);
+    cluster.flags = FLAGS.map(str::to_owned).into();
+    for _ in 1..nodes {
+        cluster.join();
+    }
+    cluster
+}
+
+fn create(cluster: &Cluster, table: &str, options: &[&str]) {
+    let create = [&["T.CREATE", table, "ATTRS", "id:int,v"], options].concat();
+    ask::<()>(&mut cluster.client(0), &create).expect("the table is created");
+}
+
+fn write(client: &mut Connection, table: &str, id: usize) -> RedisResult<()> {
+    ask(client, &["T.WRITE", table, &format!(r#"{{"id":{id},"v":1}}"#)])
+}
+
+fn fill(cluster: &Cluster, table: &str, rows: usize, row_bytes: usize) {
+    let (mut pipeline, value) = (redis::pipe(), "x".repeat(row_bytes));
+    for id in 0..rows {
+        pipeline.cmd("T.WRITE").arg(table).arg(format!(r#"{{"id":{id},"v":"{value}"}}"#)).ignore();
+    }
+    pipeline.query::<()>(&mut cluster.client(0)).expect("the rows are written");
+}
+
+/// Sends a command to the first node without waiting for the reply.
+fn begin(cluster: &Cluster, command: &'static [&'static str]) -> JoinHandle<RedisResult<()>> {
+    let mut client = cluster.client(0);
+    spawn(move || ask(&mut client, command))
+}
+
+/// Waits until the first node has locked the table and is copying its rows.
+fn wait_for_copying(cluster: &Cluster) {
+    let mut client = cluster.client(0);
+    wait_until(|| format!("{:?}", ask::<redis::Value>(&mut client, &["T.CHANGES"])).contains("copying"));
+}
+
+/// Whether, as this node sees it, the table is in a group that includes the named node.
+fn is_placed_on(cluster: &Cluster, asked: usize, table: &str, node: &str) -> bool {
+    let body = get(cluster.node(asked), "/api/v1/placement");
+    let placement: serde_json::Value = serde_json::from_str(&body).expect("valid JSON");
+    let has = |list: &serde_json::Value, item: &str| {
+        list.as_array().is_some_and(|list| list.contains(&item.into()))
+    };
+    let groups = placement["groups"].as_array().expect("a list of groups");
+    groups.iter().any(|group| has(&group["tables"], table) && has(&group["nodes"], node))
+}
+
+fn wait_for_size(cluster: &Cluster, nodes: usize, table: &str, rows: usize) {
+    for at in 0..nodes {
+        let mut client = cluster.client(at);
+        wait_until(|| ask::<Vec<String>>(&mut client, &["T.READ", table, "0"]).is_ok());
+        assert_eq!(size(&mut client, table), Some(rows), "{table} on n{}", at + 1);
+    }
+}
+
+#[test]
+fn a_cut_while_a_copy_is_added_keeps_the_rows() {
+    let cluster = cluster("cut_copy_add", 3);
+    create(&cluster, "orders", &["COPIES", "n1,n2"]);
+    fill(&cluster, "orders", 3_000, 2_000);
+    let adding = begin(&cluster, &["T.COPY", "ADD", "orders", "n3"]);
+    wait_until(|| is_placed_on(&cluster, 0, "orders", "n3"));
+    cluster.cut(0, &[1, 2], false);
+    // The second node continues without the first, which loses its replica when it is back.
+    wait_until(|| write(&mut cluster.client(1), "orders", 0).is_ok());
+    cluster.cut(0, &[], false);
+    if let Err(failed) = adding.join().unwrap() {
+        assert_eq!(failed.code(), Some("OUTCOMEUNKNOWN"), "the placement was committed: {failed}");
+    }
+    wait_for_size(&cluster, 3, "orders", 3_000);
+}
+
+#[test]
+fn a_table_accepts_writes_while_its_mover_is_cut_off_and_can_be_moved_afterwards() {
+    let cluster = cluster("cut_mover", 3);
+    create(&cluster, "other", &["COPIES", "n1,n2,n3"]);
+    let placements: [(&str, &[&str], &'static [&'static str]); 3] = [
+        ("some", &["COPIES", "n1,n2,n3"], &["T.PLACE", "some", "COPIES", "n1,n2"]),
+        ("all", &["COPIES", "all"], &["T.PLACE", "all", "COPIES", "n1,n2"]),
+        ("parts", &["PARTITIONS", "2", "COPIES", "3"], &["T.PLACE", "parts", "COPIES", "all"]),
+    ];
+    for (table, options, place) in placements {
+        create(&cluster, table, options);
+        fill(&cluster, table, 10_000, 200);
+        let moving = begin(&cluster, place);
+        wait_for_copying(&cluster);
+        cluster.cut(0, &[1, 2], false);
+        wait_until(|| write(&mut cluster.client(1), table, 10_000).is_ok());
+        cluster.cut(0, &[], false);
+        if moving.join().unwrap().is_err() {
+            wait_until(|| ask::<()>(&mut cluster.client(0), place).is_ok());
+        }
+        wait_for_size(&cluster, 3, table, 10_001);
+    }
+}
+
+#[test]
+fn a_local_table_accepts_writes_again_after_a_cut_while_it_was_being_replicated() {
+    let cluster = cluster("cut_local_mover", 3);
+    create(&cluster, "orders", &[]);
+    fill(&cluster, "orders", 20_000, 200);
+    let moving = begin(&cluster, &["T.PLACE", "orders", "COPIES", "all"]);
+    wait_for_copying(&cluster);
+    cluster.cut(0, &[1, 2], false);
+    drop(moving.join().unwrap());
+    cluster.cut(0, &[], false);
+    wait_until(|| write(&mut cluster.client(0), "orders", 20_000).is_ok());
+    wait_for_size(&cluster, 1, "orders", 20_001);
+}
+
+#[test]
+fn the_old_place_of_a_table_refuses_writes_after_its_mover_restarts() {
+    let mut cluster = cluster("restarted_mover", 5);
+    for table in ["orders", "other"] {
+        create(&cluster, table, &["COPIES", "n1,n2,n3"]);
+    }
+    fill(&cluster, "orders", 15_000, 200);
+    // The fourth or fifth node must lead the main group, so that the second and third miss the switch.
+    wait_until(|| {
+        let leader = cluster.leader(3);
+        if leader < 3 {
+            let others: Vec<usize> = (0..5).filter(|at| *at != leader).collect();
+            cluster.cut(leader, &others, false);
+            wait_until(|| cluster.leader(3) != leader);
+            cluster.cut(leader, &[], false);
+        }
+        leader >= 3
+    });
+    wait_until(|| write(&mut cluster.client(0), "orders", 0).is_ok());
+    let moving = begin(&cluster, &["T.PLACE", "orders", "COPIES", "n1,n4,n5"]);
+    wait_for_copying(&cluster);
+    [1, 2].into_iter().for_each(|at| cluster.cut(at, &[3, 4], false));
+    wait_until(|| is_placed_on(&cluster, 3, "orders", "n4"));
+    cluster.kill(0);
+    drop(moving.join().unwrap());
+    cluster.restart(0);
+    // The first proposal after a restart releases the locks that the node held in the old group.
+    wait_until(|| write(&mut cluster.client(0), "other", 0).is_ok());
+    let is_acknowledged = write(&mut cluster.client(1), "orders", 15_000).is_ok();
+    [1, 2].into_iter().for_each(|at| cluster.cut(at, &[], false));
+    let mut client = cluster.client(3);
+    wait_until(|| write(&mut client, "orders", 0).is_ok());
+    assert!(!is_acknowledged || ids(&mut client, &["T.READ", "orders", "15000"]) == [15_000]);
+}
+
+#[test]
+fn a_returning_node_keeps_partitions_that_were_recreated_while_it_was_down() {
+    const LAYOUT: [&str; 4] = ["PARTITIONS", "2", "COPIES", "3"];
+    let mut cluster = cluster("returning_node", 3);
+    create(&cluster, "other", &["COPIES", "all"]);
+    for table in ["recreated", "repartitioned"] {
+        create(&cluster, table, &LAYOUT);
+    }
+    cluster.stop(2);
+    // The node replays the main group's log behind these rows, and its data groups catch up first.
+    fill(&cluster, "other", 30, 1 << 20);
+    let mut client = cluster.client(0);
+    ask::<()>(&mut client, &["T.DROP", "recreated"]).unwrap();
+    create(&cluster, "recreated", &LAYOUT);
+    ask::<()>(&mut client, &["T.PLACE", "repartitioned", "COPIES", "3"]).unwrap();
+    ask::<()>(&mut client, &[&["T.PLACE", "repartitioned"], &LAYOUT[..]].concat()).unwrap();
+    for table in ["recreated", "repartitioned"] {
+        fill(&cluster, table, 100, 1);
+    }
+    cluster.restart(2);
+    for table in ["recreated", "repartitioned"] {
+        // These writes are ordered after anything that the node has proposed while it replayed.
+        (0..10).for_each(|id| wait_until(|| write(&mut cluster.client(2), table, id).is_ok()));
+        wait_for_size(&cluster, 3, table, 100);
+    }
+}
+
+#[test]
+fn a_database_that_returns_to_its_old_group_has_its_latest_values() {
+    let mut cluster = cluster("database_moved_back", 3);
+    create(&cluster, "other", &["COPIES", "n1,n2,n3"]);
+    let run = |cluster: &Cluster, at: usize, command: &[&str]| {
+        ask::<Option<String>>(&mut cluster.client(at), command)
+    };
+    run(&cluster, 0, &["T.PLACE", "db0", "COPIES", "n1,n2,n3"]).unwrap();
+    let check = |cluster: &Cluster, value: &str| {
+        for at in 0..3 {
+            wait_until(|| run(cluster, at, &["SET", "probe", "1"]).is_ok());
+            assert_eq!(run(cluster, at, &["GET", "key"]).unwrap().as_deref(), Some(value), "n{}", at + 1);
+        }
+    };
+    let moves: [&[&str]; 6] = [
+        &["T.COPY", "DROP", "db0", "n1"],
+        &["T.COPY", "ADD", "db0", "n1"],
+        &["T.PLACE", "db0", "COPIES", "all"],
+        &["T.PLACE", "db0", "COPIES", "n2,n3"],
+        &["T.PLACE", "db0", "COPIES", "all"],
+        &["T.PLACE", "db0", "COPIES", "n1,n2,n3"],
+    ];
+    for (step, command) in moves.into_iter().enumerate() {
+        run(&cluster, 1, &["SET", "key", &step.to_string()]).unwrap();
+        run(&cluster, 1, command).unwrap();
+        check(&cluster, &step.to_string());
+    }
+    (0..3).for_each(|at| cluster.kill(at));
+    cluster.restart_all(&[0, 1, 2]);
+    check(&cluster, "5");
+}
+
+#[test]
+fn a_drop_that_removed_the_name_succeeds_although_the_rows_have_no_quorum() {
+    let mut cluster = cluster("drop_without_quorum", 5);
+    // The main group keeps its quorum when the last two nodes stop.
+    create(&cluster, "orders", &["COPIES", "n1,n4,n5"]);
+    fill(&cluster, "orders", 10, 1);
+    [3, 4].into_iter().for_each(|at| cluster.kill(at));
+    let mut client = cluster.client(0);
+    wait_until(|| ask::<()>(&mut client, &["T.CREATE", "probe", "COPIES", "all"]).is_ok());
+    wait_until(|| write(&mut client, "orders", 0).is_err_and(|refused| refused.code() == Some("NOQUORUM")));
+    ask::<()>(&mut client, &["T.DROP", "orders"]).unwrap();
+    assert!(refusal(&mut client, &["T.READ", "orders", "0"]).contains("NOTABLE"));
+    cluster.restart_all(&[3, 4]);
+    create(&cluster, "orders", &["COPIES", "n1,n4,n5"]);
+    assert_eq!(size(&mut client, "orders"), Some(0));
+}

@@ -1,0 +1,130 @@
+//! Cleans up after moves and drops: lifts the fences of aborted moves and deletes orphaned tables.
+//!
+//! An orphan is a table in a data group that no placeholder refers to. This node's view of the main group can
+//! be arbitrarily old, so it only suggests work. Every step is confirmed with a quorum of the main group and
+//! proposed with a condition, which makes it harmless if it is delayed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use mnemon_store::{Fence, Group, GuardedChange, Store, StoreError, TableId};
+
+use super::Catalog;
+use super::placeholders::{Located, Places};
+use crate::error::TableError;
+use crate::schema::Schema;
+
+impl Catalog {
+    /// Runs one round of cleanup in the groups that this node leads. Call it several times per second on every
+    /// node of a cluster. A step that fails is retried in the next round.
+    pub async fn clean_up(&self) {
+        let groups = self.groups.load_full();
+        let Some(main) = groups.first() else { return };
+        groups.iter().for_each(|group| group.release_abandoned());
+        let led = || groups.iter().skip(1).filter(|group| group.deletes_expired());
+        for group in led() {
+            for (table, fence) in group.fences() {
+                if let Err(cause) = lift_if_aborted(&**main, &**group, table, fence).await {
+                    tracing::debug!(%cause, "a fence could not be checked");
+                }
+            }
+        }
+        let mut suspects = BTreeMap::new();
+        for (number, name, table) in self.unreferenced_tables() {
+            let Some(group) = led().find(|group| group.store().copy(table).is_ok()) else { continue };
+            // `recover` can lose entries of the main log. Rows that are merely unknown to it may be the only
+            // copy, so they stay until their name is reused in this group.
+            let was_moved = group.fences().iter().any(|(fenced, _)| *fenced == table);
+            if was_moved || self.places.lock().dropped.contains(&(number, name.clone())) {
+                suspects.entry(number).or_insert_with(|| (group, Vec::new())).1.push(name);
+            }
+        }
+        for (number, (group, names)) in suspects {
+            // Other nodes keep reading the old rows until they have seen the switch.
+            self.tell_all().await;
+            if let Err(cause) = self.drop_orphans((number, group), &names, None).await {
+                tracing::debug!(group = number, %cause, "orphaned tables could not be deleted");
+            }
+        }
+    }
+
+    /// The tables in this node's data groups whose placeholder is missing here or names another group.
+    fn unreferenced_tables(&self) -> Vec<(u32, String, TableId)> {
+        let Places { placeholders, opened, dropped, .. } = &mut *self.places.lock();
+        let is_unreferenced =
+            |(group, name): &(u32, String)| placeholders.get(name).is_none_or(|of| of.group != *group);
+        if !self.awaits_groups() {
+            dropped.retain(|table| opened.contains_key(table) && is_unreferenced(table));
+        }
+        let unreferenced = opened.iter().filter(|(table, _)| is_unreferenced(table));
+        unreferenced.map(|((group, name), table)| (*group, name.clone(), table.id)).collect()
+    }
+
+    /// Deletes the tables with these names from a group if they are orphans. `own_reservation` is a
+    /// placeholder that the caller has reserved for a table that it has not created yet.
+    pub(super) async fn drop_orphans(
+        &self,
+        (number, group): (u32, &Arc<dyn Group>),
+        names: &[String],
+        own_reservation: Option<TableId>,
+    ) -> Result<(), TableError> {
+        // A table is created only after its placeholder is reserved. So the read of the main group below sees
+        // the placeholder of every table that exists at `as_of`, and the drop spares newer tables.
+        group.read().await?;
+        let as_of = group.position();
+        let find =
+            |name: &String| self.places.lock().opened.get(&(number, name.clone())).map(|table| table.id);
+        let tables: Vec<_> = names.iter().filter_map(|name| Some((name, find(name)?))).collect();
+        let Some((first, _)) = tables.first() else { return Ok(()) };
+        let main = self.main_group(first)?;
+        main.read().await?;
+        let claims = claims(main.store(), own_reservation)?;
+        let orphans = tables.into_iter().filter(|(name, _)| !claims.contains(&(number, (*name).clone())));
+        let drops: Vec<_> =
+            orphans.map(|(_, table)| group.change_guarded(GuardedChange::Drop { table, as_of })).collect();
+        for dropped in drops {
+            match dropped.await {
+                Ok(()) | Err(StoreError::NoTable(_)) => {}
+                Err(cause) => return Err(cause.into()),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Lifts a fence on rows if the main group has lifted the deciding fence without a switch.
+async fn lift_if_aborted(
+    main: &dyn Group,
+    group: &dyn Group,
+    table: TableId,
+    fence: Fence,
+) -> Result<(), StoreError> {
+    let Some(placeholder) = fence.placeholder else { return Ok(()) };
+    let is_running = || main.fences().iter().any(|(_, deciding)| deciding.id == fence.id);
+    if is_running() {
+        return Ok(());
+    }
+    main.read().await?;
+    if is_running() || main.store().copy(placeholder).is_err() {
+        return Ok(());
+    }
+    // The main log has the last word: this fails with `NoTable` if the switch was applied.
+    main.change_guarded(GuardedChange::Unfence { table: placeholder, fence: fence.id }).await?;
+    group.change_guarded(GuardedChange::Unfence { table, fence: fence.id }).await
+}
+
+/// The groups and names that the main group refers to, through open or reserved placeholders.
+fn claims(main: &Store, except: Option<TableId>) -> Result<BTreeSet<(u32, String)>, TableError> {
+    let mut claims = BTreeSet::new();
+    for copy in main.copies().iter().filter(|copy| Some(copy.id()) != except) {
+        let definition = copy.definition();
+        // A placeholder without a definition is being created right now, so it has no rows yet.
+        if !definition.is_empty() {
+            let located = serde_json::from_slice::<Located<Schema>>(&definition);
+            let Located { schema, group, .. } =
+                located.map_err(|cause| TableError::BadSchema(cause.to_string()))?;
+            claims.insert((group, schema.name().to_owned()));
+        }
+    }
+    Ok(claims)
+}

@@ -1,0 +1,64 @@
+//! Matches the tables in data groups with their placeholders.
+//!
+//! A node applies the main group's log and a data group's log independently, so either can be ahead. A table
+//! is served only while the placeholder that this node knows refers to it.
+
+use std::sync::Arc;
+
+use mnemon_store::TableId;
+
+use super::Catalog;
+use super::placeholders::{MAIN, Places};
+use crate::table::Table;
+
+/// An open table in a data group.
+#[derive(Clone, Copy)]
+pub(super) struct OpenedTable {
+    pub(super) id: TableId,
+    /// The placeholder that it was created for. A table that returns to a group opens there before the switch,
+    /// and a node that still has the placeholder of its earlier stay must not serve it. `None` once the schema
+    /// has changed, which happens only after the switch.
+    placeholder: Option<TableId>,
+}
+
+impl Places {
+    /// The table in this group that the placeholder of this name refers to.
+    pub(super) fn referenced_table(&self, group: u32, name: &str) -> Option<TableId> {
+        let placeholder = self.placeholders.get(name).filter(|placeholder| placeholder.group == group)?;
+        let opened = self.opened.get(&(group, name.to_owned()))?;
+        opened.placeholder.is_none_or(|id| id == placeholder.id).then_some(opened.id)
+    }
+}
+
+impl Catalog {
+    /// Shows this node's replica of a table whose placeholder now names this group. Returns `false` if the
+    /// replica has no such table yet.
+    pub(super) fn take_in_opened(&self, name: &str, group: u32) -> bool {
+        let Some(id) = self.places.lock().referenced_table(group, name) else { return false };
+        let groups = self.groups.load();
+        let found = groups.iter().find_map(|group| Some((group, group.store().copy(id).ok()?)));
+        let Some((replica, copy)) = found else { return false };
+        let is_shown = |table: Arc<Table>| Arc::ptr_eq(table.shared_copy(), &copy) && !table.is_dropped();
+        let is_leaving = self.places.lock().leaving.get(&group).is_some_and(|tables| {
+            tables.iter().any(|table| Arc::ptr_eq(table.first_version().shared_copy(), &copy))
+        });
+        if is_leaving || self.handle_here(name).is_some_and(is_shown) {
+            self.show(|_| None);
+            return true;
+        }
+        let Ok(schema) = serde_json::from_slice(&copy.definition()) else { return false };
+        self.take_in(replica.store(), copy, schema);
+        true
+    }
+
+    /// Records a table that has opened in a data group. Returns whether its placeholder refers to it.
+    pub(super) fn note_opened(&self, name: &str, id: TableId, placeholder: Option<TableId>) -> bool {
+        let (mut places, group) = (self.places.lock(), id.group().unwrap_or(MAIN));
+        places.opened.insert((group, name.to_owned()), OpenedTable { id, placeholder });
+        places.referenced_table(group, name).is_some()
+    }
+
+    pub(super) fn forget_opened(&self, id: TableId) {
+        self.places.lock().opened.retain(|_, opened| opened.id != id);
+    }
+}

@@ -1,0 +1,128 @@
+//! Reserves a name in the main group, as a placeholder that no client sees until it is opened.
+
+use std::sync::Arc;
+
+use mnemon_store::{Group, GuardedChange, NewTable, SchemaChange, TableId};
+
+use super::Catalog;
+use super::fencing::MoveFences;
+use super::placeholders::{Located, PARTITIONS};
+use super::placing::{aside, reservation_refused};
+use crate::error::TableError;
+use crate::schema::Schema;
+
+/// A reserved placeholder. Dropping this releases the name unless the placeholder was opened.
+pub(super) struct ReservedName {
+    main: Arc<dyn Group>,
+    pub(super) id: TableId,
+    version: u64,
+    definition: Vec<u8>,
+    is_open: bool,
+}
+
+impl ReservedName {
+    /// Whether the placeholder still exists, so that no other node has taken over.
+    pub(super) fn is_held(&self) -> bool {
+        self.main.store().copy(self.id).is_ok()
+    }
+
+    /// Makes the table visible on all nodes. With `fences`, it replaces the fenced table.
+    pub(super) async fn open(&mut self, fences: Option<&mut MoveFences>) -> Result<(), TableError> {
+        match fences {
+            Some(fences) => fences.switch(self.id, self.definition.clone()).await?,
+            None => {
+                let open = SchemaChange::Version { table: self.id, version: self.version + 1, sealed: false };
+                self.main.change_schema(&open).await?;
+            }
+        }
+        self.is_open = true;
+        Ok(())
+    }
+}
+
+impl Drop for ReservedName {
+    fn drop(&mut self) {
+        if !self.is_open {
+            // If the outcome of `open` is unknown, this is ordered after it and spares an open placeholder.
+            drop(self.main.change_guarded(GuardedChange::Release(self.id)));
+        }
+    }
+}
+
+impl Catalog {
+    /// Reserves a name and waits until the other nodes have made way. With `by_all`, unreachable nodes must
+    /// answer as well.
+    pub(super) async fn reserve_place(
+        &self,
+        name: &str,
+        located: &Located<&Schema>,
+        by_all: bool,
+    ) -> Result<ReservedName, TableError> {
+        let (main, version, definition) =
+            (self.main_group(name)?, located.schema.version(), located.to_bytes()?);
+        let new = NewTable {
+            name: name.to_owned(),
+            number: None,
+            version,
+            spec: located.schema.copy_spec(),
+            indexes: Vec::new(),
+            definition: definition.clone(),
+        };
+        let id = main.reserve_table(new).await.map_err(|refused| reservation_refused(name, refused))?;
+        let reserved = ReservedName { main, id, version, definition, is_open: false };
+        reserved.main.vacated(id, by_all).await.map_err(|refused| reservation_refused(name, refused))?;
+        Ok(reserved)
+    }
+
+    /// Reserves the placeholder that will replace a replicated table when it has moved to `group`. Only one
+    /// node at a time can hold it.
+    pub(super) async fn reserve_successor(
+        &self,
+        schema: &Schema,
+        group: u32,
+    ) -> Result<ReservedName, TableError> {
+        let name = schema.name();
+        let located = Located { by: Some(self.placer(name)?.own_name()), ..Located::new(schema, group) };
+        let reserved = match self.reserve_place(&aside(name), &located, false).await {
+            Err(TableError::TableExists(_)) if self.take_over(name).await? => {
+                self.reserve_place(&aside(name), &located, false).await
+            }
+            reserved => reserved,
+        };
+        reserved.map_err(|refused| match refused {
+            TableError::TableExists(_) => TableError::Transforming(name.to_owned()),
+            other => other,
+        })
+    }
+
+    /// Reserves the name of a partitioned table that does not replace a replicated one.
+    ///
+    /// Partitions are addressed by name. So this is refused while a node is still partitioning or uniting a
+    /// dropped table of the same name.
+    pub(super) async fn reserve_partitioned(
+        &self,
+        schema: &Schema,
+        by_all: bool,
+    ) -> Result<ReservedName, TableError> {
+        let name = schema.name();
+        let reserved = self.reserve_place(name, &Located::new(schema, PARTITIONS), by_all).await?;
+        if self.moves.has(name) && !self.take_over(name).await? {
+            return Err(TableError::Transforming(name.to_owned()));
+        }
+        Ok(reserved)
+    }
+
+    /// Revokes the reservation of a node that has stopped. A node that is paused or cut off keeps its
+    /// reservation, because it could resume writing to the partitions that it was filling.
+    async fn take_over(&self, name: &str) -> Result<bool, TableError> {
+        let (main, placer) = (self.main_group(name)?, self.placer(name)?);
+        let beside = self.places.lock().beside.get(name).copied();
+        let Some(copy) = beside.and_then(|id| main.store().copy(id).ok()) else { return Ok(false) };
+        let by = serde_json::from_slice::<Located<Schema>>(&copy.definition()).ok().and_then(|of| of.by);
+        if !by.is_some_and(|by| placer.has_stopped(&by)) {
+            return Ok(false);
+        }
+        main.change_guarded(GuardedChange::Revoke(copy.id())).await?;
+        Ok(true)
+    }
+}
