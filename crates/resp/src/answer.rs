@@ -11,10 +11,13 @@ use mnemon_store::{Collection, Row, Value};
 use mnemon_table::TableError;
 
 use crate::error_reply;
+use crate::failure::{Failure, Rejection};
 use crate::protocol::{Reply, Version, writer};
 
 /// Bytes of an error text, at most.
 const ERROR_MAX: usize = 512;
+
+const WRONG_TYPE: &[u8] = b"WRONGTYPE Operation against a key holding the wrong kind of value";
 
 /// Which part of a hash is meant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,6 +80,10 @@ pub enum Answer {
     Reply(Reply),
     /// An error that repeats bytes of the request; line breaks become spaces.
     RawError(Vec<u8>),
+    /// The server could not complete the command. The text begins with the error code.
+    Failed(Failure, Box<str>),
+    /// The `WRONGTYPE` error.
+    WrongType,
     /// An array of answers.
     All(Vec<Answer>),
     /// Several answers one behind the other, as `SUBSCRIBE` gives one for each channel.
@@ -106,12 +113,23 @@ impl Answer {
     /// An error; `text` begins with its code word. What a client sent may be in it, so it is cut to a length that
     /// tells enough.
     #[must_use]
-    pub fn failure(mut text: String) -> Self {
-        if text.len() > ERROR_MAX {
-            text.truncate(text.floor_char_boundary(ERROR_MAX));
-            text.push('…');
-        }
-        Self::Reply(Reply::Error(text.into()))
+    pub fn failure(text: String) -> Self {
+        Self::Reply(Reply::Error(truncated(text).into()))
+    }
+
+    /// An error with a typed outcome; `text` begins with its error code.
+    pub(crate) fn failed(failure: Failure, text: impl Into<String>) -> Self {
+        Self::Failed(failure, truncated(text.into()).into())
+    }
+
+    /// Why the server rejected the command without applying it; `None` for any other answer.
+    pub(crate) fn rejection(&self) -> Option<Rejection> {
+        if let Self::Failed(Failure::Rejected(rejection), _) = self { Some(*rejection) } else { None }
+    }
+
+    /// Whether the command failed but may have been applied.
+    pub(crate) fn is_outcome_unknown(&self) -> bool {
+        matches!(self, Self::Failed(Failure::Unknown, _))
     }
 
     /// The refusal of an operation on a table.
@@ -124,7 +142,7 @@ impl Answer {
     #[must_use]
     pub fn is_error(&self) -> bool {
         match self {
-            Self::RawError(_) => true,
+            Self::RawError(_) | Self::Failed(..) | Self::WrongType => true,
             Self::Encoded(bytes) => bytes.first() == Some(&b'-'),
             Self::Reply(reply) => reply.is_error(),
             _ => false,
@@ -154,6 +172,8 @@ impl Answer {
             Self::Hash(row, _) => row.memory(),
             Self::Elements(row, part) => weigh_elements(row, part),
             Self::RawError(text) => text.len(),
+            Self::Failed(_, text) => text.len(),
+            Self::WrongType => WRONG_TYPE.len(),
             Self::All(answers) | Self::Several(answers) => {
                 answers.iter().fold(0, |sum, answer| sum.saturating_add(answer.weight()))
             }
@@ -176,6 +196,8 @@ impl Answer {
             Self::Named(pairs) => write_named(pairs, version, out),
             Self::Reply(reply) => writer::write(reply, version, out),
             Self::RawError(text) => write_refusal(text, out),
+            Self::Failed(_, text) => write_refusal(text.as_bytes(), out),
+            Self::WrongType => write_refusal(WRONG_TYPE, out),
             Self::All(answers) => write_array(answers, version, out),
             Self::Several(answers) => write_each(answers, version, out),
             Self::Message(bytes) => write_message(bytes, version, out),
@@ -201,6 +223,14 @@ impl From<bool> for Answer {
     fn from(yes: bool) -> Self {
         if yes { Self::ONE } else { Self::ZERO }
     }
+}
+
+fn truncated(mut text: String) -> String {
+    if text.len() > ERROR_MAX {
+        text.truncate(text.floor_char_boundary(ERROR_MAX));
+        text.push('…');
+    }
+    text
 }
 
 /// The forms of a push differ in their first byte.

@@ -4,9 +4,9 @@ use mnemon_store::{OpError, StoreError};
 use mnemon_table::TableError;
 
 use crate::answer::Answer;
+use crate::failure::Failure;
 
-pub(crate) const WRONG_TYPE: Answer =
-    Answer::error("WRONGTYPE Operation against a key holding the wrong kind of value");
+pub(crate) const WRONG_TYPE: Answer = Answer::WrongType;
 pub(crate) const NOT_AN_INTEGER: Answer = Answer::error("ERR value is not an integer or out of range");
 pub(crate) const NOT_A_FLOAT: Answer = Answer::error("ERR value is not a valid float");
 pub(crate) const SYNTAX: Answer = Answer::error("ERR syntax error");
@@ -76,12 +76,14 @@ pub(crate) fn of_table(error: &TableError) -> Answer {
         TableError::Refused { cause: OpError::WrongType, .. } => "WRONGTYPE",
         _ => "ERR",
     };
-    match error {
+    let text = match error {
         // The word says it already.
-        TableError::BadSchema(cause) | TableError::BadQuery(cause) => {
-            Answer::failure(format!("{word} {cause}"))
-        }
-        _ => Answer::failure(format!("{word} {error}")),
+        TableError::BadSchema(cause) | TableError::BadQuery(cause) => format!("{word} {cause}"),
+        _ => format!("{word} {error}"),
+    };
+    match Failure::of(error) {
+        Some(failure) => Answer::failed(failure, text),
+        None => Answer::failure(text),
     }
 }
 

@@ -3,6 +3,8 @@
 //! What must stay true: rights are checked where the client is connected. A command runs once, on a node that has a copy of all that it
 //! touches; one that needs a state of its own on that node, as a transaction does, is refused with the names of such nodes.
 
+mod reply;
+
 use std::sync::Arc;
 
 use mnemon_table::{TableError, database_number, partition_number};
@@ -13,6 +15,7 @@ use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Limits, Parser, Progress, Reply, Version, writer};
 use crate::session::{Answering, Execution, Session};
+pub use reply::ForwardedReply;
 
 /// A command for another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -159,7 +162,7 @@ impl Session {
 
 impl Host {
     /// Runs a command of another node's client. `None`: this node has no copy of what it touches, and has done nothing.
-    pub async fn run_forwarded(self: Arc<Self>, command: Forwarded) -> Option<Vec<u8>> {
+    pub async fn run_forwarded(self: Arc<Self>, command: Forwarded) -> Option<ForwardedReply> {
         let mut parser = Parser::new(Limits::default());
         let Ok(Progress::Command { consumed }) = parser.advance(&command.request) else { return None };
         let args = parser.args(&command.request);
@@ -191,7 +194,7 @@ impl Host {
             }
             answer = session.answer(args.as_args()).await;
         }
-        Some(answer.to_bytes(version))
+        Some(ForwardedReply::new(answer, version))
     }
 }
 

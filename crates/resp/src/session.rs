@@ -43,6 +43,7 @@ use crate::answer::Answer;
 use crate::client_handle::ClientHandle;
 use crate::command::{self, Command, Context, Found, Plan, Run, Target, flag};
 use crate::error_reply;
+use crate::failure::Rejection;
 use crate::host::Host;
 use crate::protocol::{Args, Version};
 use crate::script::run::Work;
@@ -58,7 +59,6 @@ pub(crate) use guard::{GAVE_UP, origin};
 use listening::Listening;
 use lookups::Lookups;
 use partition_pipeline::InFlight;
-use partitions::is_refusal;
 use rejected_commands::check_subcommand;
 pub use replicated_tables::CatchingUp;
 use replicated_tables::Freshness;
@@ -330,7 +330,7 @@ impl Session {
                 let touched = self.touched;
                 let execution = self.run(plan, args, epoch);
                 if let Execution::Done(answer) = &execution
-                    && is_refusal(answer, &["DISCFULL"])
+                    && answer.rejection() == Some(Rejection::DiscFull)
                 {
                     // It shows no row. Commits before it may wait for the disc until somebody who hears this has made room.
                     self.touched = touched;

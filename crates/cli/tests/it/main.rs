@@ -46,6 +46,8 @@ mod redis_cluster;
 mod redis_import;
 mod reference;
 mod repair;
+#[cfg(unix)]
+mod routing;
 #[cfg(target_os = "linux")]
 mod scale;
 mod secure;

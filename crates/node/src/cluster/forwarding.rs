@@ -3,7 +3,7 @@
 use std::pin::Pin;
 
 use mnemon_cluster::{LONGEST_BODY, NodeId};
-use mnemon_resp::{Answer, ClusterMap, Forwarded, Relay};
+use mnemon_resp::{Answer, ClusterMap, Forwarded, ForwardedReply, Relay};
 use mnemon_store::StoreError;
 use tokio::time::{Instant, sleep};
 
@@ -24,7 +24,7 @@ impl Relay for ClusterTables {
         let ran = self.run_on(command.group, command.table.clone(), Request::Run(command.encode()));
         Box::pin(async move {
             match ran.await {
-                Ok(answer) => Answer::Encoded(answer),
+                Ok(reply) => ForwardedReply::decode(reply).into(),
                 Err(refused) => Answer::refused(&refused.into()),
             }
         })
@@ -89,7 +89,12 @@ impl ClusterTables {
                 Ok(reply) => match decode(&reply) {
                     Some(Reply::Ran(answer)) => return Ok(Some(answer)),
                     Some(Reply::Unable(answer)) => *unable = Some(answer),
-                    _ => {}
+                    // The node did not run the request.
+                    Some(_) => {}
+                    None => {
+                        let cause = "the node that has the table sent a malformed reply";
+                        return Err(StoreError::OutcomeUnknown(cause.to_owned()));
+                    }
                 },
                 Err(cause) if cause.is_outcome_unknown() => {
                     return Err(StoreError::OutcomeUnknown(cause.to_string()));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mnemon_cluster::{BoxFuture, Handler, LONGEST_BODY, NodeId, Peer};
 use mnemon_replica::{Member, RaftReplica};
-use mnemon_resp::Forwarded;
+use mnemon_resp::{Forwarded, ForwardedReply};
 use mnemon_store::Replica as _;
 use mnemon_table::{Catalog, TableError};
 use serde::{Deserialize, Serialize};
@@ -25,9 +25,6 @@ pub(super) const RETIRE_WITHIN: Duration = Duration::from_secs(2);
 
 /// The longest answer of a table that is sent to another node, with room for what is around it.
 const LONGEST_ANSWER: usize = LONGEST_BODY - 64;
-
-/// How refusals to clients begin after which another node may be able to do what was asked.
-const NOTHING_DONE: [&[u8]; 2] = [b"-NOQUORUM", b"-LOADING"];
 
 /// What one node asks another.
 #[derive(Debug, Serialize, Deserialize)]
@@ -326,11 +323,11 @@ pub(super) async fn run_forwarded(peers: &Peers, catalog: &Catalog, request: &Re
 /// Runs a command of another node's client.
 async fn run(peers: &Peers, command: &[u8]) -> Reply {
     let Some((host, command)) = peers.clients().zip(Forwarded::decode(command)) else { return Reply::NoCopy };
-    let answer = host.run_forwarded(command).await.map(|answer| {
-        let is_final = !NOTHING_DONE.iter().any(|word| answer.starts_with(word));
-        (answer, is_final)
+    let answer = host.run_forwarded(command).await.map(|reply| {
+        let is_final = !reply.allows_failover();
+        (reply.encode(), is_final)
     });
-    ran(answer, |cause| format!("-TOOLARGE {cause}\r\n").into_bytes())
+    ran(answer, |cause| ForwardedReply::Done(format!("-TOOLARGE {cause}\r\n").into_bytes()).encode())
 }
 
 /// Begins at once what a process asks, so that its requests and messages keep their order.

@@ -6,27 +6,31 @@
 use mnemon_table::{MOVED_WITHIN, TRY_AGAIN_EVERY};
 use tokio::time::{Instant, sleep};
 
-use super::partitions::{is_refusal, refusal_text};
 use super::{Answering, Session};
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::{Command, Family, Run};
 use crate::error_reply;
+use crate::failure::Rejection;
 use crate::protocol::Args;
-
-/// How refusals begin that pass when a table has moved: nothing was done.
-const PASSING: [&str; 5] = ["TRYAGAIN", "NOCOPY", "LOADING", "NOTABLE", "NOQUORUM"];
 
 fn table(args: Args<'_>) -> &str {
     std::str::from_utf8(arg(args, 1)).unwrap_or_default()
 }
 
+/// Whether a command was rejected for a reason that ends when the table has moved.
 fn passes(answer: &Answer) -> bool {
-    // The table may have got its partitions, or lost them, between two looks at it.
-    let cause = b"it is partitioned; ";
-    let is_between =
-        |text: &[u8]| text.starts_with(b"ERR") && text.windows(cause.len()).any(|part| part == cause);
-    is_refusal(answer, &PASSING) || refusal_text(answer).is_some_and(is_between)
+    matches!(
+        answer.rejection(),
+        Some(
+            Rejection::Busy
+                | Rejection::NoCopy
+                | Rejection::Loading
+                | Rejection::NoTable
+                | Rejection::NoQuorum
+                | Rejection::Partitioned
+        )
+    )
 }
 
 impl Session {

@@ -14,6 +14,7 @@ use super::partitions::is_passing;
 use super::{Answering, Execution, Session};
 use crate::answer::Answer;
 use crate::command::{Command, Run, flag};
+use crate::failure::Failure;
 use crate::protocol::Args;
 
 /// Commands of one client that are forwarded at a time. Their answers wait in memory, whatever their size.
@@ -121,7 +122,7 @@ impl Session {
             task.join_next()
                 .await
                 .and_then(Result::ok)
-                .unwrap_or(Answer::error("OUTCOMEUNKNOWN the node stops"))
+                .unwrap_or_else(|| Answer::failed(Failure::Unknown, "OUTCOMEUNKNOWN the node stops"))
         })))
     }
 }

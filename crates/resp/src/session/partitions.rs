@@ -14,6 +14,7 @@ use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::key::walk;
 use crate::command::{Command, Family, Run, find, flag};
+use crate::failure::{Failure, Rejection};
 use crate::forwarding::Forwarded;
 use crate::host::Host;
 use crate::operator::decoded as reply;
@@ -22,8 +23,6 @@ use crate::protocol::{Args, ArgsBuf, Reply, Version};
 /// How long a partition is waited for that is on its way to other nodes.
 const MOVED_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// How refusals begin that pass when a partition has moved: nothing was done.
-const PASSING: [&str; 3] = ["TRYAGAIN", "NOCOPY", "LOADING"];
 
 const CROSS_SLOT: Answer = Answer::error(
     "CROSSSLOT the keys are in different partitions; keep them together with a {tag} in their names",
@@ -44,23 +43,9 @@ pub(super) enum Joined {
     Places(Vec<Vec<usize>>),
 }
 
+/// Whether a command was rejected for a reason that ends when its partition has moved.
 pub(super) fn is_passing(answer: &Answer) -> bool {
-    is_refusal(answer, &PASSING)
-}
-
-/// Whether this is an error that begins with one of these words.
-pub(super) fn is_refusal(answer: &Answer, words: &[&str]) -> bool {
-    refusal_text(answer).is_some_and(|text| words.iter().any(|word| text.starts_with(word.as_bytes())))
-}
-
-/// The text of an error.
-pub(super) fn refusal_text(answer: &Answer) -> Option<&[u8]> {
-    match answer {
-        Answer::Reply(Reply::Error(text)) => Some(text.as_bytes()),
-        Answer::RawError(text) => Some(text),
-        Answer::Encoded(bytes) => bytes.strip_prefix(b"-"),
-        _ => None,
-    }
+    matches!(answer.rejection(), Some(Rejection::Busy | Rejection::NoCopy | Rejection::Loading))
 }
 
 /// The partition of all keys of a command; `None`: there are no keys, or they are in several.
@@ -194,8 +179,6 @@ impl Session {
         match self.with_table(table.clone(), |session| session.run_here(command, args)) {
             // It has left this node while it was read.
             _ if table.is_remote() && command.has(flag::READONLY) => self.forward_first(on),
-            // An error of a script may read like a refusal, and what it has done stands.
-            done if matches!(command.run, Run::Script(_)) => done,
             Execution::Done(answer) if is_passing(&answer) => self.forward_first(on),
             Execution::Later(answering) => self.await_first(on, answering),
             done => done,
@@ -348,32 +331,33 @@ pub(super) async fn ask_in_order(
     let only_read = requests.iter().all(reads);
     loop {
         if table_of_partition(name).is_some_and(|table| host.catalog.partitioned_table(table).is_none()) {
-            return Answer::error("TRYAGAIN the table is not partitioned any more");
+            return Answer::failed(
+                Failure::Rejected(Rejection::Busy),
+                "TRYAGAIN the table is not partitioned any more",
+            );
         }
         let group = host.catalog.group_of(name);
         let command = group.map(|group| Forwarded::to_partition(group, name, requests, version));
         let answer = match (command, host.relay()) {
             (Some(command), _) if host.catalog.placed_here(name).is_some() => {
-                host.clone().run_forwarded(command).await.map(Answer::Encoded)
+                host.clone().run_forwarded(command).await.map(Answer::from)
             }
             (Some(command), Some(relay)) => Some(relay.forward(command).await),
             _ => None,
         };
         // Others may have begun it anew while those were waited for that had it.
         let has_gone_on = host.catalog.group_of(name) != group;
-        // The error of a script may read like a refusal. That of an `EXEC` says that none of its scripts has done anything.
-        let last = requests.last().and_then(|request| find(request.as_args().name()));
-        let is_script = last.is_some_and(|command| matches!(command.run, Run::Script(_)));
-        // The node has ended that was asked, and another one may have a copy.
-        let may_read_again = |answer: &Answer| only_read && is_refusal(answer, &["OUTCOMEUNKNOWN"]);
-        let is_refused = |answer: &Answer| answer.is_error() && !is_refusal(answer, &["OUTCOMEUNKNOWN"]);
-        let is_final = |answer: &Answer| {
-            is_script || !(is_passing(answer) || may_read_again(answer) || is_refused(answer) && has_gone_on)
+        // After an unknown outcome a read is safe to repeat, and another node may have a copy.
+        let may_retry = |answer: &Answer| {
+            is_passing(answer)
+                || only_read && answer.is_outcome_unknown()
+                || has_gone_on && answer.rejection().is_some()
         };
         match answer {
-            Some(answer) if is_final(&answer) || Instant::now() >= until => return answer,
+            Some(answer) if !may_retry(&answer) || Instant::now() >= until => return answer,
             None if Instant::now() >= until => {
-                return Answer::error(
+                return Answer::failed(
+                    Failure::Rejected(Rejection::NoQuorum),
                     "NOQUORUM the nodes that have this part of the database cannot be reached",
                 );
             }

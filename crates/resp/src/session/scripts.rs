@@ -116,6 +116,12 @@ impl Session {
 
     /// Runs what reads and writes in steps.
     pub(crate) fn run_steps(&mut self, work: Work, args: Args<'_>) -> Execution {
+        // Inside the script this would become an ordinary error, and the sending node could not try another replica.
+        if self.serves_node
+            && let Err(refused) = self.database.check_open()
+        {
+            return Execution::Done(error_reply::of_table(&refused));
+        }
         if !self.database.answers_at_once()
             && let Some(behind) = self.catch_up(&self.database.clone())
         {

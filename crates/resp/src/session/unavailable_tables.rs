@@ -7,6 +7,7 @@ use mnemon_table::{Table, TableError};
 use crate::answer::Answer;
 use crate::command::{Command, Family, flag};
 use crate::error_reply;
+use crate::failure::{Failure, Rejection};
 use crate::session::Session;
 
 impl Session {
@@ -29,7 +30,7 @@ impl Session {
         let databases = databases.filter(is_here);
         let mut needed = databases.filter(|table| goes_across || table.id() == self.database.id());
         needed.find_map(|table| match table.check_open() {
-            Err(TableError::Loading { table: name, percent }) => Some(Answer::failure(format!(
+            Err(TableError::Loading { table: name, percent }) => Some(Answer::failed(Failure::Rejected(Rejection::Loading), format!(
                 "LOADING Mnemon is loading {name} from the disc ({percent} %); wait with T.WAIT or try again"
             ))),
             _ => None,

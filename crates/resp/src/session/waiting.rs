@@ -85,6 +85,8 @@ struct Waiting {
     table: Option<Arc<Table>>,
     keys: Vec<Box<[u8]>>,
     request: ArgsBuf,
+    /// Whether a `WRONGTYPE` error means that nothing was taken, so that the command can keep waiting.
+    ignores_wrong_type: bool,
     client_handle: Arc<ClientHandle>,
 }
 
@@ -134,6 +136,8 @@ impl Session {
             table: (!is_elsewhere).then(|| self.database.clone()),
             keys: keys.collect(),
             request: args.to_buf(),
+            // `XREADGROUP` may have taken entries from its other streams.
+            ignores_wrong_type: command.name != "xreadgroup",
             client_handle: self.client_handle.clone(),
         }
     }
@@ -169,8 +173,7 @@ impl Waiting {
             let answer = session.answer(self.request.as_args()).await;
             drop(session);
             // A value of another type has come while the client waits, which is none of its concern.
-            let is_other_type =
-                matches!(&answer, Answer::Reply(Reply::Error(text)) if text.starts_with("WRONGTYPE"));
+            let is_other_type = self.ignores_wrong_type && matches!(answer, Answer::WrongType);
             if !is_nothing(&answer) && !is_other_type {
                 return answer;
             }

@@ -3,7 +3,17 @@
 use mnemon_store::{OpError, StoreError};
 use serde::{Deserialize, Serialize};
 
+use crate::catalog::NOT_IN_PARTITIONS;
 use crate::error::TableError;
+
+impl TableError {
+    /// Whether the operation was refused because the table is partitioned. Nothing was applied.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs_unpartitioned_table(&self) -> bool {
+        matches!(self, Self::Unsupported { cause: NOT_IN_PARTITIONS, .. })
+    }
+}
 
 /// The errors that programs tell apart; the others are told by their text.
 #[derive(Debug, Serialize, Deserialize)]
@@ -22,6 +32,7 @@ pub(crate) enum RemoteError {
     Other(String),
     SnapshotExpired,
     Conflict,
+    Partitioned,
 }
 
 impl From<TableError> for RemoteError {
@@ -40,6 +51,7 @@ impl From<TableError> for RemoteError {
             TableError::OutcomeUnknown(StoreError::OutcomeUnknown(cause)) => Self::OutcomeUnknown(cause),
             TableError::SnapshotExpired(_) => Self::SnapshotExpired,
             TableError::Conflict => Self::Conflict,
+            other if other.needs_unpartitioned_table() => Self::Partitioned,
             other => Self::Other(other.to_string()),
         }
     }
@@ -65,6 +77,7 @@ impl RemoteError {
             )
             .into(),
             Self::Conflict => TableError::Conflict,
+            Self::Partitioned => TableError::Unsupported { table, cause: NOT_IN_PARTITIONS },
         }
     }
 }

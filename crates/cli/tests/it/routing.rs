@@ -1,0 +1,46 @@
+//! Commands whose rows are on other nodes or in several partitions.
+
+use redis::Connection;
+
+use crate::cluster::{Cluster, ask, refusal};
+use crate::process::wait_until;
+
+fn client(cluster: &Cluster, at: usize, database: &str) -> Connection {
+    let mut client = cluster.client(at);
+    ask::<()>(&mut client, &["SELECT", database]).expect("the database exists");
+    client
+}
+
+/// Two nodes. Only the first has `db1`, and each has one partition of `db2`.
+fn two_nodes(name: &str) -> Cluster {
+    let mut cluster = Cluster::found(name, &[]);
+    cluster.join();
+    let mut first = cluster.client(0);
+    ask::<()>(&mut first, &["T.PLACE", "db1", "COPIES", "n1"]).expect("db1 is placed");
+    ask::<()>(&mut first, &["T.PLACE", "db2", "PARTITIONS", "2", "COPIES", "1"]).expect("db2 is partitioned");
+    let mut second = cluster.client(1);
+    wait_until(|| {
+        ask::<redis::Value>(&mut second, &["T.INFO", "db2"])
+            .is_ok_and(|info| format!("{info:?}").contains("partitions"))
+    });
+    cluster
+}
+
+#[test]
+fn a_script_runs_once_whatever_its_error_says() {
+    let cluster = two_nodes("script_errors");
+    let returns = "redis.call('INCR', KEYS[1]) return redis.error_reply(ARGV[1] .. ' from the script')";
+    let raises = "redis.call('INCR', KEYS[1]) error({err = ARGV[1] .. ' from the script'})";
+    for (at, database) in [(1, "1"), (0, "2"), (1, "2")] {
+        let mut client = client(&cluster, at, database);
+        for code in ["LOADING", "NOQUORUM", "TRYAGAIN", "NOCOPY", "NOTABLE", "OUTCOMEUNKNOWN"] {
+            for script in [returns, raises] {
+                ask::<()>(&mut client, &["SET", "runs", "0"]).unwrap();
+                let error = refusal(&mut client, &["EVAL", script, "1", "runs", code]);
+                assert!(error.contains("from the script"), "{error}");
+                let runs: u64 = ask(&mut client, &["GET", "runs"]).unwrap();
+                assert_eq!(runs, 1, "{code} in db{database} through node {at}");
+            }
+        }
+    }
+}
