@@ -9,12 +9,11 @@ use std::sync::Arc;
 
 use mnemon_table::{TableError, database_number, partition_number};
 
-use crate::answer::Answer;
 use crate::command::{Command, Family, find, flag};
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Limits, Parser, Progress, Reply, Version, writer};
-use crate::session::{Answering, Execution, Session};
+use crate::session::{Answering, Execution, Joined, Session, join_writes};
 pub use reply::ForwardedReply;
 
 /// A command for another node.
@@ -129,10 +128,6 @@ impl Session {
 
     /// Clears the databases that are here, and has other nodes clear theirs.
     fn flush_all(&mut self, args: Args<'_>, databases: &[(String, Option<u32>)]) -> Option<Execution> {
-        let here = self.run_here(find("flushall".as_bytes())?, args);
-        if matches!(&here, Execution::Done(refused) if refused.is_error()) {
-            return Some(here);
-        }
         let flush: ArgsBuf = ["FLUSHDB"].iter().collect();
         let elsewhere =
             databases.iter().enumerate().filter_map(|(number, (_, group))| Some((number, (*group)?)));
@@ -140,23 +135,14 @@ impl Session {
             Some(of) => Some(self.flush_divided(&of)),
             None => self.send_on(group, number, flush.as_args(), None),
         };
-        let elsewhere: Option<Vec<Answering>> = elsewhere.map(clear).collect();
-        let elsewhere = elsewhere?;
-        Some(Execution::Later(Box::pin(async move {
-            let mut answer = match here {
-                Execution::Done(answer) => answer,
-                Execution::Later(answering) | Execution::Waiting(answering) => answering.await,
-                // It reads nothing.
-                Execution::Behind(_) => Answer::OK,
-            };
-            for flushed in elsewhere {
-                let flushed = flushed.await;
-                if flushed.is_error() {
-                    answer = flushed;
-                }
-            }
-            answer
-        })))
+        // Nothing is sent until these futures are polled.
+        let mut parts = elsewhere.map(clear).collect::<Option<Vec<Answering>>>()?;
+        parts.push(match self.run_here(find("flushall".as_bytes())?, args) {
+            Execution::Done(answer) if !answer.is_error() => Box::pin(std::future::ready(answer)),
+            Execution::Later(answering) | Execution::Waiting(answering) => answering,
+            not_applied => return Some(not_applied),
+        });
+        Some(Execution::Later(join_writes(parts, Joined::Alike)))
     }
 }
 

@@ -24,6 +24,7 @@ mod replicated_tables;
 mod reply_mode;
 mod scripts;
 mod settling;
+mod split;
 mod state;
 mod unavailable_tables;
 mod waiting;
@@ -65,6 +66,7 @@ use replicated_tables::Freshness;
 pub(crate) use reply_mode::ReplyMode;
 pub(crate) use scripts::Base;
 use settling::{settle_many, settle_one};
+pub(crate) use split::{Joined, join_writes};
 pub(crate) use waiting::wait_of;
 use watching::Watches;
 

@@ -23,7 +23,7 @@ use crate::error::TableError;
 use crate::object::Object;
 use crate::query::{Condition, Query, Route};
 use crate::reading::{KeyRange, Step};
-use crate::remote::{RemoteError, Reply, Request};
+use crate::remote::{RemoteError, Reply, Request, join_writes};
 use crate::schema::partition_of;
 use crate::table_version::TableVersion;
 
@@ -71,7 +71,12 @@ impl TableVersion {
             Request::Delete(key) | Request::Count { key, .. } | Request::Lookup(key) => {
                 self.ask_partition(of, of.of_key_bytes(&self.key_bytes(key)), request).await
             }
-            Request::Clear | Request::Size => {
+            Request::Clear => {
+                let clear = |partition| self.ask_partition(of, partition, Request::Clear);
+                let parts = (0..of.names().len()).map(clear).collect();
+                join_writes(parts).await.map(Reply::Count)
+            }
+            Request::Size => {
                 let counts = self.ask_each(of.names(), &request).await;
                 counts.and_then(|counts| counts.into_iter().map(Reply::count).sum()).map(Reply::Count)
             }
@@ -294,7 +299,7 @@ impl TableVersion {
 /// they took the place of.
 ///
 /// # Errors
-/// As of writing; then a part of them may be applied.
+/// As of writing; `OutcomeUnknown` if only some of the commits were applied.
 pub(crate) async fn commit_in_partitions(
     placer: &Weak<dyn Placer>,
     of: &Partitioned,
@@ -309,14 +314,9 @@ pub(crate) async fn commit_in_partitions(
     for (place, ops) in parts {
         let commit = Commit { ops, with_before: counts, ..Commit::default() }.encode()?;
         let name = of.names().get(place).cloned().unwrap_or_default();
-        under_way.push(tokio::spawn(asking(placer.clone(), name, Request::Commit(commit))));
+        under_way.push(asking(placer.clone(), name, Request::Commit(commit)));
     }
-    let mut replaced = 0;
-    for committed in under_way {
-        let committed = committed.await.map_err(|stopped| TableError::Aborted(stopped.to_string()))?;
-        replaced += committed?.count()?;
-    }
-    Ok(u64::try_from(replaced).unwrap_or(0))
+    Ok(u64::try_from(join_writes(under_way).await?).unwrap_or(0))
 }
 
 /// The same as a future of a known type, since what it asks may be divided in turn, as far as the compiler knows.

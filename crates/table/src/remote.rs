@@ -4,6 +4,7 @@
 //! table. A request says by which schema it was made, and a node with another one does nothing but tell it.
 
 mod error;
+mod split;
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
@@ -27,6 +28,7 @@ use crate::schema::Schema;
 use crate::table::{Shared, Table};
 use crate::table_version::TableVersion;
 pub(crate) use error::RemoteError;
+pub(crate) use split::join_writes;
 
 /// Where the rows of a table are that this node has no copy of.
 pub(crate) struct Remote {

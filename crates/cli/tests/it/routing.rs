@@ -44,3 +44,38 @@ fn a_script_runs_once_whatever_its_error_says() {
         }
     }
 }
+
+#[test]
+fn a_write_that_reaches_only_some_partitions_has_an_unknown_outcome() {
+    let mut cluster = Cluster::found("split_writes", &["--quorum-wait", "2"]);
+    cluster.flags = vec!["--quorum-wait".to_owned(), "2".to_owned()];
+    cluster.join();
+    cluster.join();
+    let mut client = cluster.client(0);
+    ask::<()>(&mut client, &["T.PLACE", "db1", "PARTITIONS", "3", "COPIES", "1"]).unwrap();
+    ask::<()>(&mut client, &["T.CREATE", "t", "ATTRS", "id:int,n:int", "PARTITIONS", "3", "COPIES", "1"])
+        .unwrap();
+    ask::<()>(&mut client, &["SELECT", "1"]).unwrap();
+    let keys: Vec<String> = (0..30).map(|key| key.to_string()).collect();
+    let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+    cluster.kill(2);
+    let mut code = |words: &[&str]| {
+        ask::<()>(&mut client, words).err().and_then(|error| error.code().map(str::to_owned))
+    };
+
+    // The parts for the stopped node are rejected once its connection is known to be closed.
+    wait_until(|| code(&["DBSIZE"]).as_deref() == Some("NOQUORUM"));
+    let with_keys = |command: &[&'static str]| [command, &keys[..]].concat();
+    assert_eq!(code(&with_keys(&["EXISTS"])).as_deref(), Some("NOQUORUM"));
+    let writes = [
+        with_keys(&["DEL"]),
+        with_keys(&["UNLINK"]),
+        with_keys(&["T.DELETE", "t"]),
+        vec!["T.CLEAR", "t"],
+        vec!["FLUSHDB"],
+        vec!["FLUSHALL"],
+    ];
+    for write in writes {
+        assert_eq!(code(&write).as_deref(), Some("OUTCOMEUNKNOWN"), "{}", write[0]);
+    }
+}

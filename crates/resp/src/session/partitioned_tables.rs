@@ -8,7 +8,8 @@ use std::sync::Arc;
 use mnemon_table::{Partitioned, Table, check_whole};
 
 use super::partition_pipeline::OnPartition;
-use super::partitions::{Joined, is_passing, join};
+use super::partitions::is_passing;
+use super::split::{Joined, join_reads, join_writes};
 use super::{Execution, Session};
 use crate::answer::Answer;
 use crate::command::argument::arg;
@@ -88,7 +89,7 @@ impl Session {
             _ if is_on_keys(command) => self.run_on_keys(command, &table, &of, args),
             "t.clear" => {
                 let clear = |name: &String| self.ask(name, request(args, name, std::iter::empty()).as_args());
-                Ok(Execution::Later(join(of.names().iter().map(clear).collect(), Joined::Sum)))
+                Ok(Execution::Later(join_writes(of.names().iter().map(clear).collect(), Joined::Sum)))
             }
             "t.info" => Ok(describe(table, self.host.catalog.risk_of(&of))),
             "t.create" | "t.drop" | "t.place" | "t.subscribe" => Ok(self.run_here(command, args)),
@@ -125,14 +126,14 @@ impl Session {
                 self.ask(partition, request(args, partition, std::iter::once(*word)).as_args())
             };
             let answers = words.iter().zip(&places).map(read).collect();
-            return Ok(Execution::Later(join(answers, Joined::Elements)));
+            return Ok(Execution::Later(join_reads(answers, Joined::Elements)));
         }
         let mut answers = Vec::new();
         for (place, partition) in of.names().iter().enumerate().filter(|(place, _)| places.contains(place)) {
             let own = words.iter().zip(&places).filter(|(_, of)| **of == place).map(|(word, _)| *word);
             answers.push(self.ask(partition, request(args, partition, own).as_args()));
         }
-        Ok(Execution::Later(join(answers, Joined::Sum)))
+        Ok(Execution::Later(join_writes(answers, Joined::Sum)))
     }
 
     fn run_in_partition(&mut self, on: OnPartition<'_>) -> Execution {

@@ -9,6 +9,7 @@ use mnemon_table::{Partitioned, Table, database_number, slot, table_of_partition
 use tokio::time::{Instant, sleep};
 
 use super::partition_pipeline::OnPartition;
+use super::split::{Joined, join_reads, join_writes};
 use super::{Answering, Execution, Session};
 use crate::answer::Answer;
 use crate::command::argument::arg;
@@ -30,18 +31,6 @@ const CROSS_SLOT: Answer = Answer::error(
 
 /// Bits of a cursor of `SCAN`.
 const CURSOR_BITS: u32 = 53;
-
-/// How the answers of several partitions become one.
-pub(super) enum Joined {
-    /// Their sum.
-    Sum,
-    /// One of them, or the first error.
-    Alike,
-    /// All elements of all.
-    Elements,
-    /// Elements in the order of the keys: of each partition the places of its own.
-    Places(Vec<Vec<usize>>),
-}
 
 /// Whether a command was rejected for a reason that ends when its partition has moved.
 pub(super) fn is_passing(answer: &Answer) -> bool {
@@ -97,9 +86,9 @@ impl Session {
         let names = self.asked_of(&of);
         Some(match command.name {
             "mget" | "del" | "unlink" | "exists" | "touch" => self.split(&of, command, args),
-            "dbsize" => self.ask_all(&names, args, Joined::Sum),
-            "flushdb" => self.ask_all(&names, args, Joined::Alike),
-            "keys" => self.ask_all(&names, args, Joined::Elements),
+            "dbsize" => Execution::Later(join_reads(self.ask_all(&names, args), Joined::Sum)),
+            "flushdb" => Execution::Later(join_writes(self.ask_all(&names, args), Joined::Alike)),
+            "keys" => Execution::Later(join_reads(self.ask_all(&names, args), Joined::Elements)),
             "scan" => self.scan_divided(&names, args),
             "randomkey" => self.random_key(&names, args),
             _ => Execution::Done(CROSS_SLOT),
@@ -138,7 +127,7 @@ impl Session {
     fn describe(&self, number: usize, of: &Partitioned) -> Execution {
         let count: ArgsBuf = ["DBSIZE"].iter().collect();
         let counted = of.names().iter().map(|name| self.ask(name, count.as_args())).collect();
-        let (counted, partition_layout) = (join(counted, Joined::Sum), of.partition_layout);
+        let (counted, partition_layout) = (join_reads(counted, Joined::Sum), of.partition_layout);
         let risk = self.host.catalog.risk_of(of).map_or(Reply::Null, Reply::StaticBulk);
         Execution::Later(Box::pin(async move {
             let Answer::Int(size) = counted.await else {
@@ -199,15 +188,14 @@ impl Session {
         Box::pin(async move { ask(&host, &name, &request, version).await })
     }
 
-    fn ask_all(&self, names: &[String], args: Args<'_>, joined: Joined) -> Execution {
-        let answers = names.iter().map(|name| self.ask(name, args)).collect();
-        Execution::Later(join(answers, joined))
+    fn ask_all(&self, names: &[String], args: Args<'_>) -> Vec<Answering> {
+        names.iter().map(|name| self.ask(name, args)).collect()
     }
 
     /// Clears all partitions of a database.
     pub(crate) fn flush_divided(&self, of: &Partitioned) -> Answering {
         let flush: ArgsBuf = ["FLUSHDB"].iter().collect();
-        join(of.names().iter().map(|name| self.ask(name, flush.as_args())).collect(), Joined::Alike)
+        join_writes(self.ask_all(of.names(), flush.as_args()), Joined::Alike)
     }
 
     /// Asks each partition for its own keys.
@@ -223,6 +211,7 @@ impl Session {
             asked.push(own.into_iter().map(|place| place - 1).collect());
         }
         let joined = if command.name == "mget" { Joined::Places(asked) } else { Joined::Sum };
+        let join = if command.has(flag::WRITE) { join_writes } else { join_reads };
         Execution::Later(join(answers, joined))
     }
 
@@ -280,38 +269,6 @@ impl Session {
             Answer::NULL
         }))
     }
-}
-
-/// Makes one answer of those of several partitions, which are asked at once.
-pub(super) fn join(answers: Vec<Answering>, joined: Joined) -> Answering {
-    Box::pin(async move {
-        let mut tasks = Vec::new();
-        for answer in answers {
-            tasks.push(tokio::spawn(answer));
-        }
-        let (mut sum, mut elements, mut placed) = (0, Vec::new(), Vec::new());
-        for (part, task) in tasks.into_iter().enumerate() {
-            let Ok(answer) = task.await else { return Answer::error("ERR the node stops") };
-            match (reply(&answer), &joined) {
-                (Reply::Int(count), Joined::Sum) => sum += count,
-                (Reply::Array(values), Joined::Elements) => elements.extend(values),
-                (Reply::Array(values), Joined::Places(places)) => {
-                    placed.extend(places[part].iter().copied().zip(values));
-                }
-                (reply, Joined::Alike) if !reply.is_error() => {}
-                _ => return answer,
-            }
-        }
-        match joined {
-            Joined::Sum => Answer::Int(sum),
-            Joined::Alike => Answer::OK,
-            Joined::Elements => Reply::Array(elements).into(),
-            Joined::Places(_) => {
-                placed.sort_unstable_by_key(|(place, _)| *place);
-                Reply::Array(placed.into_iter().map(|(_, value)| value).collect()).into()
-            }
-        }
-    })
 }
 
 /// Has the node that has a partition run a command, and waits while the partition is on its way to another one.
