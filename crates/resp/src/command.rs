@@ -63,6 +63,6 @@ pub(crate) use plan::{
 pub(crate) use record::table as named_table;
 pub(crate) use request::{Request, aside};
 pub(crate) use subscription::{event_answer, event_message, farewell};
-pub(crate) use table::COMMANDS;
+pub(crate) use table::{COMMANDS, START_IDS};
 pub(crate) use table_query::search_of;
 pub(crate) use table_schema::describe_partitioned;

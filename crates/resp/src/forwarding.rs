@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use mnemon_table::{TableError, database_number, partition_number};
 
-use crate::command::{Command, Family, find, flag};
+use crate::answer::Answer;
+use crate::command::{Command, Family, START_IDS, find, flag};
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Limits, Parser, Progress, Reply, Version, writer};
@@ -113,6 +114,23 @@ impl Session {
         Some(Execution::Later(self.send_on(group, database, args, Some(first.clone()))?))
     }
 
+    /// Runs a command that is not in the command table, and waits for its reply.
+    async fn answer_internal(&mut self, command: &Command, args: Args<'_>) -> Answer {
+        if let Err(refused) = self.database().check_open() {
+            return error_reply::of_table(&refused);
+        }
+        loop {
+            match self.forward(command, args).unwrap_or_else(|| self.run_here(command, args)) {
+                Execution::Done(answer) => return answer,
+                Execution::Later(answering) | Execution::Waiting(answering) => return answering.await,
+                Execution::Behind(caught_up) => {
+                    let caught_up = caught_up.await;
+                    self.caught_up(caught_up);
+                }
+            }
+        }
+    }
+
     /// Has a node of the group run a command with this database selected. `None`: this node stops.
     fn send_on(
         &self,
@@ -161,15 +179,17 @@ impl Host {
                 .is_ok_and(|table| self.catalog.placed_here(table) == Some(command.group))
         };
         for args in std::iter::once(args).chain(behind.iter().map(ArgsBuf::as_args)) {
-            if !session.touched(find(args.name())?, args).iter().all(is_here) {
+            if !session.touched(find_forwarded(args.name())?, args).iter().all(is_here) {
                 return None;
             }
         }
-        let mut answer = session.answer(args).await;
-        if session.is_on_partition()
-            && session.database().is_remote()
-            && find(args.name())?.has(flag::READONLY)
-        {
+        let first = find_forwarded(args.name())?;
+        let mut answer = if first.name == START_IDS.name {
+            session.answer_internal(first, args).await
+        } else {
+            session.answer(args).await
+        };
+        if session.is_on_partition() && session.database().is_remote() && first.has(flag::READONLY) {
             // It has left this node while it was read.
             return None;
         }
@@ -182,6 +202,11 @@ impl Host {
         }
         Some(ForwardedReply::new(answer, version))
     }
+}
+
+/// Looks up a command that a node may send: a client command or an internal one.
+pub(crate) fn find_forwarded(name: &[u8]) -> Option<&'static Command> {
+    find(name).or_else(|| (name == START_IDS.name.as_bytes()).then_some(&START_IDS))
 }
 
 /// The commands that stand behind the first one; `None` for bytes that no node sends.

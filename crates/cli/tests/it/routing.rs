@@ -79,3 +79,37 @@ fn a_write_that_reaches_only_some_partitions_has_an_unknown_outcome() {
         assert_eq!(code(&write).as_deref(), Some("OUTCOMEUNKNOWN"), "{}", write[0]);
     }
 }
+
+/// The streams of an `XREAD` reply, each with the IDs and fields of its entries.
+type Streams = Option<Vec<Vec<redis::Value>>>;
+
+#[test]
+fn xread_from_the_last_id_returns_only_new_entries_on_every_node() {
+    let cluster = two_nodes("xread_last_id");
+    for (at, database) in [(1, "1"), (0, "2"), (1, "2")] {
+        let (mut reader, mut writer) = (client(&cluster, at, database), client(&cluster, 0, database));
+        ask::<()>(&mut writer, &["DEL", "{s}a", "{s}b"]).unwrap();
+        ask::<()>(&mut writer, &["XADD", "{s}a", "1-0", "age", "old"]).unwrap();
+        ask::<()>(&mut writer, &["XADD", "{s}b", "1-0", "age", "old"]).unwrap();
+        let none: Streams =
+            ask(&mut reader, &["XREAD", "BLOCK", "50", "STREAMS", "{s}a", "{s}none", "$", "$"]).unwrap();
+        assert_eq!(none, None, "db{database} through node {at}");
+        let mixed: Streams =
+            ask(&mut reader, &["XREAD", "BLOCK", "50", "STREAMS", "{s}a", "{s}b", "$", "0"]).unwrap();
+        let keys: Vec<_> = mixed.iter().flatten().map(|stream| &stream[0]).collect();
+        assert_eq!(keys, [&redis::Value::BulkString(b"{s}b".to_vec())]);
+        assert!(
+            refusal(&mut reader, &["xread|start-ids", "STREAMS", "{s}a", "$"]).contains("unknown command")
+        );
+
+        // Entries are added until the reader returns, because it is not known when `$` has been resolved.
+        let read = ["XREAD", "BLOCK", "30000", "STREAMS", "{s}a", "$"];
+        let reading = std::thread::spawn(move || ask::<Streams>(&mut reader, &read).unwrap());
+        wait_until(|| {
+            ask::<()>(&mut writer, &["XADD", "{s}a", "*", "age", "new"]).unwrap();
+            reading.is_finished()
+        });
+        let entries = format!("{:?}", reading.join().unwrap());
+        assert!(entries.contains("new") && !entries.contains("old"), "{entries}");
+    }
+}

@@ -107,6 +107,10 @@ impl Command {
     }
 }
 
+/// Resolves the `$` of a blocking `XREAD` on a node that has the streams. It is not in [`COMMANDS`], so clients cannot call it.
+pub(crate) static START_IDS: Command =
+    entry("xread|start-ids", -4, READONLY, NO_KEYS, Stream, Run::Data(stream::read::start_ids), "").streams();
+
 /// All commands, family by family.
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[

@@ -14,9 +14,9 @@ use super::{Answering, Execution, Session};
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::key::walk;
-use crate::command::{Command, Family, Run, find, flag};
+use crate::command::{Command, Family, Run, flag};
 use crate::failure::{Failure, Rejection};
-use crate::forwarding::Forwarded;
+use crate::forwarding::{Forwarded, find_forwarded};
 use crate::host::Host;
 use crate::operator::decoded as reply;
 use crate::protocol::{Args, ArgsBuf, Reply, Version};
@@ -284,7 +284,8 @@ pub(super) async fn ask_in_order(
     version: Version,
 ) -> Answer {
     let until = Instant::now() + MOVED_WITHIN;
-    let reads = |request: &ArgsBuf| find(request.as_args().name()).is_some_and(|of| of.has(flag::READONLY));
+    let reads =
+        |request: &ArgsBuf| find_forwarded(request.as_args().name()).is_some_and(|of| of.has(flag::READONLY));
     let only_read = requests.iter().all(reads);
     loop {
         if table_of_partition(name).is_some_and(|table| host.catalog.partitioned_table(table).is_none()) {

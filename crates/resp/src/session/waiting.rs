@@ -14,9 +14,9 @@ use tokio::time::{Instant, timeout_at};
 use super::{Answering, Execution, Session};
 use crate::answer::Answer;
 use crate::client_handle::ClientHandle;
-use crate::command::Command;
 use crate::command::argument::{arg, integer};
 use crate::command::stream::read;
+use crate::command::{Command, START_IDS};
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Reply, Version};
 
@@ -101,9 +101,37 @@ impl Session {
         if wait.is_zero() {
             return self.run_anywhere(command, args);
         }
-        // What is new has to be new since now, however often it is looked for.
-        let since_now = (command.name == "xread").then(|| read::from_now_on(&self.database, args));
-        let args = since_now.as_ref().map_or(args, ArgsBuf::as_args);
+        let start_ids = if command.name == "xread" { read::start_ids_request(args) } else { None };
+        let Some(start_ids) = start_ids else { return self.try_then_wait(command, args, wait) };
+        // `$` is resolved once, where the streams are, so that every attempt reads from the same position.
+        match self.run_anywhere(&START_IDS, start_ids.as_args()) {
+            Execution::Done(ids) => match read::with_start_ids(args, ids) {
+                Ok(request) => self.try_then_wait(command, request.as_args(), wait),
+                Err(refusal) => Execution::Done(refusal),
+            },
+            Execution::Later(ids) => self.wait_from(ids, command, args, wait),
+            other => other,
+        }
+    }
+
+    /// Runs a blocking `XREAD` once the reply to `START_IDS` has arrived.
+    fn wait_from(&self, ids: Answering, command: &Command, args: Args<'_>, wait: Duration) -> Execution {
+        let mut waiting = self.waiting(command, args);
+        self.client_handle.may_stop_waiting.store(false, Relaxed);
+        Execution::Waiting(Box::pin(async move {
+            let until = Instant::now() + wait;
+            let ids = ids.await;
+            waiting.request = match read::with_start_ids(waiting.request.as_args(), ids) {
+                Ok(request) => request,
+                Err(refusal) => return refusal,
+            };
+            let place = waiting.expect();
+            let answer = waiting.attempt().await;
+            if is_nothing(&answer) { waiting.until(until, place).await } else { answer }
+        }))
+    }
+
+    fn try_then_wait(&mut self, command: &'static Command, args: Args<'_>, wait: Duration) -> Execution {
         let waiting = self.waiting(command, args);
         // What arrives after the first look is told from here on.
         let place = waiting.expect();
@@ -149,6 +177,12 @@ impl Waiting {
         self.table.as_ref().map(|table| table.expect(self.keys.clone()))
     }
 
+    /// Runs the command once, without waiting.
+    async fn attempt(&self) -> Answer {
+        let mut session = Session::forwarded(&self.host, self.database, self.version);
+        session.answer(self.request.as_args()).await
+    }
+
     /// Tries again whenever something may have arrived; gives up at a time.
     async fn until(self, until: Instant, mut place: Option<KeyWaiter>) -> Answer {
         let mut pause = LOOK_ELSEWHERE[0];
@@ -169,9 +203,7 @@ impl Waiting {
                 pause = (pause * 2).min(LOOK_ELSEWHERE[1]);
             }
             self.client_handle.may_stop_waiting.store(false, Relaxed);
-            let mut session = Session::forwarded(&self.host, self.database, self.version);
-            let answer = session.answer(self.request.as_args()).await;
-            drop(session);
+            let answer = self.attempt().await;
             // A value of another type has come while the client waits, which is none of its concern.
             let is_other_type = self.ignores_wrong_type && matches!(answer, Answer::WrongType);
             if !is_nothing(&answer) && !is_other_type {

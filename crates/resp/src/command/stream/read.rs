@@ -2,15 +2,17 @@
 
 use mnemon_store::collection::{Stream, StreamId};
 use mnemon_store::op::{GroupStep, StreamStep};
-use mnemon_store::{Op, OpError, Outcome, TableOp};
+use mnemon_store::{Op, OpError, Outcome, Row, TableOp};
 use mnemon_table::Table;
 
 use super::{entry_reply, id_of, taken_reply};
 use crate::answer::Answer;
+use crate::command::START_IDS;
 use crate::command::argument::{arg, integer, is};
 use crate::command::collection::{of_row, read_all, refused, rows};
 use crate::command::plan::{Context, Outcomes, Plan, Target};
 use crate::error_reply;
+use crate::operator::decoded;
 use crate::protocol::{Args, ArgsBuf, Reply};
 
 /// What is asked of which streams.
@@ -129,20 +131,41 @@ pub(in crate::command) fn xread<'a>(context: &Context<'_>, args: Args<'a>) -> Pl
     })
 }
 
-/// The same command with names instead of `$`: what is added from now on is behind them.
-pub(crate) fn from_now_on(table: &Table, args: Args<'_>) -> ArgsBuf {
-    let Ok(reading) = Reading::parse(args, false) else { return args.to_buf() };
-    let first = args.len() - reading.ids.len();
-    let last = |key: &[u8]| {
-        let row = table.get(key);
-        let stream = of_row::<Stream>(row.as_ref()).ok().flatten();
-        stream.map_or(StreamId::MIN, |stream| stream.facts().last).to_string().into_bytes()
+/// The internal command [`START_IDS`]. Takes the arguments of `XREAD` and returns its IDs, each `$` replaced by the stream's last ID.
+pub(in crate::command) fn start_ids<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
+    let reading = match Reading::parse(args, false) {
+        Ok(reading) => reading,
+        Err(refusal) => return refusal.into(),
     };
-    let words = args.iter().enumerate().map(|(place, word)| match place.checked_sub(first) {
-        Some(number) if word == b"$" => last(arg(reading.keys, number)),
-        _ => word.to_vec(),
-    });
-    words.collect::<Vec<_>>().iter().collect()
+    read_all(context, reading.keys.iter(), |_, args, outcomes| {
+        let Ok(reading) = Reading::parse(args, false) else { return error_reply::SYNTAX };
+        let resolve = |(row, id): (Option<Row>, &[u8])| {
+            if id != b"$" {
+                return Reply::bulk(id);
+            }
+            // `XREAD` itself reports a value of another type.
+            let stream = of_row::<Stream>(row.as_ref()).ok().flatten();
+            Reply::bulk(stream.map_or(StreamId::MIN, |stream| stream.facts().last).to_string())
+        };
+        Reply::Array(rows(outcomes).into_iter().zip(reading.ids).map(resolve).collect()).into()
+    })
+}
+
+/// The [`START_IDS`] request for an `XREAD`; `None` if it has no `$`.
+pub(crate) fn start_ids_request(args: Args<'_>) -> Option<ArgsBuf> {
+    let has_dollar = Reading::parse(args, false).ok()?.ids.iter().any(|id| id == b"$");
+    has_dollar.then(|| std::iter::once(START_IDS.name.as_bytes()).chain(args.skip(1)).collect())
+}
+
+/// An `XREAD` with its IDs replaced by the reply to [`START_IDS`].
+///
+/// # Errors
+/// The reply itself, if it is an error.
+pub(crate) fn with_start_ids(args: Args<'_>, reply: Answer) -> Result<ArgsBuf, Answer> {
+    let Reply::Array(ids) = decoded(&reply) else { return Err(reply) };
+    let options_and_keys = args.first(args.len().saturating_sub(ids.len()));
+    let ids = ids.iter().filter_map(|id| if let Reply::Bulk(id) = id { Some(&id[..]) } else { None });
+    Ok(options_and_keys.iter().chain(ids).collect())
 }
 
 /// `XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]`
