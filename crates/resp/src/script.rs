@@ -1,7 +1,7 @@
 //! Scripts: those that are known, who runs them, and how one that runs is stopped.
 //!
-//! A script runs on an overlay (see [`workspace`]) and becomes one commit. So it holds up nobody, and one that
-//! met a change of another client is run again, of which nobody sees anything.
+//! A script runs on an overlay (see [`workspace`]) and becomes one commit. If another client changes a row that it
+//! read, it runs again. After repeated conflicts, writers of those rows wait for it (see [`mnemon_table::Contender`]).
 
 mod pending_commit;
 pub(crate) mod reply;
@@ -10,7 +10,7 @@ pub(crate) mod workspace;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::AtomicBool;
 
 use mnemon_script::{Interpreter, Limits, Script, ScriptError, Signals};
 use parking_lot::Mutex;
@@ -37,10 +37,6 @@ pub(crate) struct Scripts {
     #[expect(clippy::vec_box, reason = "one is taken out and put back for each script")]
     idle: Mutex<Vec<Box<Interpreter>>>,
     running: Mutex<Vec<Arc<Signals>>>,
-    /// Held by a script that others have kept from its commit.
-    pub(crate) turn: tokio::sync::Mutex<()>,
-    /// How many wait for that.
-    pub(crate) waiting: AtomicUsize,
 }
 
 #[derive(Debug, Default)]
@@ -109,25 +105,4 @@ impl Scripts {
             idle.push(interpreter);
         }
     }
-
-    /// Waits until no other script has the turn that conflicts give.
-    async fn take_turn(&self) -> Turn<'_> {
-        self.waiting.fetch_add(1, Ordering::SeqCst);
-        let waits = Waits(&self.waiting);
-        Turn { _held: self.turn.lock().await, _waits: waits }
-    }
-}
-
-/// Counts one that waits or has its turn.
-struct Waits<'s>(&'s AtomicUsize);
-
-impl Drop for Waits<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::SeqCst);
-    }
-}
-
-struct Turn<'s> {
-    _held: tokio::sync::MutexGuard<'s, ()>,
-    _waits: Waits<'s>,
 }

@@ -49,5 +49,5 @@ pub use reading::KeyRange;
 pub use search::Search;
 pub use table::Table;
 pub use table_version::{TableInfo, TableVersion};
-pub use transaction::{Transaction, TransactionOptions};
+pub use transaction::{Contender, Transaction, TransactionOptions};
 pub use transform::{Column, Reshape};

@@ -7,6 +7,7 @@
 
 mod attempt;
 mod consistent;
+mod contender;
 mod partition;
 mod retry;
 mod retry_queues;
@@ -31,6 +32,7 @@ use mnemon_store::Kind;
 
 use attempt::Savepoint;
 pub(crate) use attempt::{Attempt, Phase};
+pub use contender::Contender;
 use retry::Touched;
 pub(crate) use retry_queues::RetryQueues;
 pub use run::TransactionOptions;

@@ -50,6 +50,8 @@ mod repair;
 mod routing;
 #[cfg(target_os = "linux")]
 mod scale;
+#[cfg(unix)]
+mod scripts;
 mod secure;
 mod serve;
 mod settings;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use mnemon_store::{
     Applied, Check, CommitResult, Expiry, Kind, Op, OpError, Outcome, Overlay, Row, TableId, TableOp, When,
 };
-use mnemon_table::{Catalog, Table, TableError};
+use mnemon_table::{Catalog, Contender, Table, TableError};
 use smallvec::SmallVec;
 
 use super::workspace::NOT_ALLOWED;
@@ -55,6 +55,7 @@ impl PendingCommit {
     pub(super) fn submit(
         &mut self,
         catalog: &Catalog,
+        contender: Option<&mut Contender>,
         further: Vec<Check<'_>>,
     ) -> CommitResult<Result<Applied, TableError>> {
         // One row is of one state.
@@ -65,7 +66,11 @@ impl PendingCommit {
         self.overlay.release_rows();
         let swapped = self.swapped.iter().map(|&(table, clock)| Check::Swapped { table, clock });
         let checks = self.overlay.checks().chain(swapped).chain(further).collect();
-        catalog.submit(checks, std::mem::take(&mut self.ops)).applied()
+        let ops = std::mem::take(&mut self.ops);
+        match contender {
+            Some(contender) => contender.submit(checks, ops).applied(),
+            None => catalog.submit(checks, ops).applied(),
+        }
     }
 
     /// The row under a key, which is read from `origin` unless the overlay knows it.

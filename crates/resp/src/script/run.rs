@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mnemon_script::{ScriptError, Stop, Value};
 use mnemon_store::{Applied, CommitResult};
-use mnemon_table::TableError;
+use mnemon_table::{Contender, TableError};
 use smallvec::SmallVec;
 
 use super::workspace::{Messages, Workspace};
@@ -120,8 +120,15 @@ async fn settled(
 }
 
 impl Run<'_> {
-    /// Runs it once. `lost`: how often others were in its way before.
-    fn attempt(&self, request: Args<'_>, within: Duration, lost: usize, now_ms: u64) -> Attempt {
+    /// Runs it once. `lost` counts the earlier conflicts. Attempts on an I/O thread have no `contender`, and a short time limit.
+    fn attempt(
+        &self,
+        request: Args<'_>,
+        contender: Option<&mut Contender>,
+        lost: usize,
+        now_ms: u64,
+    ) -> Attempt {
+        let within = if contender.is_some() { LONGEST } else { SHORT };
         let mut workspace = Workspace::new(&self.host, &self.base, now_ms);
         let call = match &self.work {
             Work::Script(call) => call,
@@ -135,7 +142,7 @@ impl Run<'_> {
                     // Others write what it reads all the time; it is told what was there when it looked.
                     return Attempt::Answered(answer);
                 }
-                let submitted = workspace.submit(Vec::new());
+                let submitted = workspace.submit(contender, Vec::new());
                 return Attempt::Submitted(submitted, answer, workspace.take_messages());
             }
         };
@@ -146,7 +153,7 @@ impl Run<'_> {
             Err(ScriptError::Stopped(Stop::TimedOut)) if within <= SHORT => return Attempt::TooLong,
             Err(error) => return Attempt::Answered(refused(error)),
         };
-        let submitted = workspace.submit(Vec::new());
+        let submitted = workspace.submit(contender, Vec::new());
         Attempt::Submitted(submitted, answer, workspace.take_messages())
     }
 
@@ -156,14 +163,10 @@ impl Run<'_> {
 
     /// Runs the script here if it is quick, else aside.
     pub(crate) fn start(self, request: Args<'_>, now_ms: u64) -> Result<Answer, Answering> {
-        let scripts = &self.host.scripts;
         let mut first = None;
         if !self.is_long() {
             for lost in 0..QUICK_ATTEMPTS {
-                if scripts.waiting.load(Ordering::SeqCst) > 0 {
-                    break;
-                }
-                match self.attempt(request, SHORT, lost, now_ms) {
+                match self.attempt(request, None, lost, now_ms) {
                     Attempt::Answered(answer) => return Ok(answer),
                     Attempt::Submitted(CommitResult::Ready(Ok(_)), answer, messages) => {
                         messages.publish(&self.host);
@@ -196,23 +199,28 @@ impl Run<'static> {
             return answer;
         }
         let (run, request) = (Arc::new(self), Arc::new(request));
-        let mut turn = None;
+        let mut contender = Contender::new(run.host.catalog.clone(), LONGEST);
         for lost in 0..ATTEMPTS {
             let (own, request) = (run.clone(), request.clone());
-            let attempt = move || own.attempt(request.as_args(), LONGEST, lost, own.base.database.now_ms());
-            match tokio::task::spawn_blocking(attempt).await {
-                Ok(Attempt::Answered(answer)) => return answer,
-                Ok(Attempt::Submitted(submitted, answer, messages)) => {
+            let running = tokio::task::spawn_blocking(move || {
+                let now_ms = own.base.database.now_ms();
+                (own.attempt(request.as_args(), Some(&mut contender), lost, now_ms), contender)
+            });
+            let attempt;
+            (attempt, contender) = match running.await {
+                Ok(ended) => ended,
+                Err(stopped) => return Answer::failure(format!("ERR the script was given up: {stopped}")),
+            };
+            match attempt {
+                Attempt::Answered(answer) => return answer,
+                Attempt::Submitted(submitted, answer, messages) => {
                     if let Some(answer) = settled(&run.host, submitted, answer, messages).await {
                         return answer;
                     }
                 }
-                Ok(Attempt::TooLong) => {}
-                Err(stopped) => return Answer::failure(format!("ERR the script was given up: {stopped}")),
+                Attempt::TooLong => {}
             }
-            if turn.is_none() {
-                turn = Some(run.host.scripts.take_turn().await);
-            }
+            contender.conflicted().await;
         }
         GAVE_UP
     }

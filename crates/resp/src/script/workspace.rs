@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use mnemon_store::{Applied, Check, CommitResult, Op, Row};
-use mnemon_table::{Table, TableError};
+use mnemon_table::{Contender, Table, TableError};
 
 use super::pending_commit::{Executor, PendingCommit};
 use super::reply;
@@ -199,8 +199,12 @@ impl<'h> Workspace<'h> {
     }
 
     /// Makes the commit, under the condition that all rows are as they were read, and under further ones.
-    pub(crate) fn submit(&mut self, further: Vec<Check<'_>>) -> CommitResult<Result<Applied, TableError>> {
-        self.commit.submit(&self.host.catalog, further)
+    pub(crate) fn submit(
+        &mut self,
+        contender: Option<&mut Contender>,
+        further: Vec<Check<'_>>,
+    ) -> CommitResult<Result<Applied, TableError>> {
+        self.commit.submit(&self.host.catalog, contender, further)
     }
 
     /// What was to be published, for when the commit stands.

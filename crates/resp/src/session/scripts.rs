@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use mnemon_script::ScriptError;
 use mnemon_store::{Applied, CommitResult};
-use mnemon_table::{Table, TableError};
+use mnemon_table::{Contender, Table, TableError};
 
 use super::exec::Queue;
 use super::watching::Watches;
@@ -201,11 +201,14 @@ impl Scripted {
         if !database.answers_at_once() {
             database.catch_up().await.map_err(|error| error_reply::of_table(&error))?;
         }
+        let mut contender = Contender::new(self.host.catalog.clone(), LONGEST);
         for _ in 0..guard::MAX_ATTEMPTS {
             let own = self.clone();
-            let attempt = tokio::task::spawn_blocking(move || own.attempt()).await;
+            let running = tokio::task::spawn_blocking(move || (own.attempt(&mut contender), contender));
             let given_up = |stopped| Answer::failure(format!("ERR the transaction was given up: {stopped}"));
-            let (submitted, mut answers, messages) = attempt.map_err(given_up)??;
+            let attempt;
+            (attempt, contender) = running.await.map_err(given_up)?;
+            let (submitted, mut answers, messages) = attempt?;
             match submitted.await {
                 Ok(_) => {
                     messages.publish(&self.host);
@@ -218,7 +221,9 @@ impl Scripted {
                     }
                     return Ok(Answer::All(answers));
                 }
-                Err(TableError::Conflict) if self.watches.hold(&self.host).await => {}
+                Err(TableError::Conflict) if self.watches.hold(&self.host).await => {
+                    contender.conflicted().await
+                }
                 Err(TableError::Conflict) => return Err(Reply::NullArray.into()),
                 Err(error) => return Err(error_reply::of_table(&error)),
             }
@@ -227,7 +232,7 @@ impl Scripted {
     }
 
     /// Runs all commands once.
-    fn attempt(&self) -> Result<(Submitted, Vec<Answer>, Messages), Answer> {
+    fn attempt(&self, contender: &mut Contender) -> Result<(Submitted, Vec<Answer>, Messages), Answer> {
         let mut workspace = Workspace::new(&self.host, &self.base, self.base.database.now_ms());
         let mut answers = Vec::with_capacity(self.queue.commands.len());
         for ((command, args), step) in self.queue.commands.iter().zip(&self.steps) {
@@ -246,7 +251,7 @@ impl Scripted {
                 Step::InWorkspace => workspace.run(args),
             });
         }
-        let submitted = workspace.submit(self.watches.checks().collect());
+        let submitted = workspace.submit(Some(contender), self.watches.checks().collect());
         Ok((submitted, answers, workspace.take_messages()))
     }
 

@@ -14,7 +14,7 @@ const CONFLICTS_BEFORE_TURN: u32 = 2;
 /// other writers go on meanwhile.
 const CONFLICTS_BEFORE_CLOSING: u32 = 5;
 /// Rows that it queues for one by one; beyond, for their tables.
-const ROWS_MAX: usize = 64;
+pub(super) const ROWS_MAX: usize = 64;
 
 /// The conflicts of one transaction.
 pub(super) struct Retry<'c> {

@@ -45,7 +45,8 @@ struct Queueing {
     queue: Arc<Queue<()>>,
     /// Those that wait, and the one whose turn it is.
     count: usize,
-    is_closed: bool,
+    /// While the row is closed: how long a plain write waits for it.
+    closed_for: Option<Duration>,
 }
 
 /// Turns over some rows.
@@ -75,8 +76,14 @@ impl RetryQueues {
             same_table.any(|(_, written)| key.is_none() || written.is_none() || key.as_deref() == *written)
         };
         let rows = self.rows.lock();
-        let closed = rows.iter().filter(|(_, queueing)| queueing.is_closed).map(|(row, _)| row);
+        let closed = rows.iter().filter(|(_, queueing)| queueing.closed_for.is_some()).map(|(row, _)| row);
         closed.filter(|row| concerns(row)).cloned().collect()
+    }
+
+    /// How long a plain write waits for these rows.
+    fn give_way_for(&self, closed: &BTreeSet<Contested>) -> Duration {
+        let rows = self.rows.lock();
+        closed.iter().filter_map(|row| rows.get(row)?.closed_for).max().unwrap_or(GIVE_WAY_FOR)
     }
 
     /// Waits for the turn over all of these rows. First come, first served.
@@ -113,9 +120,9 @@ impl RetryQueues {
         }
         // It borrows from its caller, which does not wait.
         let bytes = commit.encode().ok()?;
-        let (retry_queues, replica) = (self.clone(), replica.clone());
+        let (retry_queues, replica, limit) = (self.clone(), replica.clone(), self.give_way_for(&rows));
         Some(Box::pin(async move {
-            let turn = within(GIVE_WAY_FOR, retry_queues.take(&rows)).await;
+            let turn = within(limit, retry_queues.take(&rows)).await;
             let result = {
                 let mut commit = Commit::decode(&bytes)?;
                 commit.time_ms = replica.store().now_ms();
@@ -131,10 +138,15 @@ impl RetryQueues {
 impl RetryTurn {
     /// From here on other writers of these rows queue.
     pub(crate) fn close(&mut self) {
+        self.close_for(GIVE_WAY_FOR);
+    }
+
+    /// Like `close`, but plain writes wait up to `limit`.
+    pub(super) fn close_for(&mut self, limit: Duration) {
         for place in self.0.iter_mut().filter(|place| !place.closes) {
             place.closes = true;
             if let Some(queueing) = place.retry_queues.rows.lock().get_mut(&place.row) {
-                queueing.is_closed = true;
+                queueing.closed_for = Some(limit);
             }
             place.retry_queues.closed.fetch_add(1, Ordering::SeqCst);
         }
@@ -147,7 +159,7 @@ impl Drop for Place {
         if let Some(queueing) = rows.get_mut(&self.row) {
             queueing.count -= 1;
             if self.closes {
-                queueing.is_closed = false;
+                queueing.closed_for = None;
                 self.retry_queues.closed.fetch_sub(1, Ordering::SeqCst);
             }
             if queueing.count == 0 {

@@ -1,0 +1,187 @@
+//! The retry queues, for callers that build and retry their own commits, such as scripts.
+//!
+//! After its first conflict a contender queues for the rows that changed. After the second it closes them, so that other writers on this
+//! node wait. If the conflicts keep moving to other rows, it queues for their whole tables.
+//!
+//! A contender never waits for a row while it has closed another.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mnemon_store::{Applied, Check, Commit, CommitResult, TableId, TableOp};
+
+use crate::catalog::Catalog;
+use crate::error::TableError;
+use crate::table::Table;
+use crate::transaction::retry::ROWS_MAX;
+use crate::transaction::retry_queues::{Contested, RetryTurn, within};
+
+/// The conflicts, counted modulo [`CYCLE`], after which the rows are closed.
+const CLOSING: Range<u32> = 2..8;
+/// Closing does not stop writers on other nodes. If it has not helped, the rows stay open for the rest of this many conflicts.
+const CYCLE: u32 = 32;
+/// Conflicts on new rows after which a contender queues for whole tables.
+const WIDENINGS_MAX: u32 = 3;
+
+/// The state of one commit that is rebuilt after each conflict. Dropping it releases its rows.
+pub struct Contender {
+    catalog: Arc<Catalog>,
+    longest_attempt: Duration,
+    /// The rows that the last commit read, with their versions.
+    reads: Vec<(TableId, Box<[u8]>, u64)>,
+    /// The rows to queue for.
+    rows: BTreeSet<Contested>,
+    turn: Option<RetryTurn>,
+    conflicts: u32,
+    widenings: u32,
+}
+
+impl Contender {
+    /// Creates a contender. Other writers wait up to `longest_attempt` for its rows, so an attempt must never wait for another writer.
+    #[must_use]
+    pub fn new(catalog: Arc<Catalog>, longest_attempt: Duration) -> Self {
+        let (reads, rows) = (Vec::new(), BTreeSet::new());
+        Self { catalog, longest_attempt, reads, rows, turn: None, conflicts: 0, widenings: 0 }
+    }
+
+    /// Like [`Catalog::submit`], but does not wait for rows that this contender has closed.
+    ///
+    /// # Errors
+    /// As [`Catalog::submit`]. After `Conflict`, call [`Contender::conflicted`].
+    pub fn submit<'a>(
+        &mut self,
+        checks: Vec<Check<'a>>,
+        ops: Vec<TableOp<'a>>,
+    ) -> CommitResult<Result<Applied, TableError>> {
+        let read = |check: &Check<'_>| match check {
+            Check::Key { table, key, version } => Some((*table, Box::from(&**key), *version)),
+            _ => None,
+        };
+        self.reads = checks.iter().filter_map(read).collect();
+        if self.turn.is_none() || self.writes_rows_closed_by_others(&ops) {
+            self.turn = None;
+            return self.catalog.submit(checks, ops);
+        }
+        let commit = Commit { time_ms: self.catalog.store().now_ms(), checks, ops, with_before: false };
+        self.catalog.explained(&commit, self.catalog.submit_commit(&commit))
+    }
+
+    /// Records that the last commit conflicted, and waits until the next attempt should start.
+    pub async fn conflicted(&mut self) {
+        self.conflicts += 1;
+        let closes = CLOSING.contains(&(self.conflicts % CYCLE));
+        if self.add_changed_rows() || !closes || self.turn.is_none() {
+            // Releasing first lets waiting writers through, and keeps the order in which rows are taken.
+            self.turn = None;
+            self.turn = within(self.longest_attempt, self.catalog.retry_queues.take(&self.rows)).await;
+        }
+        if closes && let Some(turn) = &mut self.turn {
+            turn.close_for(self.longest_attempt);
+        }
+    }
+
+    fn writes_rows_closed_by_others(&self, ops: &[TableOp<'_>]) -> bool {
+        let retry_queues = &self.catalog.retry_queues;
+        if !retry_queues.are_any_closed() {
+            return false;
+        }
+        let written: Vec<_> =
+            ops.iter().filter(|op| !op.op.is_read()).map(|op| (op.table, op.op.key())).collect();
+        !retry_queues.closed_among(&written).is_subset(&self.rows)
+    }
+
+    /// Adds the rows that changed since they were read. Returns whether there were new ones.
+    fn add_changed_rows(&mut self) -> bool {
+        let tables: BTreeMap<TableId, Arc<Table>> =
+            self.catalog.tables().into_iter().map(|table| (table.id(), table)).collect();
+        let before = self.rows.len();
+        for (id, key, version) in std::mem::take(&mut self.reads) {
+            let current = |table: &Arc<Table>| table.get(&key).map_or(0, |row| row.version());
+            if !self.rows.contains(&(id, None)) && tables.get(&id).map(current) != Some(version) {
+                self.rows.insert((id, Some(key)));
+            }
+        }
+        if self.rows.len() == before {
+            return false;
+        }
+        self.widenings += 1;
+        if self.rows.len() > ROWS_MAX || self.widenings > WIDENINGS_MAX {
+            self.rows = self.rows.iter().map(|(table, _)| (*table, None)).collect();
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_store::{Expiry, Op, SystemClock, When};
+
+    use super::*;
+
+    fn put(table: TableId, key: &[u8]) -> Vec<TableOp<'_>> {
+        let (key, body) = (key.into(), b"value"[..].into());
+        let op = Op::Put { key, body, expiry: Expiry::Never, when: When::Always, over_bytes_only: false };
+        vec![TableOp { table, op }]
+    }
+
+    fn read<'a>(catalog: &Catalog, key: &'a [u8]) -> Vec<Check<'a>> {
+        let table = catalog.database(0);
+        let version = table.get(key).map_or(0, |row| row.version());
+        vec![Check::Key { table: table.id(), key: key.into(), version }]
+    }
+
+    /// Runs an attempt whose row is overwritten by a writer that does not wait, as one on another node.
+    async fn lose(contender: &mut Contender, key: &[u8]) {
+        let catalog = contender.catalog.clone();
+        let (table, checks) = (catalog.database(0), read(&catalog, key));
+        table.submit_now(&put(table.id(), key)[0].op).unwrap().unwrap();
+        let result = contender.submit(checks, put(table.id(), key)).await;
+        assert!(matches!(result, Err(TableError::Conflict)));
+        contender.conflicted().await;
+    }
+
+    fn writer_waits(catalog: &Catalog, key: &[u8]) -> bool {
+        catalog.submit(Vec::new(), put(catalog.database(0).id(), key)).ready().is_none()
+    }
+
+    fn contender() -> (Arc<Catalog>, Contender) {
+        let catalog = Arc::new(Catalog::local(Box::new(SystemClock)));
+        (catalog.clone(), Contender::new(catalog, Duration::from_secs(60)))
+    }
+
+    #[tokio::test]
+    async fn only_writers_of_the_contested_row_wait_after_two_conflicts() {
+        let (catalog, mut contender) = contender();
+        lose(&mut contender, b"hot").await;
+        assert!(!writer_waits(&catalog, b"hot"));
+        lose(&mut contender, b"hot").await;
+        assert!(writer_waits(&catalog, b"hot") && !writer_waits(&catalog, b"other"));
+        let result = contender.submit(read(&catalog, b"hot"), put(catalog.database(0).id(), b"hot"));
+        assert!(matches!(result.ready(), Some(Ok(_))));
+        drop(contender);
+        assert!(!writer_waits(&catalog, b"hot"));
+    }
+
+    #[tokio::test]
+    async fn conflicts_on_ever_new_rows_close_the_table() {
+        let (catalog, mut contender) = contender();
+        for key in 0..=WIDENINGS_MAX {
+            assert!(!writer_waits(&catalog, b"other"));
+            lose(&mut contender, &key.to_le_bytes()).await;
+        }
+        assert!(writer_waits(&catalog, b"other"));
+    }
+
+    #[tokio::test]
+    async fn rows_are_reopened_when_closing_does_not_help() {
+        let (catalog, mut contender) = contender();
+        for _ in 1..CLOSING.end {
+            lose(&mut contender, b"hot").await;
+        }
+        assert!(writer_waits(&catalog, b"hot"));
+        lose(&mut contender, b"hot").await;
+        assert!(!writer_waits(&catalog, b"hot"));
+    }
+}
