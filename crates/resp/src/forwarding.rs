@@ -3,16 +3,19 @@
 //! What must stay true: rights are checked where the client is connected. A command runs once, on a node that has a copy of all that it
 //! touches; one that needs a state of its own on that node, as a transaction does, is refused with the names of such nodes.
 
+mod reply;
+
 use std::sync::Arc;
 
 use mnemon_table::{TableError, database_number, partition_number};
 
 use crate::answer::Answer;
-use crate::command::{Command, Family, find, flag};
+use crate::command::{Command, Family, START_IDS, find, flag};
 use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Limits, Parser, Progress, Reply, Version, writer};
-use crate::session::{Answering, Execution, Session};
+use crate::session::{Answering, Execution, Joined, Session, join_writes};
+pub use reply::ForwardedReply;
 
 /// A command for another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,6 +114,23 @@ impl Session {
         Some(Execution::Later(self.send_on(group, database, args, Some(first.clone()))?))
     }
 
+    /// Runs a command that is not in the command table, and waits for its reply.
+    async fn answer_internal(&mut self, command: &Command, args: Args<'_>) -> Answer {
+        if let Err(refused) = self.database().check_open() {
+            return error_reply::of_table(&refused);
+        }
+        loop {
+            match self.forward(command, args).unwrap_or_else(|| self.run_here(command, args)) {
+                Execution::Done(answer) => return answer,
+                Execution::Later(answering) | Execution::Waiting(answering) => return answering.await,
+                Execution::Behind(caught_up) => {
+                    let caught_up = caught_up.await;
+                    self.caught_up(caught_up);
+                }
+            }
+        }
+    }
+
     /// Has a node of the group run a command with this database selected. `None`: this node stops.
     fn send_on(
         &self,
@@ -126,10 +146,6 @@ impl Session {
 
     /// Clears the databases that are here, and has other nodes clear theirs.
     fn flush_all(&mut self, args: Args<'_>, databases: &[(String, Option<u32>)]) -> Option<Execution> {
-        let here = self.run_here(find("flushall".as_bytes())?, args);
-        if matches!(&here, Execution::Done(refused) if refused.is_error()) {
-            return Some(here);
-        }
         let flush: ArgsBuf = ["FLUSHDB"].iter().collect();
         let elsewhere =
             databases.iter().enumerate().filter_map(|(number, (_, group))| Some((number, (*group)?)));
@@ -137,29 +153,20 @@ impl Session {
             Some(of) => Some(self.flush_divided(&of)),
             None => self.send_on(group, number, flush.as_args(), None),
         };
-        let elsewhere: Option<Vec<Answering>> = elsewhere.map(clear).collect();
-        let elsewhere = elsewhere?;
-        Some(Execution::Later(Box::pin(async move {
-            let mut answer = match here {
-                Execution::Done(answer) => answer,
-                Execution::Later(answering) | Execution::Waiting(answering) => answering.await,
-                // It reads nothing.
-                Execution::Behind(_) => Answer::OK,
-            };
-            for flushed in elsewhere {
-                let flushed = flushed.await;
-                if flushed.is_error() {
-                    answer = flushed;
-                }
-            }
-            answer
-        })))
+        // Nothing is sent until these futures are polled.
+        let mut parts = elsewhere.map(clear).collect::<Option<Vec<Answering>>>()?;
+        parts.push(match self.run_here(find("flushall".as_bytes())?, args) {
+            Execution::Done(answer) if !answer.is_error() => Box::pin(std::future::ready(answer)),
+            Execution::Later(answering) | Execution::Waiting(answering) => answering,
+            not_applied => return Some(not_applied),
+        });
+        Some(Execution::Later(join_writes(parts, Joined::Alike)))
     }
 }
 
 impl Host {
     /// Runs a command of another node's client. `None`: this node has no copy of what it touches, and has done nothing.
-    pub async fn run_forwarded(self: Arc<Self>, command: Forwarded) -> Option<Vec<u8>> {
+    pub async fn run_forwarded(self: Arc<Self>, command: Forwarded) -> Option<ForwardedReply> {
         let mut parser = Parser::new(Limits::default());
         let Ok(Progress::Command { consumed }) = parser.advance(&command.request) else { return None };
         let args = parser.args(&command.request);
@@ -172,15 +179,17 @@ impl Host {
                 .is_ok_and(|table| self.catalog.placed_here(table) == Some(command.group))
         };
         for args in std::iter::once(args).chain(behind.iter().map(ArgsBuf::as_args)) {
-            if !session.touched(find(args.name())?, args).iter().all(is_here) {
+            if !session.touched(find_forwarded(args.name())?, args).iter().all(is_here) {
                 return None;
             }
         }
-        let mut answer = session.answer(args).await;
-        if session.is_on_partition()
-            && session.database().is_remote()
-            && find(args.name())?.has(flag::READONLY)
-        {
+        let first = find_forwarded(args.name())?;
+        let mut answer = if first.name == START_IDS.name {
+            session.answer_internal(first, args).await
+        } else {
+            session.answer(args).await
+        };
+        if session.is_on_partition() && session.database().is_remote() && first.has(flag::READONLY) {
             // It has left this node while it was read.
             return None;
         }
@@ -191,8 +200,13 @@ impl Host {
             }
             answer = session.answer(args.as_args()).await;
         }
-        Some(answer.to_bytes(version))
+        Some(ForwardedReply::new(answer, version))
     }
+}
+
+/// Looks up a command that a node may send: a client command or an internal one.
+pub(crate) fn find_forwarded(name: &[u8]) -> Option<&'static Command> {
+    find(name).or_else(|| (name == START_IDS.name.as_bytes()).then_some(&START_IDS))
 }
 
 /// The commands that stand behind the first one; `None` for bytes that no node sends.

@@ -48,8 +48,12 @@ mod redis_cluster;
 mod redis_import;
 mod reference;
 mod repair;
+#[cfg(unix)]
+mod routing;
 #[cfg(target_os = "linux")]
 mod scale;
+#[cfg(unix)]
+mod scripts;
 mod secure;
 mod serve;
 mod settings;
