@@ -8,7 +8,7 @@ use mnemon_term::{RecordRef, TermRef};
 use serde::{Deserialize, Serialize};
 
 use crate::hybrid_clock::HybridTimestamp;
-use crate::key_timestamps::{Parts, Place, Share};
+use crate::key_timestamps::{InitialRecord, Parts, Place, Share};
 
 pub(crate) type Bytes<'a> = Cow<'a, [u8]>;
 
@@ -26,6 +26,8 @@ pub(crate) struct Change<'a> {
     #[serde(borrow)]
     pub(crate) elements: Vec<Element<'a>>,
     pub(crate) shares: Vec<(Place, Share)>,
+    /// Sent with the shares of a record's attributes.
+    pub(crate) initial: Option<Cow<'a, InitialRecord>>,
     /// The elements are members of a set. In a message the kind of item says so.
     #[serde(skip)]
     pub(crate) is_set: bool,
@@ -143,7 +145,9 @@ impl<'a> Change<'a> {
         });
         let expires_at = row.map_or(parts.expires_at, Row::expires_at);
         let (expiry, elements) = (parts.expiry, elements_of(parts, row, told));
-        Self { table, key: key.into(), expiry, expires_at, whole, elements, shares, is_set: is_set(row) }
+        let initial = parts.initial.as_deref().filter(|_| is_in_record).map(Cow::Borrowed);
+        let (key, is_set) = (key.into(), is_set(row));
+        Self { table, key, expiry, expires_at, whole, elements, shares, initial, is_set }
     }
 
     /// The latest of its timestamps.

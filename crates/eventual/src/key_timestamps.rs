@@ -74,6 +74,17 @@ pub(crate) struct Share {
     pub(crate) sum: i64,
 }
 
+/// The record that attribute counters start from if no written record is left: counts survive an older deletion or clear.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct InitialRecord {
+    #[serde(with = "serde_bytes")]
+    pub(crate) body: Box<[u8]>,
+    /// The latest count.
+    pub(crate) counted: HybridTimestamp,
+    /// The expiry that this count would have given a new record.
+    pub(crate) expires_at: Option<u64>,
+}
+
 /// When the parts of a key were written.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Parts {
@@ -90,6 +101,8 @@ pub(crate) struct Parts {
     /// Fields or objects that were written or deleted at other times than `rest`.
     pub(crate) elements: BTreeMap<Box<[u8]>, HybridTimestamp>,
     pub(crate) shares: BTreeMap<Place, Vec<Share>>,
+    /// Kept as long as there are shares.
+    pub(crate) initial: Option<Box<InitialRecord>>,
 }
 
 impl KeyTimestamps {
@@ -174,6 +187,9 @@ impl Parts {
             shares.retain(|share| share.begun > timestamp);
             !shares.is_empty()
         });
+        if self.shares.is_empty() {
+            self.initial = None;
+        }
         let shares = &self.shares;
         self.elements.retain(|name, written| {
             if *written < timestamp {
@@ -193,6 +209,7 @@ impl Parts {
     pub(crate) fn lose(&mut self, row: Option<&Row>) {
         self.elements.retain(|name, _| value_of(row, name).is_none());
         self.shares.clear();
+        self.initial = None;
         self.rest = HybridTimestamp::ZERO;
         self.is_lost = row.is_none_or(|row| row.as_collection().is_none());
     }
@@ -211,6 +228,16 @@ impl Parts {
         match own.or_else(earlier).map(|place| &mut shares[place]) {
             Some(share) => *share = Share { begun: share.begun, sum: share.sum.wrapping_add(new.sum), ..new },
             None => shares.push(new),
+        }
+    }
+
+    /// Stores the initial record of a count, unless that of a later count is known or the count has ended.
+    pub(crate) fn set_initial(&mut self, body: &[u8], counted: HybridTimestamp, expires_at: Option<u64>) {
+        match &mut self.initial {
+            _ if self.shares.is_empty() => {}
+            Some(known) if known.counted >= counted => {}
+            Some(known) if *known.body == *body => (known.counted, known.expires_at) = (counted, expires_at),
+            slot => *slot = Some(Box::new(InitialRecord { body: body.into(), counted, expires_at })),
         }
     }
 

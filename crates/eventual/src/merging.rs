@@ -12,7 +12,7 @@ use mnemon_store::{Cause, Commit, ExpireWhen, Expiry, Kind, Op, Row, TableOp, Va
 use crate::change::{Bytes, Change, Element, Whole, is_set, names_of, value_of};
 use crate::eventual_replica::EventualReplica;
 use crate::hybrid_clock::HybridTimestamp;
-use crate::key_timestamps::{Parts, Place, Share};
+use crate::key_timestamps::{InitialRecord, Parts, Place, Share};
 use crate::table::{Locked, Table};
 
 /// What a key has.
@@ -100,6 +100,7 @@ impl EventualReplica {
             whole,
             elements,
             shares,
+            initial: None,
             is_set: false,
         };
         self.merge(table, &change, None);
@@ -220,7 +221,7 @@ impl<'c> Merging<'c> {
         (self.row, self.shape) = (None, Shape::Nothing);
     }
 
-    /// Gives the timestamp of a deletion that the other nodes have to hear of.
+    /// Returns the timestamp of a deletion or expiry that the merge has derived, which the other nodes must receive.
     fn take(&mut self, change: &'c Change<'c>) -> Option<HybridTimestamp> {
         if let Some(Whole { timestamp, body, is_lost }) = &change.whole {
             let is_newer = *timestamp > self.parts.whole;
@@ -230,11 +231,31 @@ impl<'c> Merging<'c> {
         let deleted = self.choose_counter_or_elements(change).max(self.choose_type(change));
         self.take_elements(&change.elements);
         change.shares.iter().for_each(|(place, share)| self.take_share(place, *share));
+        if let Some(initial) = &change.initial {
+            self.parts.set_initial(&initial.body, initial.counted, initial.expires_at);
+        }
+        let new_expiry = self.recreate_record();
         if self.shape != Shape::Nothing && self.needs_expiry {
             let (key, at_ms) = (self.key.into(), self.parts.expires_at);
             self.ops.push(Op::ExpireAt { key, at_ms, when: ExpireWhen::Always });
         }
-        deleted
+        deleted.or(new_expiry)
+    }
+
+    /// Rebuilds a record from its initial value if counts have survived its deletion. Returns the timestamp of its expiry if that is new.
+    fn recreate_record(&mut self) -> Option<HybridTimestamp> {
+        if self.shape != Shape::Nothing || self.parts.has_elements() {
+            return None;
+        }
+        let InitialRecord { body, counted, expires_at } = self.parts.initial.as_deref()?.clone();
+        // The deletion has removed the old expiry. Without a new one the record would outlive its table's TTL.
+        let sets_expiry = expires_at.is_some() && self.parts.expiry <= self.parts.whole;
+        if sets_expiry {
+            (self.parts.expiry, self.parts.expires_at) = (counted, expires_at);
+        }
+        self.put(body.into_vec().into());
+        self.count_everywhere();
+        sets_expiry.then_some(counted)
     }
 
     /// A key that one node wrote as a hash and another as a set keeps the type that was written last. The other one goes by an ordinary
@@ -282,15 +303,22 @@ impl<'c> Merging<'c> {
             return self.end_elements(ended);
         }
         match body {
-            Some(body) => {
-                let expiry = self.parts.expires_at.map_or(Expiry::Never, Expiry::At);
-                let (key, body) = (self.key.into(), body.into());
-                self.ops.push(Op::Put { key, body, expiry, when: When::Always, over_bytes_only: false });
-                (self.row, self.shape, self.needs_expiry) = (None, Shape::Plain, false);
-            }
+            Some(body) => self.put(body.into()),
             None => self.remove(),
         }
         // What was counted after the write may have come here first.
+        self.count_everywhere();
+    }
+
+    /// Replaces the row with a string or a record.
+    fn put(&mut self, body: Bytes<'c>) {
+        let (key, expiry) = (self.key.into(), self.parts.expires_at.map_or(Expiry::Never, Expiry::At));
+        self.ops.push(Op::Put { key, body, expiry, when: When::Always, over_bytes_only: false });
+        (self.row, self.shape, self.needs_expiry) = (None, Shape::Plain, false);
+    }
+
+    /// Applies all shares to a row that has just been replaced or deleted.
+    fn count_everywhere(&mut self) {
         let places: Vec<Place> = self.parts.shares.keys().cloned().collect();
         places.iter().for_each(|place| self.count_all(place));
     }

@@ -1,5 +1,6 @@
 //! Nodes that write at random, hear of each other late, twice or not at all, and must end equal.
 
+mod clearing;
 mod counters;
 mod last_write;
 
@@ -131,6 +132,13 @@ fn delete(key: &str) -> Op<'static> {
     Op::Delete { key: key.as_bytes().to_vec().into(), cause: Cause::Delete, version: 0 }
 }
 
+/// Adds to the second attribute of a record. A missing record is created and expires at `expires_at`.
+fn count_in_record(key: &str, by: i64, expires_at: Option<u64>) -> Op<'static> {
+    let initial = Record::new(&[Term::from(key), Term::from(0)]).unwrap();
+    let (key, initial) = (key.as_bytes().to_vec().into(), Some(initial.into_bytes().into()));
+    Op::Counter { key, attribute: 1, by, initial, expires_at }
+}
+
 impl Cluster {
     fn new(count: usize, mut random: Random) -> Self {
         let has_expiry = random.chance(50);
@@ -189,24 +197,23 @@ impl Cluster {
         let by = random.below(10) as i64;
         if random.chance(15) {
             let record = Record::new(&[Term::from(text.as_str()), Term::from(by)]).unwrap();
-            let initial = Record::new(&[Term::from(text.as_str()), Term::from(0)]).unwrap();
-            let op = match random.below(3) {
-                0 => {
+            let op = match random.below(16) {
+                0..5 => {
                     let (body, when) = (record.into_bytes().into(), When::Always);
                     Op::Put { key: key.into(), body, expiry, when, over_bytes_only: false }
                 }
-                1 => delete(&text),
-                _ => {
-                    let initial = Some(initial.into_bytes().into());
-                    Op::Counter { key: key.into(), attribute: 1, by, initial, expires_at: None }
-                }
+                5..8 => delete(&text),
+                8 => Op::Clear,
+                _ => count_in_record(&text, by, self.has_expiry.then_some(until)),
             };
             return (RECORDS, op);
         }
         if random.chance(15) {
             let body = name.into();
             let key = key.into();
-            let op = if random.chance(60) {
+            let op = if random.chance(5) {
+                Op::Clear
+            } else if random.chance(60) {
                 Op::Put { key, body, expiry, when: When::Always, over_bytes_only: false }
             } else {
                 Op::DeleteObject { key, body }

@@ -33,10 +33,15 @@ enum Written<'o> {
         names: Vec<&'o [u8]>,
         sets_expiry: bool,
     },
-    Counted {
-        place: Place,
-        by: i64,
-    },
+    Counted(Count<'o>),
+}
+
+/// An addition to a counter.
+struct Count<'o> {
+    place: Place,
+    by: i64,
+    /// The record that is created if there is none, and its expiry.
+    initial: Option<(&'o [u8], Option<u64>)>,
 }
 
 /// Refuses what cannot be kept while each node writes by itself, and what is too long to be sent.
@@ -223,7 +228,7 @@ impl EventualReplica {
             written = Written::Deleted;
         }
         self.expect_news(locked.table);
-        let mut timestamp = self.clock.tick(time_ms);
+        let timestamp = self.clock.tick(time_ms);
         if before.has_expiry_left {
             let mut parts = locked.take(None);
             (parts.expiry, parts.expires_at) = (timestamp, None);
@@ -265,31 +270,48 @@ impl EventualReplica {
             Written::Some { names, sets_expiry } => {
                 return self.note_elements(locked, names, timestamp, sets_expiry);
             }
-            Written::Counted { place, by } => {
-                let row = locked.row();
-                let mut parts = locked.take(row.as_ref());
-                let mut names = None;
-                if let Place::Field(name) = &place {
-                    names = Some([name.clone()].into());
-                    if !before.is_there {
-                        // It is there by what was counted, and not since the others were written.
-                        parts.elements.entry(name.clone()).or_insert(HybridTimestamp::ZERO);
-                    }
-                }
-                if names.is_none() && parts.has_elements() {
-                    // All of them are gone, and would hide the number elsewhere.
-                    parts.end_before(timestamp);
-                    locked.tell(timestamp, None);
-                    timestamp = self.clock.tick(time_ms);
-                }
-                let (node, start) = (self.node, self.peers.start);
-                let share = Share { node, start, begun: timestamp, last: timestamp, sum: by };
-                parts.count(place, share, || self.peers.with_gaps().is_empty());
-                locked.keep(parts, row.is_some());
-                return locked.tell(timestamp, names);
-            }
+            Written::Counted(count) => return self.note_count(locked, count, timestamp, time_ms, before),
         }
         locked.tell(timestamp, None);
+    }
+
+    fn note_count(
+        &self,
+        locked: &mut Locked<'_>,
+        Count { place, by, initial }: Count<'_>,
+        mut timestamp: HybridTimestamp,
+        time_ms: u64,
+        before: Before,
+    ) {
+        // An earlier operation of the same commit may have cleared the table.
+        let is_new = !before.is_there || locked.known().is_none();
+        let row = locked.row();
+        let mut parts = locked.take(row.as_ref());
+        let mut names = None;
+        if let Place::Field(name) = &place {
+            names = Some([name.clone()].into());
+            if is_new {
+                // It is there by what was counted, and not since the others were written.
+                parts.elements.entry(name.clone()).or_insert(HybridTimestamp::ZERO);
+            }
+        }
+        if names.is_none() && parts.has_elements() {
+            // All of them are gone, and would hide the number elsewhere.
+            parts.end_before(timestamp);
+            locked.tell(timestamp, None);
+            timestamp = self.clock.tick(time_ms);
+        }
+        let (node, start) = (self.node, self.peers.start);
+        let share = Share { node, start, begun: timestamp, last: timestamp, sum: by };
+        parts.count(place, share, || self.peers.with_gaps().is_empty());
+        if let Some((body, expires_at)) = initial {
+            parts.set_initial(body, timestamp, expires_at);
+            if is_new && expires_at.is_some() {
+                parts.expiry = timestamp;
+            }
+        }
+        locked.keep(parts, row.is_some());
+        locked.tell(timestamp, names);
     }
 
     fn written<'o>(
@@ -302,6 +324,7 @@ impl EventualReplica {
         // Whether an operation has written that may find nothing to do.
         let is_new = || locked.row().is_some_and(|row| row.version() == clock);
         let some = |names| Written::Some { names, sets_expiry: false };
+        let counted = |place, by, initial| Written::Counted(Count { place, by, initial });
         let is_bag = locked.table.copy.spec().kind == Kind::Bag;
         Some(match (op, outcome) {
             // One that is there already is written all the same: a deletion elsewhere may be older.
@@ -317,13 +340,15 @@ impl EventualReplica {
             (Op::DeleteObject { body, .. }, Outcome::Changed(true)) if is_bag => some(vec![&**body]),
             (Op::DeleteObject { .. }, Outcome::Changed(true)) => Written::Deleted,
             (Op::ExpireAt { .. }, Outcome::Changed(true)) => Written::Expiry,
-            (Op::Increment { by, .. }, _) => Written::Counted { place: Place::Value, by: *by },
-            (Op::Counter { attribute, by, .. } | Op::BoundedCounter { attribute, by, .. }, _) => {
-                Written::Counted { place: Place::Attribute(*attribute), by: *by }
+            (Op::Increment { by, .. }, _) => counted(Place::Value, *by, None),
+            (
+                Op::Counter { attribute, by, initial, expires_at, .. }
+                | Op::BoundedCounter { attribute, by, initial, expires_at, .. },
+                _,
+            ) => {
+                counted(Place::Attribute(*attribute), *by, initial.as_deref().map(|body| (body, *expires_at)))
             }
-            (Op::FieldIncrement { field, by, .. }, _) => {
-                Written::Counted { place: Place::Field((**field).into()), by: *by }
-            }
+            (Op::FieldIncrement { field, by, .. }, _) => counted(Place::Field((**field).into()), *by, None),
             (Op::FieldPut { fields, .. }, _) if is_new() => {
                 let row = locked.row();
                 let is_there = |field: &&[u8]| value_of(row.as_ref(), field).is_some();
