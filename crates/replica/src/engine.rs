@@ -162,12 +162,14 @@ pub(crate) struct Engine {
     pub(crate) history: Vec<(u64, Vec<u8>)>,
 }
 
-/// The term and leader that own proposals were sent to, up to which number, and when the last one was applied.
+/// The term and leader that own proposals were sent to, and up to which number.
 #[derive(Default)]
 struct Sent {
     to: (u64, u64),
     number: u64,
-    moved_ms: u64,
+    /// The oldest unanswered proposal, and when it became the oldest or was last resent.
+    oldest: Option<u64>,
+    since_ms: u64,
 }
 
 /// How far a snapshot of this copy is.

@@ -92,12 +92,17 @@ impl Proposals {
 
     /// Those with a number above this one, to be sent to the leader.
     pub(crate) fn send_after(&mut self, number: u64) -> Vec<Proposal> {
-        let first = self.waiting.front().map_or(0, |waiting| waiting.proposal.number);
+        let first = self.oldest().unwrap_or(0);
         let skipped = usize::try_from((number + 1).saturating_sub(first)).unwrap_or(usize::MAX);
         let unsent: Vec<_> =
             self.waiting.iter().skip(skipped).map(|waiting| waiting.proposal.clone()).collect();
         self.sent = self.sent.max(unsent.last().map_or(0, |proposal| proposal.number));
         unsent
+    }
+
+    /// The number of the oldest unanswered proposal.
+    pub(crate) fn oldest(&self) -> Option<u64> {
+        self.waiting.front().map(|waiting| waiting.proposal.number)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -7,6 +7,7 @@ mod leases;
 mod names;
 mod node;
 mod quiescence;
+mod resending;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

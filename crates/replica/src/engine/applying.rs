@@ -35,7 +35,6 @@ impl Engine {
             // It may have gone.
             let _ = caller.send(answer);
         }
-        self.sent.moved_ms = self.now_ms();
         self.reads.applied(last);
         Ok(())
     }

@@ -4,11 +4,12 @@ use super::{Engine, Sent};
 use crate::entry::{Entry, encode, in_parts};
 use crate::wire::encode_proposals;
 
-/// After how long without progress what was sent to the leader is sent again.
+/// How long the oldest own proposal may stay unanswered before all are resent.
 const PATIENCE_MS: u64 = 1_000;
 
 impl Engine {
-    /// Sends own proposals to the leader: new ones, and all that wait when there is another leader or it has been silent.
+    /// Sends new proposals to the leader. Resends all unanswered ones when the leader changes or the oldest one is overdue. Entries of other
+    /// members do not count as progress: they are also committed when this member's proposal was lost.
     pub(super) fn send_proposals(&mut self) {
         let leader = self.leader();
         if self.around.shared.leader() != leader.1 {
@@ -18,10 +19,16 @@ impl Engine {
             return;
         }
         let now_ms = self.now_ms();
-        if leader != self.sent.to || self.sent.moved_ms + PATIENCE_MS < now_ms {
-            self.sent = Sent { to: leader, number: 0, moved_ms: now_ms };
+        let mut proposals = self.around.shared.proposals.lock();
+        let oldest = proposals.oldest();
+        if oldest != self.sent.oldest {
+            (self.sent.oldest, self.sent.since_ms) = (oldest, now_ms);
         }
-        let unsent = self.around.shared.proposals.lock().send_after(self.sent.number);
+        if leader != self.sent.to || self.sent.since_ms + PATIENCE_MS < now_ms {
+            self.sent = Sent { to: leader, number: 0, oldest, since_ms: now_ms };
+        }
+        let unsent = proposals.send_after(self.sent.number);
+        drop(proposals);
         let Some(last) = unsent.last() else { return };
         self.sent.number = last.number;
         if self.member.is_leader() {
