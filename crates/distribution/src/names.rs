@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::sleep;
 
 use crate::cluster::Cluster;
 use crate::error::Error;
@@ -19,6 +19,8 @@ use crate::network::BoxFuture;
 
 /// How often a node that has names makes sure that it may keep them.
 const CONFIRM_EVERY: Duration = Duration::from_millis(500);
+/// How often a node that holds names checks its lease, and so how soon it stops their servers after a suspend.
+const CHECK_LEASE_EVERY: Duration = Duration::from_millis(100);
 /// How long a server that has lost its name may take to end before it is killed.
 const END_WITHIN: Duration = Duration::from_secs(1);
 /// The longest name, in bytes.
@@ -58,6 +60,9 @@ pub trait GlobalNames: Send + Sync {
 
     /// For how long a claim holds after the last question that was confirmed.
     fn lease(&self) -> Duration;
+
+    /// The reading of the monotonic clock that the lease is measured with. It must include time in which the machine was suspended.
+    fn now(&self) -> Duration;
 }
 
 /// Names of a node that is alone.
@@ -117,13 +122,17 @@ impl GlobalNames for OwnNames {
     fn lease(&self) -> Duration {
         Duration::MAX
     }
+
+    fn now(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// The names that this node has.
 pub(crate) struct Held {
     names: BTreeMap<String, (u64, Option<Pid>)>,
-    /// When the last question was asked to which most nodes have answered.
-    confirmed: Instant,
+    /// When the last question was asked to which most nodes have answered, by [`GlobalNames::now`].
+    confirmed: Duration,
     /// Requests for names that are under way.
     taking: usize,
     /// One of them has ended without an answer.
@@ -132,7 +141,7 @@ pub(crate) struct Held {
 
 impl Held {
     pub(crate) fn new() -> Mutex<Self> {
-        let (names, confirmed) = (BTreeMap::new(), Instant::now());
+        let (names, confirmed) = (BTreeMap::new(), Duration::ZERO);
         Mutex::new(Self { names, confirmed, taking: 0, may_have_more: false })
     }
 }
@@ -212,7 +221,7 @@ impl Cluster {
     }
 
     async fn take(self, name: String) -> Result<Taken, Error> {
-        let asked = Instant::now();
+        let asked = self.0.names.now();
         self.0.held.lock().taking += 1;
         let answer = self.0.names.take(&name).await;
         let mut held = self.0.held.lock();
@@ -262,27 +271,40 @@ impl Cluster {
     #[doc(hidden)]
     pub async fn keep_names(self) {
         loop {
-            sleep(CONFIRM_EVERY).await;
-            let (is_idle, until) = {
+            tokio::select! {
+                biased;
+                () = self.lease_expired() => self.lose_names(|_, _| true),
+                () = self.renew_lease() => {}
+            }
+        }
+    }
+
+    /// Waits for the next renewal, and attempts it once.
+    async fn renew_lease(&self) {
+        sleep(CONFIRM_EVERY).await;
+        let is_idle = {
+            let held = self.0.held.lock();
+            held.names.is_empty() && !held.may_have_more
+        };
+        let asked = self.0.names.now();
+        if !is_idle && self.0.names.confirm().await {
+            self.0.held.lock().confirmed = asked;
+            self.settle_names().await;
+        }
+    }
+
+    /// Waits until this node holds names whose lease has expired. It polls the lease clock, because tokio's timers stop during a suspend.
+    async fn lease_expired(&self) {
+        loop {
+            let confirmed = {
                 let held = self.0.held.lock();
-                let is_idle = held.names.is_empty() && !held.may_have_more;
-                (is_idle, held.confirmed.checked_add(self.0.names.lease()))
+                (!held.names.is_empty()).then_some(held.confirmed)
             };
-            if is_idle {
-                continue;
-            }
-            let asked = Instant::now();
-            let confirming = self.0.names.confirm();
-            let is_confirmed = match until {
-                Some(until) => timeout_at(until, confirming).await.unwrap_or(false),
-                None => confirming.await,
-            };
-            if is_confirmed {
-                self.0.held.lock().confirmed = asked;
-                self.settle_names().await;
-            }
-            if until.is_some_and(|until| !is_confirmed && Instant::now() >= until) {
-                self.lose_names(|_, _| true);
+            let age = confirmed.map(|confirmed| self.0.names.now().saturating_sub(confirmed));
+            match age.map(|age| self.0.names.lease().saturating_sub(age)) {
+                Some(Duration::ZERO) => return,
+                Some(left) => sleep(left.min(CHECK_LEASE_EVERY)).await,
+                None => sleep(CONFIRM_EVERY).await,
             }
         }
     }

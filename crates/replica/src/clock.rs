@@ -3,17 +3,21 @@
 //! So records expire on all nodes within the same few milliseconds, whatever their system clocks say.
 
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use mnemon_disc::time::{MonotonicClock, SystemMonotonicClock};
+use mnemon_disc::time::MonotonicClock;
 use mnemon_store::{Clock, SystemClock};
+
+use crate::lease_clock::LeaseClock;
 
 /// A leader's time that is so much older than what was heard before has been on its way for long; beyond, it was set back.
 const DELAY_MAX_MS: i64 = 500;
 
-/// A copy's clock. Goes by the machine's monotonic clock, which nobody sets.
+/// A copy's clock. It advances with the [`LeaseClock`].
 pub struct GroupClock {
     monotonic_clock: Box<dyn MonotonicClock>,
+    /// An arbitrary instant that stands for the reading 0 of `monotonic_clock`.
+    origin: Option<Instant>,
     /// What is to be added to the ticker's milliseconds.
     offset_ms: AtomicI64,
     /// What this node takes for the time when it leads.
@@ -24,11 +28,12 @@ impl GroupClock {
     /// A clock that shows `own` until it hears from a leader, and follows it while this node leads.
     #[must_use]
     pub fn new(own: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
-        let clock = Self {
-            monotonic_clock: Box::new(SystemMonotonicClock::new()),
-            offset_ms: AtomicI64::new(0),
-            own: Box::new(own),
-        };
+        Self::with(Box::new(LeaseClock), Box::new(own))
+    }
+
+    fn with(monotonic_clock: Box<dyn MonotonicClock>, own: Box<dyn Fn() -> u64 + Send + Sync>) -> Self {
+        let clock =
+            Self { monotonic_clock, origin: SystemClock.monotonic(), offset_ms: AtomicI64::new(0), own };
         clock.lead();
         clock
     }
@@ -59,9 +64,9 @@ impl Clock for GroupClock {
         u64::try_from(self.passed_ms().saturating_add(self.offset_ms.load(Ordering::Relaxed))).unwrap_or(0)
     }
 
-    /// Deadlines, elections and leases go by it, whatever becomes of the leader's time.
+    /// Deadlines, elections and leases use it, independently of the leader's time. Readings compare only with those of the same clock.
     fn monotonic(&self) -> Option<Instant> {
-        SystemClock.monotonic()
+        Some(self.origin? + Duration::from_micros(self.monotonic_clock.now_us()))
     }
 }
 
@@ -99,6 +104,16 @@ mod tests {
     }
 
     #[test]
+    fn deadlines_count_time_that_only_the_lease_clock_has_seen() {
+        let lease_clock = Arc::new(ManualMonotonicClock::default());
+        let clock = GroupClock::with(Box::new(lease_clock.clone()), Box::new(|| 9_000));
+        let store = Store::new(StoreConfig::new(Box::new(clock)));
+        let began_ms = store.monotonic_ms();
+        lease_clock.advance_us(60_000_000);
+        assert_eq!(store.monotonic_ms() - began_ms, 60_000);
+    }
+
+    #[test]
     fn a_copy_begins_with_the_time_of_the_first_leader_it_hears() {
         const HOUR_MS: u64 = 3_600_000;
         let store = Store::new(StoreConfig::new(Box::new(GroupClock::new(|| 5 * HOUR_MS))));
@@ -112,11 +127,7 @@ mod tests {
     #[test]
     fn it_follows_the_leader_and_not_the_delays_on_the_way() {
         let monotonic_clock = Arc::new(ManualMonotonicClock::default());
-        let clock = GroupClock {
-            monotonic_clock: Box::new(monotonic_clock.clone()),
-            offset_ms: AtomicI64::new(0),
-            own: Box::new(|| 9_000),
-        };
+        let clock = GroupClock::with(Box::new(monotonic_clock.clone()), Box::new(|| 9_000));
         clock.follow(50_000);
         assert_eq!(clock.now_ms(), 50_000);
         monotonic_clock.advance_us(100_000);

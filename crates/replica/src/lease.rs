@@ -5,7 +5,9 @@
 //!   leader gives no vote for an election's time, whatever else it hears, nor in the first election's time after a start;
 //! - it ends when the voters change, and there is none in the rest of a term in which another member was asked to lead: the answer to that
 //!   may come late, and such an election heeds no promise;
-//! - what is agreed on is noted here before it is acknowledged.
+//! - what is agreed on is noted here before it is acknowledged;
+//! - it lasts 80 % of an election timeout by a clock that also runs during a suspend ([`LeaseClock`](crate::LeaseClock)). The remainder
+//!   allows for different clock rates and for the granularity of ticks.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 

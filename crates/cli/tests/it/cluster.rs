@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     /// The node that leads, as `ctl nodes` of another one says.
-    fn leader(&self, asked: usize) -> usize {
+    pub(crate) fn leader(&self, asked: usize) -> usize {
         let target = self.node(asked).http();
         let mut leader = None;
         wait_until(|| {

@@ -53,5 +53,7 @@ mod serve;
 mod settings;
 mod shell;
 mod spring;
+#[cfg(target_os = "linux")]
+mod suspend;
 mod tidy;
 mod words;

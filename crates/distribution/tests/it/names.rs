@@ -130,3 +130,14 @@ async fn a_name_that_others_have_freed_is_lost_at_once() {
     let ended = timeout(Duration::from_secs(1), end).await;
     assert_eq!(ended, Ok(ExitReason::NoConnection));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_was_suspended_for_longer_than_its_lease_stops_its_server() {
+    let (net, nodes) = Net::of(3);
+    let server = nodes[0].start_global("where", start(&nodes[0])).await.unwrap();
+    let mut end = std::pin::pin!(nodes[0].system().watch(server.pid()));
+    net.cut(&["n1"]);
+    assert!(timeout(Duration::from_secs(1), &mut end).await.is_err(), "the lease still holds");
+    *net.suspended.lock() += LEASE;
+    assert_eq!(timeout(Duration::from_millis(200), end).await, Ok(ExitReason::NoConnection));
+}

@@ -8,6 +8,7 @@ use mnemon_distribution::{BoxFuture, Cluster, DownReason, Error, GlobalNames, Ho
 use mnemon_otp::System;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// All nodes, by name, and who is cut off.
 pub(crate) struct Net {
@@ -15,6 +16,9 @@ pub(crate) struct Net {
     cut: watch::Sender<Vec<String>>,
     /// What those agree on that are not cut off.
     names: watch::Sender<Names>,
+    started: Instant,
+    /// Time that the lease clock has counted and tokio's clock has not.
+    pub(crate) suspended: Mutex<Duration>,
 }
 
 #[derive(Default)]
@@ -37,7 +41,13 @@ impl Net {
     /// Nodes `n1`, `n2`, and so on, each with a system of its own.
     pub(crate) fn of(count: usize) -> (Arc<Self>, Vec<Cluster>) {
         let cut = watch::Sender::new(Vec::new());
-        let net = Arc::new(Self { nodes: Mutex::default(), cut, names: watch::Sender::default() });
+        let net = Arc::new(Self {
+            nodes: Mutex::default(),
+            cut,
+            names: watch::Sender::default(),
+            started: Instant::now(),
+            suspended: Mutex::default(),
+        });
         let names: Vec<String> = (1..=count).map(|number| format!("n{number}")).collect();
         for name in &names {
             let port = Port { own: name.clone(), net: Arc::downgrade(&net) };
@@ -183,5 +193,9 @@ impl GlobalNames for Port {
 
     fn lease(&self) -> Duration {
         LEASE
+    }
+
+    fn now(&self) -> Duration {
+        self.net.upgrade().map_or(Duration::ZERO, |net| net.started.elapsed() + *net.suspended.lock())
     }
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use mnemon_distribution::{BoxFuture, Error, GlobalNames, Holder};
-use mnemon_replica::{Claim, GIVEN_UP_AFTER, NAMES_MAX, RaftReplica};
+use mnemon_replica::{Claim, GIVEN_UP_AFTER, LeaseClock, NAMES_MAX, RaftReplica};
 use mnemon_store::{Replica as _, StoreError};
 
 use super::copies::Copies;
@@ -95,5 +95,9 @@ impl GlobalNames for ClusterNames {
 
     fn lease(&self) -> Duration {
         GIVEN_UP_AFTER
+    }
+
+    fn now(&self) -> Duration {
+        LeaseClock.now()
     }
 }

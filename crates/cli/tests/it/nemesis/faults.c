@@ -1,6 +1,6 @@
-// Preloaded into a node by its test: a system clock that is wrong, and a disc that syncs slowly.
+// Preloaded into a node by its test: a system clock that is wrong, a disk that syncs slowly, and a suspend.
 //
-// Both read their numbers from the file that NEMESIS_FAULTS names: two integers of eight bytes, which the test may change at any time.
+// All read their numbers from the file that NEMESIS_FAULTS names: three integers of eight bytes, which the test may change at any time.
 
 #define _GNU_SOURCE
 #include <fcntl.h>
@@ -14,6 +14,7 @@
 struct faults {
   int64_t clock_ahead_s;
   int64_t sync_lasts_ms;
+  int64_t suspended_ms;
 };
 
 static const struct faults none;
@@ -34,6 +35,10 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
   int status = (int)syscall(SYS_clock_gettime, clock, now);
   if (status == 0 && clock == CLOCK_REALTIME)
     now->tv_sec += faults->clock_ahead_s;
+  if (status == 0 && clock == CLOCK_MONOTONIC) {
+    int64_t ns = (int64_t)now->tv_sec * 1000000000 + now->tv_nsec - faults->suspended_ms * 1000000;
+    *now = (struct timespec){ns / 1000000000, ns % 1000000000};
+  }
   return status;
 }
 

@@ -32,7 +32,7 @@ impl Machine {
     /// That of the node with this data directory, which has not started yet.
     pub(crate) fn new(data: &Path) -> Self {
         let numbers = File::create(numbers(data)).expect("the tests' directory can be written");
-        numbers.set_len(16).expect("the tests' directory can be written");
+        numbers.set_len(24).expect("the tests' directory can be written");
         Self(numbers)
     }
 
@@ -43,6 +43,11 @@ impl Machine {
     /// Lets each sync of a file last so much longer.
     pub(crate) fn set_slow_disc(&self, sync_lasts_ms: i64) {
         self.0.write_all_at(&sync_lasts_ms.to_ne_bytes(), 8).expect("the tests' directory can be written");
+    }
+
+    /// Removes this time from `CLOCK_MONOTONIC`, as a suspend does. The node must have been stopped for at least as long.
+    pub(crate) fn set_suspended(&self, suspended_ms: i64) {
+        self.0.write_all_at(&suspended_ms.to_ne_bytes(), 16).expect("the tests' directory can be written");
     }
 }
 
