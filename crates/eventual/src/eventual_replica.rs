@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -35,6 +36,8 @@ pub struct EventualReplica {
     pub(crate) news: Notify,
     /// Held while the news of all tables are taken, which are then complete.
     pub(crate) collecting: Mutex<()>,
+    /// Local writes are refused while this is above 0.
+    pub(crate) pauses: AtomicUsize,
 }
 
 impl EventualReplica {
@@ -51,6 +54,7 @@ impl EventualReplica {
             peers: Arc::new(Peers::new(start)),
             news: Notify::new(),
             collecting: Mutex::new(()),
+            pauses: AtomicUsize::new(0),
         }
     }
 
@@ -149,6 +153,7 @@ impl EventualReplica {
         };
         check(id, op)?;
         let mut shard = table.lock(table.shard_of(key));
+        self.check_takes_writes()?;
         let mut locked = Locked::new(&table, key, &mut shard);
         let before = self.begin(&mut locked, time_ms, op, None)?;
         let single = self.store.commit_prepared(&table.copy, given, time_ms, op)?;
@@ -166,6 +171,7 @@ impl EventualReplica {
     ) -> Result<OpResult, StoreError> {
         check(table.copy.id(), op)?;
         let mut shards: Vec<_> = (0..SHARDS).map(|number| table.lock(number)).collect();
+        self.check_takes_writes()?;
         let single = self.store.commit_prepared(&table.copy, given, time_ms, op)?;
         self.note_cleared(table, shards.iter_mut().map(|shard| &mut **shard), time_ms);
         Ok(single)
@@ -207,6 +213,9 @@ impl EventualReplica {
         }
         let lock = |(id, shard)| Some(((id, shard), tables.get(&id)?.lock(shard)));
         let mut shards: Shards<'_> = spots.into_iter().filter_map(lock).collect();
+        if !shards.is_empty() {
+            self.check_takes_writes()?;
+        }
         let mut befores = Vec::new();
         // How long rows are after the operations before.
         let mut lengths: BTreeMap<(TableId, &[u8]), usize> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! The end of a copy that was removed from its partition: it gives the remaining copies the writes that only it has.
+//! The end of a copy that was removed from its partition or cluster: it gives the remaining copies the writes that only it has.
 //!
 //! What must stay true: it sends its own unconfirmed writes and nothing else. The others no longer keep tombstones for it, so an older row
 //! could bring back a key that they have deleted.
@@ -41,6 +41,18 @@ impl HandOver {
         true
     }
 
+    /// A message that asks another copy whether it has loaded this copy's rows. After a restart it may need rows that only this copy has.
+    #[must_use]
+    pub fn has_rows_request() -> Vec<u8> {
+        append(&Message::HasRows, Vec::new())
+    }
+
+    /// Whether the answer to [`has_rows_request`](Self::has_rows_request) is yes.
+    #[must_use]
+    pub fn has_rows(answer: &[u8]) -> bool {
+        matches!(postcard::from_bytes(answer), Ok(Answer::HasRows(true)))
+    }
+
     /// Whether a message is one of a hand-over: the only kind that a removed copy may send.
     #[must_use]
     pub fn is_message(message: &[u8]) -> bool {
@@ -54,6 +66,7 @@ impl EventualReplica {
         for table in self.tables.load().values() {
             self.store.set_schema_version(&table.copy, table.copy.schema_version() + 1, true);
         }
+        self.wait_for_writers();
     }
 
     /// The same for a copy that was removed. Gives what each of the `remaining` ones has to be sent.

@@ -19,6 +19,7 @@ mod hybrid_clock;
 mod key_timestamps;
 mod merging;
 mod messages;
+mod pausing;
 mod peers;
 mod repair;
 #[cfg(test)]
@@ -29,4 +30,5 @@ mod writing;
 pub use eventual_replica::EventualReplica;
 pub use hand_over::HandOver;
 pub use messages::Told;
+pub use pausing::WritePause;
 pub use repair::Repair;

@@ -28,6 +28,8 @@ pub(crate) enum Message {
     Page(Asked),
     /// Writes of a copy that was removed, which follow; with its time.
     HandOver(HybridTimestamp),
+    /// Asks whether the receiver has loaded the sender's rows.
+    HasRows,
 }
 
 /// What stands before the news.
@@ -75,6 +77,7 @@ pub(crate) enum Answer {
     Unknown,
     /// What was handed over is here, and so were all of the sender's writes up to then.
     Taken(HybridTimestamp),
+    HasRows(bool),
 }
 
 /// What came of news that were sent.
@@ -204,6 +207,7 @@ impl EventualReplica {
             Ok((Message::Digests, _)) => Answer::Digests(self.digests()),
             Ok((Message::Page(asked), _)) => Answer::Page(self.page(&asked)),
             Ok((Message::HandOver(now), items)) => self.take_over(from, now, items),
+            Ok((Message::HasRows, _)) => Answer::HasRows(!self.incomplete().contains(&from)),
             Err(_) => Answer::Unknown,
         };
         append(&answer, Vec::new())

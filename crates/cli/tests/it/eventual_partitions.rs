@@ -12,7 +12,7 @@ use crate::process::{binary, finished, wait_until};
 
 const ROWS: usize = 120;
 
-fn three(name: &str, flags: &[&str]) -> Cluster {
+pub(crate) fn three(name: &str, flags: &[&str]) -> Cluster {
     let mut cluster = Cluster::found(name, flags);
     cluster.flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
     cluster.join();

@@ -17,6 +17,7 @@ mod erlang;
 #[cfg(unix)]
 mod eventual;
 #[cfg(unix)]
+mod eventual_leave;
 mod eventual_partitions;
 mod fetch;
 mod full;

@@ -3,6 +3,7 @@
 //! What must stay true: they date writes by the cluster's time, which the group of all nodes measures over its links. So they talk to no other
 //! node before that time is known, or has been waited for.
 
+mod leaving;
 mod moving;
 mod partitions;
 mod replication;
@@ -13,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use mnemon_cluster::NodeId;
-use mnemon_eventual::{EventualReplica, Repair};
+use mnemon_eventual::{EventualReplica, HandOver, Repair};
 use mnemon_replica::{GroupClock, Member, RaftReplica};
 use mnemon_store::{Group, Replica as _, Store};
 use mnemon_table::Catalog;
@@ -25,6 +26,7 @@ use super::groups::GroupController;
 use super::peers::Peers;
 use super::service::Reply;
 use crate::disc::random_uuid;
+pub(super) use leaving::{NotReady, hand_over_after_removal};
 use partitions::LocalPartition;
 pub(super) use partitions::PartitionRequest;
 use replication::{Remote, Replication, Route};
@@ -50,6 +52,8 @@ pub(super) struct EventualReplicas {
     /// The time and the other members are known.
     is_started: AtomicBool,
     is_stopping: AtomicBool,
+    /// A leave has reached the point of asking for this node's removal, which may be committed even if the leave has failed.
+    has_requested_removal: AtomicBool,
     everywhere: Arc<EventualReplica>,
     /// By group.
     partitions: Mutex<BTreeMap<u32, LocalPartition>>,
@@ -78,6 +82,7 @@ impl EventualReplicas {
             clock,
             is_started: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
+            has_requested_removal: AtomicBool::new(false),
             everywhere,
             partitions: Mutex::default(),
             refused: Mutex::default(),
@@ -125,11 +130,18 @@ impl GroupController {
         tokio::join!(follow_members, self.keep_eventual_partitions(&main));
     }
 
+    /// Whether a node can confirm writes: it is reachable and not stopping.
+    fn can_confirm(&self, node: NodeId) -> bool {
+        self.peers.can_reach(node) && !self.peers.stopping.has(node)
+    }
+
     /// For a node that stops, after its clients have gone: waits until the others have what was written here last. That includes nodes that
     /// have just started and not answered yet.
     pub(super) async fn flush_eventual(&self) {
         let Some(replicas) = self.peers.eventual.get() else { return };
         replicas.is_stopping.store(true, Ordering::SeqCst);
+        // An embedding program may still hold table handles.
+        replicas.everywhere.stop_writes();
         let partitions = replicas.partitions.lock().clone();
         // What other nodes forward is refused from here on, and they try again elsewhere.
         for LocalPartition { replica, .. } in partitions.values() {
@@ -137,7 +149,7 @@ impl GroupController {
             replica.refuse_writes();
         }
         let everywhere = &replicas.everywhere;
-        let is_awaited = |node: NodeId| self.peers.can_reach(node) && !self.peers.stopping.has(node);
+        let is_awaited = |node: NodeId| self.can_confirm(node);
         let lags_in = |(group, own): (&u32, &LocalPartition)| {
             let lagging = own.replica.lagging();
             self.own_and_others(*group).1.iter().any(|of| lagging.contains(&of.id) && is_awaited(of.node))
@@ -182,7 +194,9 @@ impl GroupController {
 /// Answers another node's message about the tables of all nodes.
 pub(super) async fn answer(peers: &Peers, from: NodeId, message: Vec<u8>) -> Reply {
     let replicas = peers.eventual.get().filter(|replicas| replicas.answers(&message));
-    match peers.members.number_of(from).zip(replicas) {
+    // A node that has left has no number. No member has the number 0.
+    let number = peers.members.number_of(from).or_else(|| HandOver::is_message(&message).then_some(0));
+    match number.zip(replicas) {
         Some((number, replicas)) => answer_by(replicas.everywhere.clone(), number, message).await,
         None => Reply::Later("it has just started".to_owned()),
     }

@@ -9,7 +9,7 @@ use mnemon_table::is_partition;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::eventual::EventualReplicas;
+use super::eventual::{EventualReplicas, NotReady, hand_over_after_removal};
 use super::group_links::MAIN;
 use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
@@ -28,35 +28,65 @@ pub(super) fn refused(error: &str, message: impl Into<String>) -> Failure {
     Failure { error: error.to_owned(), message: message.into() }
 }
 
+fn joining() -> Failure {
+    refused("JOINING", "this node is still joining its cluster; try again when it is ready")
+}
+
+fn partitions_moving(count: usize) -> Failure {
+    refused("MOVING", format!("other nodes are still getting {count} partitions; ask again"))
+}
+
+fn not_ready(cause: NotReady) -> Failure {
+    match cause {
+        NotReady::Partitions(count) => partitions_moving(count),
+        NotReady::Loading(nodes) => {
+            refused("MOVING", format!("eventual tables are still loading on {}; ask again", nodes.join(", ")))
+        }
+        NotReady::Unconfirmed(nodes) => {
+            let message = format!(
+                "this node is still a member: its writes to eventual tables are not confirmed by {}. Check that those nodes are up, then retry",
+                nodes.join(", ")
+            );
+            refused("NOQUORUM", message)
+        }
+    }
+}
+
+fn check_not_last(now: &Status, own: u64) -> Result<(), Failure> {
+    if now.members.iter().any(|member| member.number != own) {
+        return Ok(());
+    }
+    let hint = "this is the last node of its cluster, and has the only copies of the cluster's tables; stop it instead";
+    Err(refused("LASTNODE", hint))
+}
+
 impl ClusterStatus {
     pub(super) fn present(&self) -> Result<Arc<RaftReplica>, Failure> {
         let member = self.member.borrow().clone();
-        member.ok_or_else(|| {
-            refused("JOINING", "this node is still joining its cluster; try again when it is ready")
-        })
+        member.ok_or_else(joining)
     }
 
-    /// Has the others let this node go, and the node end.
+    /// Leaves the cluster: moves this node's tables, pauses and hands over its writes to eventual tables, and has it removed last. If this
+    /// fails or is cancelled, the node accepts writes again.
     pub(crate) async fn leave(&self) -> Result<(), Failure> {
         let member = self.present()?;
         let own = member.membership().member;
-        if self.members().len() > 1 {
-            self.check_quorum_without(&member)?;
-            self.give_away(&member).await?;
-        }
+        check_not_last(&member.status().borrow(), own)?;
+        self.check_quorum_without(&member)?;
+        self.give_away(&member).await?;
         let until = Instant::now() + LEAVE_WITHIN;
+        let replicas = self.peers.eventual.get().ok_or_else(joining)?;
+        let handed_over = self.controller.hand_over_eventual(replicas).await.map_err(not_ready)?;
         let mut last = "no other node can be reached".to_owned();
         while Instant::now() < until {
             let now = member.status().borrow().clone();
-            if now.members.iter().all(|member| member.number == own) {
-                let hint = "this is the last node of its cluster, and has the only copies of the cluster's tables; stop it instead";
-                return Err(refused("LASTNODE", hint));
-            }
+            check_not_last(&now, own)?;
             if let Some(main) = self.copies.get(MAIN) {
                 hand_over(&main).await;
             }
             match ask_any(&self.peers, &now, own, &Request::Remove { group: MAIN, number: own }).await {
                 Some(Reply::Gone) => {
+                    handed_over.finish();
                     announce(&self.tell, State::Left);
                     return Ok(());
                 }
@@ -129,7 +159,7 @@ impl ClusterStatus {
                 .flat_map(|(_, of)| of.names())
                 .filter(|name| self.catalog.placed_here(name).is_some())
                 .count()
-                + self.peers.eventual.get().map_or(0, EventualReplicas::handing_over)
+                + self.peers.eventual.get().map_or(0, EventualReplicas::in_transit)
         };
         self.peers.leaving.add(self.peers.own());
         for node in self.peers.members.all().into_values().filter(|node| self.peers.can_reach(*node)) {
@@ -138,8 +168,7 @@ impl ClusterStatus {
         let until = Instant::now() + GIVE_AWAY_WITHIN;
         while left() > 0 {
             if Instant::now() >= until {
-                let message = format!("other nodes are still getting {} partitions; ask again", left());
-                return Err(refused("MOVING", message));
+                return Err(partitions_moving(left()));
             }
             sleep(ASK_EVERY).await;
         }
@@ -198,6 +227,7 @@ pub(super) async fn notice_removal(
         if let Some(Reply::Gone) =
             ask_any(&peers, &now, number, &Request::IsMember { group: MAIN, number }).await
         {
+            hand_over_after_removal(&peers, &now.members).await;
             let cause = "the other nodes have removed this one from the cluster. Its tables are theirs now; to let it join as a new one, move \
                          the directory `cluster` out of its data directory and start it with --join";
             announce(&tell, State::Removed(cause.to_owned()));

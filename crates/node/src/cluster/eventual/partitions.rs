@@ -87,6 +87,11 @@ impl EventualReplicas {
     pub(in crate::cluster) fn handing_over(&self) -> usize {
         self.partitions.lock().values().filter(|own| own.phase == Phase::HandingOver).count()
     }
+
+    /// The number of replicas on this node that are loading or handing over.
+    pub(in crate::cluster) fn in_transit(&self) -> usize {
+        self.partitions.lock().values().filter(|own| own.phase != Phase::Serving).count()
+    }
 }
 
 impl GroupController {
@@ -164,6 +169,8 @@ impl GroupController {
             replicas.partitions.lock().insert(group, own);
         };
         let (began, mut phase) = (Instant::now(), Phase::Loading);
+        // A leave either sees this replica, or has paused writes before the check below.
+        publish(&[], phase);
         while let (Some(wanted), others) = self.own_and_others(group)
             && wanted == id
         {
@@ -171,6 +178,7 @@ impl GroupController {
             let is_away =
                 |other: &Remote| !self.peers.can_reach(other.node) && began.elapsed() >= CONNECT_WITHIN;
             if phase == Phase::Loading
+                && replicas.everywhere.takes_writes()
                 && others.iter().all(|other| replica.has_loaded_from(other.id) || is_away(other))
             {
                 self.catalog.serve_eventual_partition(&partition, &served);
@@ -201,7 +209,8 @@ impl GroupController {
         loop {
             for other in self.own_and_others(group).1.iter().filter(|other| self.peers.can_reach(other.node))
             {
-                if !done.contains(&other.id) && send_all(route, replica, writes.clone(), other).await {
+                let ask = |message| route.ask(other, message);
+                if !done.contains(&other.id) && send_all(replica, writes.clone(), ask).await {
                     done.insert(other.id);
                 }
             }
@@ -217,8 +226,12 @@ impl GroupController {
     }
 }
 
-/// Whether the other replica has taken all of a hand-over.
-async fn send_all(route: &Route, replica: &Arc<EventualReplica>, mut writes: HandOver, to: &Remote) -> bool {
+/// Whether the other replica has taken all of a hand-over. `ask` sends it a message and returns the answer.
+pub(super) async fn send_all<F: Future<Output = Option<Vec<u8>>>>(
+    replica: &Arc<EventualReplica>,
+    mut writes: HandOver,
+    ask: impl Fn(Vec<u8>) -> F,
+) -> bool {
     loop {
         let replica = replica.clone();
         let Ok((message, rest)) = spawn_blocking(move || (writes.next_message(&replica), writes)).await
@@ -227,7 +240,7 @@ async fn send_all(route: &Route, replica: &Arc<EventualReplica>, mut writes: Han
         };
         let Some(message) = message else { return true };
         writes = rest;
-        if !route.ask(to, message).await.is_some_and(|answer| writes.take_answer(&answer)) {
+        if !ask(message).await.is_some_and(|answer| writes.take_answer(&answer)) {
             return false;
         }
     }

@@ -1,0 +1,60 @@
+//! Refusing local writes while a node leaves or stops. Reads and replication continue.
+//!
+//! Invariant: writers check for a pause while they hold their shard locks. So once a pause has begun, every acknowledged write is queued
+//! for the other copies.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use mnemon_store::StoreError;
+
+use crate::eventual_replica::EventualReplica;
+use crate::table::SHARDS;
+
+/// A replica refuses local writes until this is dropped. Pauses may overlap.
+#[must_use]
+pub struct WritePause(Arc<EventualReplica>);
+
+impl Drop for WritePause {
+    fn drop(&mut self) {
+        self.0.pauses.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+impl EventualReplica {
+    /// Refuses local writes permanently, also to tables that are created later. Waits for the writes in progress.
+    pub fn stop_writes(&self) {
+        self.pauses.fetch_add(1, Ordering::SeqCst);
+        self.wait_for_writers();
+    }
+
+    /// Waits until the writes in progress are queued for the other copies.
+    pub(crate) fn wait_for_writers(&self) {
+        for table in self.tables.load().values() {
+            (0..SHARDS).for_each(|shard| drop(table.lock(shard)));
+        }
+    }
+
+    /// Like [`stop_writes`](Self::stop_writes), until the result is dropped.
+    pub fn pause_writes(self: &Arc<Self>) -> WritePause {
+        self.stop_writes();
+        WritePause(self.clone())
+    }
+
+    /// Whether local writes are accepted.
+    #[must_use]
+    pub fn takes_writes(&self) -> bool {
+        self.pauses.load(Ordering::SeqCst) == 0
+    }
+
+    /// The error is `NoQuorum`, which every front end reports as "not applied, can be retried".
+    pub(crate) fn check_takes_writes(&self) -> Result<(), StoreError> {
+        if self.takes_writes() {
+            return Ok(());
+        }
+        Err(StoreError::NoQuorum(format!(
+            "node {} is leaving or stopping and does not accept writes to eventual tables; retry on another node",
+            self.name
+        )))
+    }
+}

@@ -1,0 +1,45 @@
+//! The steps of a copy whose node leaves: it pauses writes, and checks that the remaining copies have its rows.
+
+use mnemon_store::{Commit, StoreError, TableOp};
+
+use super::*;
+use crate::HandOver;
+
+#[test]
+fn a_paused_copy_refuses_every_kind_of_write_until_the_last_pause_ends() {
+    let seed = Seed::of("a_paused_copy_refuses_every_kind_of_write");
+    let cluster = Cluster::new(2, seed.random(0));
+    let [leaving, other] = &cluster.nodes[..] else { unreachable!("there are two") };
+    let put = |key| put_until(key, "1", Expiry::Never);
+    let commit = |op| {
+        let ops = vec![TableOp { table: TableId::of_group(EVENTUAL_GROUP, STRINGS), op }];
+        leaving.engine.commit(&Commit { ops, time_ms: START_MS, ..Commit::default() }).ready().unwrap()
+    };
+    leaving.run(STRINGS, &put("before")).unwrap();
+    let (first, second) = (leaving.engine.pause_writes(), leaving.engine.pause_writes());
+    drop(first);
+    for op in [put("refused"), delete("before"), Op::Clear] {
+        assert!(leaving.run(STRINGS, &op).is_err());
+        assert!(matches!(commit(op), Err(StoreError::NoQuorum(_))));
+    }
+    other.run(STRINGS, &put("replicated")).unwrap();
+    cluster.settle();
+    assert_eq!([leaving.rows().len(), other.rows().len()], [2, 2]);
+    drop(second);
+    leaving.run(STRINGS, &put("after")).unwrap();
+}
+
+#[test]
+fn a_restarted_copy_reports_missing_rows_although_it_has_confirmed_all_writes() {
+    let seed = Seed::of("a_restarted_copy_reports_missing_rows");
+    let mut cluster = Cluster::new(2, seed.random(0));
+    let has_rows = |cluster: &Cluster| {
+        HandOver::has_rows(&cluster.nodes[1].engine.answer(number(0), &HandOver::has_rows_request()))
+    };
+    cluster.nodes[1].run(STRINGS, &put_until("k", "1", Expiry::Never)).unwrap();
+    cluster.settle();
+    cluster.restart(1);
+    assert!(cluster.nodes[0].engine.lagging().is_empty() && !has_rows(&cluster));
+    cluster.settle();
+    assert!(has_rows(&cluster));
+}
