@@ -17,6 +17,7 @@ mod erlang;
 #[cfg(unix)]
 mod eventual;
 #[cfg(unix)]
+mod eventual_leave;
 mod eventual_partitions;
 mod fetch;
 mod full;
@@ -59,5 +60,7 @@ mod serve;
 mod settings;
 mod shell;
 mod spring;
+#[cfg(target_os = "linux")]
+mod suspend;
 mod tidy;
 mod words;
