@@ -94,7 +94,7 @@ impl Catalog {
     /// # Errors
     /// `BadSchema` when name, kind or bounds differ, `BadRecord` when `change` gives a record that does not fit or
     /// has another key, `change`'s own, `Aborted` when it panics, `Cancelled`: nothing was changed. `NoTable`, `Unsupported` for
-    /// `db0`…`db15`.
+    /// `db0`…`db15`. `Transforming` if another change of the schema takes effect first.
     pub async fn transform_table<F>(
         self: &Arc<Self>,
         name: &str,
@@ -104,24 +104,46 @@ impl Catalog {
     where
         F: Fn(RecordRef<'_>) -> Result<Record, TableError> + Send + 'static,
     {
-        let table = self.user_table(name)?;
+        let source = Schema::clone(&self.user_table(name)?.schema());
+        self.transform_from(source, schema, change).await
+    }
+
+    /// As [`Catalog::transform_table`], for a `schema` and `change` that were derived from `source`, the table's schema at that time.
+    /// Of several transformations from the same source, on any nodes, at most one takes effect.
+    ///
+    /// # Errors
+    /// As `transform_table`. After `Transforming` nothing was changed: derive both from the current schema and retry.
+    pub async fn transform_from<F>(
+        self: &Arc<Self>,
+        source: Schema,
+        schema: Schema,
+        change: F,
+    ) -> Result<u64, TableError>
+    where
+        F: Fn(RecordRef<'_>) -> Result<Record, TableError> + Send + 'static,
+    {
+        let table = self.user_table(source.name())?;
+        table.check_schema_is(&source)?;
         if table.schema().storage() == Storage::Disc && !table.is_shared() {
             // Asked before anything is done.
             self.storage_controller(&table)?;
         }
-        check_frame(&table, &schema)?;
+        check_frame(&source, &schema)?;
         let catalog = self.clone();
         let transformation = tokio::spawn(async move {
             let listed = catalog.list_change(&table.name(), "transform".to_owned());
             let changing = catalog.changing.lock().await;
-            // It may have moved while this waited for its turn.
-            check_frame(&table, &schema)?;
+            listed.check_cancelled()?;
+            // Another change may have taken effect while this one waited for the lock.
+            table.check_exists()?;
+            table.check_schema_is(&source)?;
             if table.schema().storage() == Storage::DiscOnly || table.is_shared() {
                 let shape = schema.clone();
                 let name = table.name();
                 let mapping: RowMapping = Box::new(move |row| mapping(&name, &shape, row, &change));
                 if table.is_shared() {
-                    return listed.end(catalog.transform_shared(changing, schema, mapping, &listed).await);
+                    return listed
+                        .end(catalog.transform_shared(changing, &source, schema, mapping, &listed).await);
                 }
                 return listed.end(catalog.move_table(changing, schema, Some(mapping), &listed).await);
             }
@@ -141,7 +163,6 @@ impl Catalog {
     where
         F: Fn(RecordRef<'_>) -> Result<Record, TableError> + Send + 'static,
     {
-        table.check_exists()?;
         let old = Schema::clone(&table.schema());
         // Ends the commits under way; from here on only this transformation writes.
         let sealed = table.next_schema_version();
@@ -266,8 +287,8 @@ impl Catalog {
 
 /// # Errors
 /// `BadSchema`.
-fn check_frame(table: &TableVersion, schema: &Schema) -> Result<(), TableError> {
-    if schema.name() == table.schema().name() && schema.copy_spec() == table.schema().copy_spec() {
+fn check_frame(source: &Schema, schema: &Schema) -> Result<(), TableError> {
+    if schema.name() == source.name() && schema.copy_spec() == source.copy_spec() {
         return Ok(());
     }
     let cause = "a transformation keeps the table's name, kind, bounds and storage".to_owned();
@@ -303,6 +324,12 @@ fn bodies(row: &Row) -> Vec<&[u8]> {
 }
 
 impl TableVersion {
+    /// # Errors
+    /// `Transforming` if the table's schema has changed since `source` was read.
+    pub(crate) fn check_schema_is(&self, source: &Schema) -> Result<(), TableError> {
+        if **self.schema() == *source { Ok(()) } else { Err(TableError::Transforming(self.name())) }
+    }
+
     /// All rows, to be asked of a sealed table.
     fn rows_now(&self) -> Result<Vec<Row>, TableError> {
         let mut rows: Vec<Row> = Vec::new();

@@ -1,6 +1,7 @@
 //! `transform_table` with Rust types: every record becomes a value of another type.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use mnemon_table::schema::{Attribute, AttributeType, FieldOrder, Schema, read_as, write_as};
 use mnemon_table::{Catalog, TableError as Error};
@@ -14,6 +15,9 @@ use crate::shape::{Shape, field_places, shape_of};
 use crate::table::Table;
 use crate::trial::Trial;
 
+/// Pause before a transformation is retried after another schema change.
+const RETRY_EVERY: Duration = Duration::from_millis(20);
+
 impl Node {
     /// Rewrites every record of a table by `change` and gives the table the shape of `New`. Attributes are named after
     /// its fields; those that keep their name keep type and index. `change` must give each record the key it had. For
@@ -22,6 +26,9 @@ impl Node {
     /// The call may stay in the program until the type changes again: a table whose records are of `New` already, and no longer of
     /// `Old`, is opened as it is. Where both types read the same records nothing tells whether it was done, and it is done at each call:
     /// give such a field another name. Fields that are only new and have defaults need no call at all: see [`Node::open_or_create`].
+    ///
+    /// Overlapping calls, on one node or several, behave as if made one after another: the first converts the records, and the others
+    /// wait for it and open the table.
     ///
     /// Meanwhile readers go on, and writers are refused with [`Error::Transforming`] (transactions wait). A reader may meet
     /// both shapes, so handles of the old type answer [`Error::Term`] from some moment on; the new handle is the answer
@@ -59,25 +66,50 @@ impl Node {
         New: Serialize + DeserializeOwned,
         F: Fn(Old) -> New + Send + 'static,
     {
+        // Shared between attempts; the lock only makes it `Sync`.
+        let change = Arc::new(Mutex::new(change));
+        loop {
+            let change = change.clone();
+            let change = move |old: Old| (change.lock().unwrap_or_else(PoisonError::into_inner))(old);
+            match self.transform_unless_done(name, change).await {
+                // Another change came first, possibly the same transformation.
+                Err(Error::Transforming(_)) => tokio::time::sleep(RETRY_EVERY).await,
+                result => return result,
+            }
+        }
+    }
+
+    /// One attempt of [`Node::transform_table`]. Fails with `Transforming` if the schema changes before the attempt takes effect.
+    async fn transform_unless_done<Old, New, F>(&self, name: &str, change: F) -> Result<Table<New>, Error>
+    where
+        Old: DeserializeOwned,
+        New: Serialize + DeserializeOwned,
+        F: Fn(Old) -> New + Send + 'static,
+    {
         let table = self.catalog().table(name)?;
+        let shape = table.shape();
         let old = Schema::clone(&table.schema());
         let is_done = order_of::<New>(&old).is_ok()
             && (order_of::<Old>(&old).is_err()
                 || Trial::of::<Old>(&table).fails() && Trial::of::<New>(&table).fits());
+        if shape % 2 == 1 || table.shape() != shape {
+            // The sampled records may belong to a transformation that is still running.
+            return Err(Error::Transforming(name.to_owned()));
+        }
         if is_done {
-            // By an earlier start of the program.
             return Table::of(table);
         }
-        rewrite(self.catalog(), name, reshaped::<New>(&old)?, change).await?;
+        let schema = reshaped::<New>(&old)?;
+        rewrite(self.catalog(), old, schema, change).await?;
         Table::of(self.catalog().table(name)?)
     }
 }
 
 /// Rewrites a table's records, values of `Old`, under a schema for those of `New`. Fields that `Old` has and the records lack take
-/// their defaults.
+/// their defaults. Fails with `Transforming` if `old` is no longer the table's schema.
 pub(crate) async fn rewrite<Old, New, F>(
     catalog: &Arc<Catalog>,
-    name: &str,
+    old: Schema,
     schema: Schema,
     change: F,
 ) -> Result<(), Error>
@@ -86,7 +118,7 @@ where
     New: Serialize + DeserializeOwned,
     F: Fn(Old) -> New + Send + 'static,
 {
-    let old = Schema::clone(&catalog.table(name)?.schema());
+    let name = old.name();
     let read_in = match order_of::<Old>(&old) {
         Ok(order) => order,
         Err(Misfit::NewFields(_)) => {
@@ -100,7 +132,7 @@ where
         let new = change(read_as(record, read_in.as_deref())?);
         Ok(write_as(&new, write_in.as_deref())?)
     };
-    catalog.transform_table(name, schema, change).await.map(drop)
+    catalog.transform_from(old, schema, change).await.map(drop)
 }
 
 /// The schema with the attributes of a type.

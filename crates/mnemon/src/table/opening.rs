@@ -46,7 +46,8 @@ where
     match order_of::<T>(&schema) {
         Err(Misfit::NewFields(fields)) => {
             let rewritten =
-                rewrite::<T, T, _>(catalog, name, extended(&schema, &fields)?, |record| record).await;
+                rewrite::<T, T, _>(catalog, schema.clone(), extended(&schema, &fields)?, |record| record)
+                    .await;
             rewritten.map_err(|error| without_default(name, &fields, error))?;
         }
         Err(misfit) => return Err(misfit.into_error(name)),

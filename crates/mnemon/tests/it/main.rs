@@ -18,6 +18,7 @@ mod records;
 mod remote;
 mod subscriptions;
 mod transactions;
+mod transforms;
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! `T.TRANSFORM`: gives all records of a table another shape.
 
 use mnemon_table::schema::{Schema, SchemaBuilder, parse_attributes};
-use mnemon_table::{Column, Reshape, Table, TableError};
+use mnemon_table::{Column, Reshape, TableError};
 use mnemon_term::{Term, json};
 
 use crate::answer::Answer;
@@ -34,11 +34,12 @@ pub(super) fn transform(context: &Context<'_>, args: Args<'_>) -> Result<SchemaF
         return Err(error_reply::of_table(&TableError::Unsupported { table: table.name(), cause }));
     }
     let wanted = options(args)?;
-    let schema = schema(&table, &wanted).map_err(|error| error_reply::of_table(&error))?;
-    let reshape = reshape(&table, &schema, &wanted)?;
-    let (catalog, name) = (context.catalog.clone(), table.name());
+    let source = Schema::clone(&table.schema());
+    let schema = schema(&source, &wanted).map_err(|error| error_reply::of_table(&error))?;
+    let reshape = reshape(&source, &schema, &wanted)?;
+    let catalog = context.catalog.clone();
     Ok(Box::pin(async move {
-        match catalog.transform_table(&name, schema, move |record| reshape.apply(record)).await {
+        match catalog.transform_from(source, schema, move |record| reshape.apply(record)).await {
             Ok(count) => Reply::Int(i64::try_from(count).unwrap_or(i64::MAX)).into(),
             Err(error) => error_reply::of_table(&error),
         }
@@ -77,8 +78,7 @@ fn names(list: &[u8]) -> Vec<String> {
 }
 
 /// The table's schema with the new attributes and indexes.
-fn schema(table: &Table, wanted: &Wanted<'_>) -> Result<Schema, TableError> {
-    let old = table.schema();
+fn schema(old: &Schema, wanted: &Wanted<'_>) -> Result<Schema, TableError> {
     let attributes = match wanted.attributes {
         Some(attributes) => parse_attributes(&String::from_utf8_lossy(attributes))?,
         None => old.attributes().to_vec(),
@@ -95,9 +95,8 @@ fn schema(table: &Table, wanted: &Wanted<'_>) -> Result<Schema, TableError> {
 }
 
 /// Where each new attribute comes from.
-fn reshape(table: &Table, new: &Schema, wanted: &Wanted<'_>) -> Result<Reshape, Answer> {
-    let old = table.schema();
-    let mut reshape = Reshape::by_name(&old, new);
+fn reshape(old: &Schema, new: &Schema, wanted: &Wanted<'_>) -> Result<Reshape, Answer> {
+    let mut reshape = Reshape::by_name(old, new);
     let unknown = |name: &str, what: &str| {
         error_reply::quoting("BADSCHEMA ", name.as_bytes(), &format!(" is no attribute of the {what} schema"))
     };

@@ -87,7 +87,7 @@ impl Catalog {
         let is_shared =
             there.as_ref().map_or(*schema.placement() != Placement::Local, |there| there.is_shared());
         if is_shared && self.has_groups() {
-            return self.begin_shared(changing, there, schema).await;
+            return self.begin_shared(changing, there, None, schema).await;
         }
         let schema = schema.alter().placement(Placement::Local).build()?;
         self.begin_aside(changing, schema, false).await

@@ -120,12 +120,18 @@ impl Listed<'_> {
         &self.change.job
     }
 
+    /// # Errors
+    /// `Cancelled`.
+    pub(crate) fn check_cancelled(&self) -> Result<(), TableError> {
+        self.job().check().map_err(|cancelled| self.explain(cancelled.into()))
+    }
+
     /// To be asked when its turn has come.
     ///
     /// # Errors
     /// `Cancelled`.
     pub(crate) fn begin(&self) -> Result<(), TableError> {
-        self.job().check().map_err(|cancelled| self.explain(cancelled.into()))?;
+        self.check_cancelled()?;
         let (table, what) = (&self.change.table, &self.change.what);
         tracing::info!(table, what, "a change of a table begins");
         Ok(())

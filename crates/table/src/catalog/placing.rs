@@ -180,13 +180,14 @@ impl Catalog {
     pub(crate) async fn transform_shared(
         &self,
         changing: MutexGuard<'_, ()>,
+        source: &Schema,
         schema: Schema,
         mapping: RowMapping,
         listed: &Listed<'_>,
     ) -> Result<u64, TableError> {
         listed.begin()?;
         let old = self.user_table(schema.name())?;
-        let mut bulk_load = self.begin_shared(changing, Some(old.clone()), schema).await?;
+        let mut bulk_load = self.begin_shared(changing, Some(old.clone()), Some(source), schema).await?;
         let count = copy_rows(&old, &mut bulk_load, Some(mapping), listed.job()).await?;
         bulk_load.complete(listed.job()).await?;
         drop(bulk_load);
@@ -195,10 +196,12 @@ impl Catalog {
     }
 
     /// Begins to fill a table of all nodes, in the place of that one if there is one; nobody writes to that from here on.
+    /// Fails with `Transforming` if `source` is given and is no longer the schema of the old table.
     pub(super) async fn begin_shared<'c>(
         &'c self,
         changing: MutexGuard<'c, ()>,
         old: Option<Arc<Table>>,
+        source: Option<&Schema>,
         schema: Schema,
     ) -> Result<BulkLoad<'c>, TableError> {
         let name = schema.name().to_owned();
@@ -210,7 +213,7 @@ impl Catalog {
             kept => kept,
         };
         let schema = schema.alter().storage(storage).placement(placement).version(version).build()?;
-        match self.reserve(changing, schema, old, false).await {
+        match self.reserve(changing, schema, old.clone(), false).await {
             Err(TableError::TableExists(_)) => {
                 // Another node is at it.
                 self.wait_for_reserved(&aside(&name)).await;
@@ -218,6 +221,8 @@ impl Catalog {
             }
             reserved => {
                 let mut bulk_load = reserved?;
+                // This node has now applied every earlier transformation, and the reservation excludes later ones.
+                old.zip(source).map_or(Ok(()), |(old, source)| old.check_schema_is(source))?;
                 bulk_load.lock_replaced().await?;
                 Ok(bulk_load)
             }
