@@ -53,7 +53,7 @@ pub(crate) fn attribute(record: &Record, place: u16) -> Term {
 /// The meaning of a condition, said once more from its documentation, on trees instead of record bytes.
 fn holds(condition: &Condition, record: RecordRef<'_>) -> bool {
     match condition {
-        Condition::On(place, test) => {
+        Condition::On(place, test) | Condition::Named(place, test, _) => {
             let value = record.get(usize::from(*place)).and_then(|value| value.to_term().ok());
             value.is_some_and(|value| passes(test, &value))
         }

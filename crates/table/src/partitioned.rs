@@ -195,6 +195,7 @@ impl TableVersion {
             Request::Match(pattern) => order = self.narrow(of, &pattern.to_condition(), &mut names),
             Request::Select(query) => {
                 (limit, reverse) = (query.max_records(), query.is_reverse());
+                let query = query.bound_to(&self.schema())?;
                 order = self.narrow(of, query.condition(), &mut names);
             }
             _ => {}

@@ -21,6 +21,8 @@ pub use plan::Plan;
 pub(crate) use plan::Route;
 pub(crate) use span::Spans;
 
+use std::borrow::Cow;
+
 use mnemon_store::Kind;
 use mnemon_term::RecordRef;
 use serde::{Deserialize, Serialize};
@@ -29,6 +31,9 @@ use crate::TableError;
 use crate::schema::Schema;
 
 /// A question to one table.
+///
+/// Attributes that were given by name are looked up by name each time a table runs the query. A stored query therefore tests the same
+/// attributes after a transformation, or fails with `BadQuery` if one of them is gone.
 ///
 /// ```
 /// use mnemon_table::query::Query;
@@ -115,6 +120,19 @@ impl Query {
     #[must_use]
     pub fn matches(&self, record: RecordRef<'_>) -> bool {
         self.condition.matches(record)
+    }
+
+    /// The query with its named attributes at their places in `schema`. Allocates only if one has moved.
+    ///
+    /// # Errors
+    /// `BadQuery` if the schema lacks one of them.
+    pub(crate) fn bound_to(&self, schema: &Schema) -> Result<Cow<'_, Self>, TableError> {
+        if self.condition.is_bound_to(schema) {
+            return Ok(Cow::Borrowed(self));
+        }
+        let mut query = self.clone();
+        query.condition.bind(schema)?;
+        Ok(Cow::Owned(query))
     }
 
     /// Where the records are to be looked for in a table of this kind with these complete indexes.

@@ -1,11 +1,12 @@
 //! Reads by Mnesia's and ETS's names, written once over a [`View`].
 
+use std::cell::Cell;
 use std::collections::HashSet;
 use std::ops::Bound;
 
 use mnemon_store::{Kind, Row, Source, StoreError};
 use mnemon_term::key::NumberKey;
-use mnemon_term::{RecordRef, Term, TermRef};
+use mnemon_term::{Term, TermRef};
 use serde::{Deserialize, Serialize};
 use smallvec::{SmallVec, smallvec};
 
@@ -127,8 +128,8 @@ pub(crate) fn index_read(
 ) -> Result<Vec<Object>, TableError> {
     let spans = spans_in(Source::Index(attribute), Spans::equal_to(value), false);
     let numbers = table.kind().keying();
-    collect(view, table, &spans, None, |record| {
-        let found = record.get(usize::from(attribute));
+    collect(view, table, &spans, None, |object| {
+        let found = object.record().get(usize::from(attribute));
         found.is_some_and(|found| equal(found, value.view(), numbers))
     })
 }
@@ -148,9 +149,37 @@ pub(crate) fn select(
     table: &TableVersion,
     query: &Query,
 ) -> Result<Vec<Object>, TableError> {
-    let route = Route::choose(query.condition(), table.kind(), &table.copy().indexed());
-    let order = (query.max_records(), query.is_reverse());
-    find(view, table, route, order, |record| query.matches(record))
+    loop {
+        let shape = table.shape();
+        let found = select_in_shape(view, table, query, shape % 2 == 1);
+        // Otherwise a transformation began or ended meanwhile, and attributes may have moved.
+        if table.shape() == shape {
+            return found;
+        }
+    }
+}
+
+/// Tests each record by the attributes of the schema that it was written under.
+fn select_in_shape(
+    view: &mut impl View,
+    table: &TableVersion,
+    query: &Query,
+    is_transforming: bool,
+) -> Result<Vec<Object>, TableError> {
+    let query = query.bound_to(&table.schema())?;
+    // During a transformation an index may be on a place of either schema.
+    let indexed = if is_transforming { Default::default() } else { table.copy().indexed() };
+    let route = Route::choose(query.condition(), table.kind(), &indexed);
+    let (since, lacks_attribute) = (table.shape_since(), Cell::new(false));
+    let found = find(view, table, route, (query.max_records(), query.is_reverse()), |object| {
+        if !is_transforming && (since == 0 || object.version() > since) {
+            return query.matches(object.record());
+        }
+        let bound = query.bound_to(&table.schema_of(object.version()));
+        lacks_attribute.set(lacks_attribute.get() || bound.is_err());
+        bound.is_ok_and(|query| query.matches(object.record()))
+    });
+    if lacks_attribute.get() { Err(TableError::Transforming(table.name())) } else { found }
 }
 
 pub(crate) fn match_object(
@@ -159,7 +188,7 @@ pub(crate) fn match_object(
     pattern: &Pattern,
 ) -> Result<Vec<Object>, TableError> {
     let route = Route::choose(&pattern.to_condition(), table.kind(), &table.copy().indexed());
-    find(view, table, route, (None, false), |record| pattern.matches(record))
+    find(view, table, route, (None, false), |object| pattern.matches(object.record()))
 }
 
 /// The wanted records among those that a route leads to.
@@ -168,7 +197,7 @@ fn find(
     table: &TableVersion,
     route: Route,
     (limit, reverse): (Option<usize>, bool),
-    wanted: impl Fn(RecordRef<'_>) -> bool,
+    wanted: impl Fn(&Object) -> bool,
 ) -> Result<Vec<Object>, TableError> {
     // Rows without an order are not walked backwards.
     let all = Span { reverse: reverse && table.kind() == Kind::OrderedSet, ..Span::all() };
@@ -196,7 +225,7 @@ fn find_keys(
     table: &TableVersion,
     keys: Vec<Vec<u8>>,
     limit: Option<usize>,
-    wanted: impl Fn(RecordRef<'_>) -> bool,
+    wanted: impl Fn(&Object) -> bool,
 ) -> Result<Vec<Object>, TableError> {
     let limit = limit.unwrap_or(usize::MAX);
     let mut found = Vec::new();
@@ -205,7 +234,7 @@ fn find_keys(
             break;
         }
         if let Some(row) = view.row(table, &key)? {
-            found.extend(objects(&row).into_iter().filter(|object| wanted(object.record())));
+            found.extend(objects(&row).into_iter().filter(&wanted));
         }
     }
     found.truncate(limit);
@@ -234,7 +263,7 @@ fn collect(
     table: &TableVersion,
     spans: &[Span],
     limit: Option<usize>,
-    mut wanted: impl FnMut(RecordRef<'_>) -> bool,
+    mut wanted: impl FnMut(&Object) -> bool,
 ) -> Result<Vec<Object>, TableError> {
     let limit = limit.unwrap_or(usize::MAX);
     let mut found: Vec<Object> = Vec::new();
@@ -250,7 +279,7 @@ fn collect(
         view.walk(table, span, &mut |row: &Row| {
             if met.as_mut().is_none_or(|met| met.insert(row.key().into())) {
                 let known = found.len();
-                found.extend(objects(row).into_iter().filter(|object| wanted(object.record())));
+                found.extend(objects(row).into_iter().filter(&mut wanted));
                 if is_sought && found.len() > known {
                     table.copy().note_use(row);
                 }

@@ -242,7 +242,8 @@ impl TableVersion {
     /// Where the records that fulfil a query are looked for at present.
     #[must_use]
     pub fn plan(&self, query: &Query) -> Plan {
-        query.plan(self.kind(), &self.copy().indexed())
+        let bound = query.bound_to(&self.schema());
+        bound.map_or(Plan::Scan, |query| query.plan(self.kind(), &self.copy().indexed()))
     }
 
     /// The first place of a row in a span.

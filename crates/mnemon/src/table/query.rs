@@ -94,8 +94,11 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ///
     /// An atom, which is what the unit variant of an enum is written as, equals the string of its name.
     ///
+    /// Attributes are looked up by name, so a query may be stored and used after a transformation.
+    ///
     /// # Errors
-    /// Those of every such read.
+    /// [`Error::BadQuery`] if the table lacks an attribute of the query; [`Error::Transforming`] if a running transformation removes
+    /// one. Those of every such read.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -145,7 +148,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
             let known = schema.attribute_names().join(", ");
             Error::BadQuery(format!("unknown attribute {attribute:?}; the attributes are {known}"))
         })?;
-        Ok(Condition::On(place, test))
+        Ok(Condition::Named(place, test, attribute.to_owned()))
     }
 
     /// Folds all records. O(n).

@@ -16,6 +16,7 @@ mod ram;
 mod readme;
 mod records;
 mod remote;
+mod stored_queries;
 mod subscriptions;
 mod transactions;
 mod transforms;
