@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use mnemon_table::{Catalog, Table, TableError, check_whole};
+use mnemon_table::{Catalog, Table, TableError, TableVersion, check_whole};
 use mnemon_term::Term;
 
 use crate::answer::{Answer, ErrorReply};
@@ -177,8 +177,10 @@ impl Tables {
         match verb {
             "write" | "insert_new" | "delete" | "delete_object" | "update_counter" => {
                 let table = self.writable(name, verb)?;
+                // Taken before the write is prepared, so that it forwards the write if the table moves in between.
+                let version: &TableVersion = &table;
                 if let Some(write) = self.write(&table, verb, args)? {
-                    return Ok(Answer::from(write.run(&table).await?).into());
+                    return Ok(Answer::from(write.run(version).await?).into());
                 }
             }
             "clear_table" if args.is_empty() => {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mnemon_table::{Prepared, Table, TableError, Transaction};
+use mnemon_table::{Prepared, Table, TableError, TableVersion, Transaction};
 use mnemon_term::{Record, Term};
 
 use crate::answer::{Answer, ErrorReply};
@@ -102,7 +102,7 @@ impl Write {
     }
 
     /// Writes it as a commit of its own.
-    pub(crate) async fn run(&self, table: &Arc<Table>) -> Result<Written, TableError> {
+    pub(crate) async fn run(&self, table: &TableVersion) -> Result<Written, TableError> {
         match self {
             Self::Put(record) => table.write(record.as_ref()).await?,
             Self::PutFor(record, ttl_ms) => table.write_with_ttl(record.as_ref(), *ttl_ms).await?,

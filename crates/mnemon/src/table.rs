@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_store::{Cause, Op, OpError, Outcome};
-use mnemon_table::{Prepared, TableError as Error};
+use mnemon_table::{Prepared, TableError as Error, TableVersion};
 use mnemon_term::{Record, RecordRef, Term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -213,7 +213,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "put")]
     #[doc(alias = "upsert")]
     pub async fn write(&self, record: &T) -> Result<(), Error> {
-        self.table.write(self.record(record)?.as_ref()).await
+        self.version().write(self.record(record)?.as_ref()).await
     }
 
     /// As [`write`](Self::write), for a record that lives so long, whatever the table's time to live. Counted in
@@ -222,8 +222,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// As of `write`.
     pub async fn write_with_ttl(&self, record: &T, ttl: Duration) -> Result<(), Error> {
-        let record = self.record(record)?;
-        self.table.write_with_ttl(record.as_ref(), to_ms(ttl)).await
+        self.version().write_with_ttl(self.record(record)?.as_ref(), to_ms(ttl)).await
     }
 
     /// Writes a record unless its key is there; whether it was written.
@@ -234,7 +233,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "set_nx")]
     #[doc(alias = "try_insert")]
     pub async fn insert_new(&self, record: &T) -> Result<bool, Error> {
-        self.table.insert_new(self.record(record)?.as_ref()).await
+        self.version().insert_new(self.record(record)?.as_ref()).await
     }
 
     /// Deletes all records under a key; whether there were any.
@@ -245,11 +244,15 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "del")]
     pub async fn delete<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error> {
         let bytes = codec::key_bytes(&self.table, key)?;
-        let any = match self.perform(&delete_op(&bytes)).await {
-            Err(_) if self.table.is_remote() || self.table.is_moving() => {
-                self.table.delete(&codec::term(key)?).await?
+        let version = self.version();
+        // The answer is awaited after the borrow of the operation has ended.
+        let verdict = version.submit(&delete_op(&bytes));
+        let any = match verdict.await {
+            Ok(outcome) => removed(&self.accepted(outcome)?),
+            Err(refused) if version.is_remote() || version.is_refused_by_move(&refused).await => {
+                version.delete(&codec::term(key)?).await?
             }
-            outcome => removed(&outcome?),
+            Err(error) => return Err(error),
         };
         self.deleted(key, any)
     }
@@ -259,7 +262,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// As of [`write`](Self::write).
     pub async fn delete_object(&self, record: &T) -> Result<bool, Error> {
-        self.table.delete_object(self.record(record)?.as_ref()).await
+        self.version().delete_object(self.record(record)?.as_ref()).await
     }
 
     /// Adds to an integer attribute and gives the sum: atomic, without a transaction. A missing record is made first
@@ -277,9 +280,10 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         attribute: &str,
         by: i64,
     ) -> Result<i64, Error> {
+        let version = self.version();
         let (place, key) = (place_of(&self.table, attribute)?, codec::term(key)?);
         self.check_key(&key)?;
-        self.table.update_counter(&key, place, by).await
+        version.update_counter(&key, place, by).await
     }
 
     /// Deletes all records; how many there were. Their memory is freed without holding up writers.
@@ -296,11 +300,10 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.codec.record(&self.table, record)
     }
 
-    /// One operation as a commit of its own.
-    async fn perform(&self, op: &Op<'_>) -> Result<Outcome, Error> {
-        // The answer is awaited after the borrow of `op` has ended.
-        let verdict = self.table.submit(op);
-        self.accepted(verdict.await?)
+    /// The current location of the rows. A write takes it before encoding: if the table moves in between, the old location
+    /// forwards the write, whereas the new one would reject it as outdated.
+    fn version(&self) -> &TableVersion {
+        &self.table
     }
 
     fn accepted(&self, answer: Result<Outcome, OpError>) -> Result<Outcome, Error> {

@@ -1,7 +1,7 @@
 //! Tables whose records are going to other nodes or into partitions, and operations that meet them on their way.
 //!
 //! What must stay true: an operation that was refused because the table is moving has done nothing, so it is tried again where the records
-//! are by then. One whose outcome is not known is never tried again.
+//! are by then. One whose outcome is not known is never tried again. A move ends only after the table's handles lead to the new location.
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
@@ -107,6 +107,21 @@ impl TableVersion {
         self.moves.has(&self.name()) || self.has_gone_on()
     }
 
+    /// Whether an operation was refused, without effect, because the table is moving or has moved. It may then be retried.
+    pub async fn is_refused_by_move(&self, refused: &TableError) -> bool {
+        if !passes(refused) {
+            return false;
+        }
+        if self.is_moving() {
+            return true;
+        }
+        // The table's group may have locked it for a move that this node has not yet applied from the main group.
+        let may_lag = matches!(refused, TableError::Transforming(_))
+            && self.id().is_shared()
+            && !self.schema().is_eventual();
+        may_lag && self.moves.agreed().await.is_ok() && self.is_moving()
+    }
+
     /// Whether the records are elsewhere by now.
     fn has_gone_on(&self) -> bool {
         self.handle().is_some_and(|table| !std::ptr::eq(table.newest_handle().first_version(), self))
@@ -141,9 +156,7 @@ impl TableVersion {
         read: fn(Reply) -> Result<T, TableError>,
     ) -> Result<T, TableError> {
         match answer {
-            Err(refused) if passes(&refused) && self.is_moving() => {
-                self.ask_again(refused, request()?).await.and_then(read)
-            }
+            Err(refused) if passes(&refused) => self.ask_again(refused, request()?).await.and_then(read),
             answer => answer,
         }
     }
@@ -154,6 +167,9 @@ impl TableVersion {
     }
 
     async fn ask_until_moved(&self, refused: TableError, request: Request) -> Result<Reply, TableError> {
+        if !self.is_refused_by_move(&refused).await {
+            return Err(refused);
+        }
         let (until, mut last) = (Instant::now() + MOVED_WITHIN, refused);
         while Instant::now() < until {
             let newest = self.handle().map(|table| table.newest_handle());

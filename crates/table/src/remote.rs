@@ -268,7 +268,12 @@ impl TableVersion {
         if self.has_moved_by_now().await? {
             return self.follow(Err(TableError::Transforming(self.name())), || Ok(again), Ok).await;
         }
+        let schema = Arc::clone(&self.schema());
         let answer = self.ask_by_schema(request).await;
+        if self.schema().attributes() != schema.attributes() {
+            // The request was prepared for other attributes, so it must not be retried.
+            return answer;
+        }
         self.follow(answer, || Ok(again), Ok).await
     }
 

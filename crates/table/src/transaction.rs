@@ -77,23 +77,27 @@ impl Transaction {
         key: impl FnOnce(&TableVersion) -> Result<Vec<u8>, TableError> + Send + 't,
     ) -> Pin<Box<dyn Future<Output = Result<(), TableError>> + Send + 't>> {
         Box::pin(async move {
-            self.join(table).await?;
+            self.join_group(table).await?;
             if table.is_remote() { self.fetch_row(table, key(table)?).await } else { Ok(()) }
         })
     }
 
-    /// Sees to it that the transaction is of the table's group, if it has used no other yet.
+    /// Prepares a search: joins the table's group, if the transaction has used no other yet. Refuses partitioned tables.
     #[inline]
     async fn join(&self, table: &Table) -> Result<(), TableError> {
-        if self.0.store.load(Ordering::Relaxed) == address(table.store()) {
+        if self.has_rows_of(table) {
             return Ok(());
         }
-        Box::pin(self.join_group(table)).await
+        Box::pin(self.join_group(table)).await?;
+        if table.partitions().is_some() { table.check_exists() } else { Ok(()) }
     }
 
     /// Begins anew in another group, with what that has agreed on up to now.
     #[cold]
     async fn join_group(&self, table: &Table) -> Result<(), TableError> {
+        if self.0.store.load(Ordering::Relaxed) == address(table.store()) {
+            return Ok(());
+        }
         if table.store().catalog_mark() != self.0.catalog {
             return Err(TableError::CrossGroup(table.name()));
         }
@@ -120,7 +124,7 @@ impl Transaction {
         table: &'t Table,
     ) -> Result<(MutexGuard<'_, Attempt>, TableVersionRef<'t>), TableError> {
         if self.0.store.load(Ordering::Relaxed) != address(table.store()) {
-            return Err(TableError::CrossGroup(table.name()));
+            return Err(self.refuse_other_group(table));
         }
         let mut attempt = self.0.attempt.lock();
         match attempt.phase {
@@ -132,14 +136,21 @@ impl Transaction {
             return match table.partitions() {
                 Some(_) if table.is_dropped() => Err(TableError::NoTable(table.name())),
                 Some(_) => Ok((attempt, TableVersionRef::Here(table))),
-                None => Err(TableError::CrossPartition(table.name())),
+                None => Err(attempt.lose_if_moved(table, TableError::CrossPartition(table.name()))),
             };
         }
         let current = match &attempt.snapshot {
             Some(snapshot) => table.as_of(snapshot)?,
             None => TableVersionRef::Here(table),
         };
-        current.check_exists()?;
+        if let Err(refused) = current.check_exists() {
+            // The table was partitioned after the operation had found its rows here.
+            return Err(if current.partitions().is_some() {
+                attempt.lose(current.id(), None)
+            } else {
+                refused
+            });
+        }
         attempt.note_schema(&current)?;
         Ok((attempt, current))
     }

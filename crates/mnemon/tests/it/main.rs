@@ -10,6 +10,7 @@ mod layout;
 mod line;
 mod nodes;
 mod partitioned;
+mod partitioning;
 mod processes;
 mod queries;
 mod ram;

@@ -185,19 +185,19 @@ impl Catalog {
         let Ok(copy) = main.copy(new) else { return false };
         let Some((schema, place)) = self.take_place(old, new, &copy.definition()) else { return false };
         let name = schema.name().to_owned();
+        match place {
+            None => self.take_in(main, copy, schema),
+            Some(group) if self.take_in_unnamed(&name, group) => {}
+            Some(_) => {
+                // The others have it from now on.
+                let known = self.tables.load().get(&name).cloned();
+                if let Some(known) = known.filter(|_| database_number(&name).is_none()) {
+                    self.let_go(&known);
+                }
+            }
+        }
+        // Only after the handles are redirected: a waiting writer must see either the move or the new location.
         self.end_aside(&name);
-        let Some(group) = place else {
-            self.take_in(main, copy, schema);
-            return true;
-        };
-        if self.take_in_unnamed(&name, group) {
-            return true;
-        }
-        // The others have it from now on.
-        let known = self.tables.load().get(&name).cloned();
-        if let Some(known) = known.filter(|_| database_number(&name).is_none()) {
-            self.let_go(&known);
-        }
         true
     }
 }

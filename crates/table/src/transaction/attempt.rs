@@ -45,7 +45,7 @@ pub(super) struct ReadSchema {
     pub(super) table: TableId,
     pub(super) version: u64,
     /// What stays when the table's rows move.
-    lasting: TableId,
+    pub(super) lasting: TableId,
     /// The version is that of a write lock: nobody but who has sealed the table may write by it.
     is_write_locked: bool,
 }

@@ -12,7 +12,7 @@ use std::sync::Weak;
 use mnemon_store::{Commit, Row};
 use serde_bytes::ByteBuf;
 
-use crate::catalog::Placer;
+use crate::catalog::{Placer, table_of_partition};
 use crate::error::TableError;
 use crate::partitioned::{Answering, asking};
 use crate::remote::{Reply, Request};
@@ -58,7 +58,7 @@ impl Transaction {
                 Phase::Ended => return Err(TableError::NoTransaction),
             }
             if !attempt.is_on(&name) {
-                return Err(TableError::CrossPartition(table.name()));
+                return Err(attempt.lose_if_moved(table, TableError::CrossPartition(table.name())));
             }
             let placer = remote.placer.clone();
             let read = attempt.partition.get_or_insert_with(|| {
@@ -91,7 +91,38 @@ impl Transaction {
     }
 }
 
+impl Transaction {
+    /// The error for a table outside the transaction's group: `Conflict` if the table moved there during this run.
+    #[cold]
+    pub(super) fn refuse_other_group(&self, table: &Table) -> TableError {
+        let refused = TableError::CrossGroup(table.name());
+        let mut attempt = self.0.attempt.lock();
+        if attempt.phase == Phase::Ended || table.store().catalog_mark() != self.0.catalog {
+            return refused;
+        }
+        // An unused run has just joined the table's group, so the table has moved since.
+        if attempt.is_unused() {
+            attempt.lose(table.id(), None)
+        } else {
+            attempt.lose_if_moved(table, refused)
+        }
+    }
+}
+
 impl Attempt {
+    /// Loses the run, so that it is repeated, if it used the table at a previous location. Otherwise returns `refused`.
+    #[cold]
+    pub(super) fn lose_if_moved(&mut self, table: &Table, refused: TableError) -> TableError {
+        let lasting_ids = [table.first_version().lasting_id(), table.lasting_id()];
+        let has_moved = self
+            .schemas
+            .iter()
+            .any(|noted| lasting_ids.contains(&noted.lasting) && noted.table != table.id());
+        let divided = self.partition.as_ref().and_then(|read| table_of_partition(&read.name));
+        let was_united = table.partitions().is_none() && divided == Some(table.name().as_str());
+        if has_moved || was_united { self.lose(table.id(), None) } else { refused }
+    }
+
     /// Whether the run may use this partition.
     fn is_on(&self, partition: &str) -> bool {
         self.partition.as_ref().map_or_else(|| self.is_unused(), |read| read.name == partition)

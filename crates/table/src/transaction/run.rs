@@ -134,7 +134,8 @@ impl Catalog {
             Submitted::Elsewhere(committed) => {
                 return match committed?.await {
                     Ok(_) => Ok(true),
-                    Err(TableError::Conflict) => Ok(false),
+                    // After `NoTable` the next run finds out whether the table was dropped or is no longer partitioned.
+                    Err(TableError::Conflict | TableError::NoTable(_)) => Ok(false),
                     Err(TableError::Transforming(_)) => {
                         tokio::time::sleep(TRANSFORMATION_PAUSE).await;
                         Ok(false)
