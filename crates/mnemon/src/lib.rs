@@ -153,7 +153,11 @@
 //! tables of several nodes for the network, [`transaction`](Node::transaction) after conflicts, [`fetch`](Table::fetch) for its
 //! loader, and [`Subscription::recv`]. A read of very many records, or of a `disc_only` record that is not in the cache, occupies
 //! its thread until it is done; use `tokio::task::spawn_blocking` with the dirty forms where that matters.
+//!
+//! Like tokio's channels, each table operation and each transaction consumes a unit of the task's [cooperative budget](tokio::task::coop)
+//! and yields first if none is left, so a loop over them does not starve other tasks. Operations inside a transaction and the dirty forms do not.
 
+mod budget;
 pub mod cluster;
 mod codec;
 mod layout;

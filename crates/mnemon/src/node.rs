@@ -20,6 +20,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Mutex;
 
+use crate::budget;
 use crate::layout::{fits, with_fields};
 use crate::table::{Table, TableBuilder, create};
 use crate::transaction::Transaction;
@@ -381,6 +382,7 @@ impl Node {
         A: Future<Output = Result<T, E>>,
         E: From<Error>,
     {
+        budget::consume().await;
         self.0.catalog.transaction_with(options, |run| body(Transaction::new(run))).await
     }
 

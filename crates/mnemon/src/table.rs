@@ -30,6 +30,7 @@ use mnemon_term::{Record, RecordRef, Term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::budget;
 use crate::codec::{self, Codec};
 use crate::shape::{Shape, shape_of};
 
@@ -125,6 +126,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "get")]
     #[doc(alias = "find")]
     pub async fn read<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<T>, Error> {
+        budget::consume().await;
         loop {
             let asked = self.table.id();
             self.table.caught_up().await?;
@@ -147,6 +149,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "exists")]
     #[doc(alias = "member")]
     pub async fn contains_key<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error> {
+        budget::consume().await;
         loop {
             let asked = self.table.id();
             self.table.caught_up().await?;
@@ -167,6 +170,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "get_all")]
     #[doc(alias = "get_many")]
     pub async fn lookup<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
+        budget::consume().await;
         loop {
             let asked = self.table.id();
             self.table.caught_up().await?;
@@ -213,6 +217,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "put")]
     #[doc(alias = "upsert")]
     pub async fn write(&self, record: &T) -> Result<(), Error> {
+        budget::consume().await;
         self.version().write(self.record(record)?.as_ref()).await
     }
 
@@ -222,6 +227,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// As of `write`.
     pub async fn write_with_ttl(&self, record: &T, ttl: Duration) -> Result<(), Error> {
+        budget::consume().await;
         self.version().write_with_ttl(self.record(record)?.as_ref(), to_ms(ttl)).await
     }
 
@@ -233,6 +239,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "set_nx")]
     #[doc(alias = "try_insert")]
     pub async fn insert_new(&self, record: &T) -> Result<bool, Error> {
+        budget::consume().await;
         self.version().insert_new(self.record(record)?.as_ref()).await
     }
 
@@ -243,6 +250,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "remove")]
     #[doc(alias = "del")]
     pub async fn delete<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error> {
+        budget::consume().await;
         let bytes = codec::key_bytes(&self.table, key)?;
         let version = self.version();
         // The answer is awaited after the borrow of the operation has ended.
@@ -262,6 +270,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// As of [`write`](Self::write).
     pub async fn delete_object(&self, record: &T) -> Result<bool, Error> {
+        budget::consume().await;
         self.version().delete_object(self.record(record)?.as_ref()).await
     }
 
@@ -280,6 +289,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         attribute: &str,
         by: i64,
     ) -> Result<i64, Error> {
+        budget::consume().await;
         let version = self.version();
         let (place, key) = (place_of(&self.table, attribute)?, codec::term(key)?);
         self.check_key(&key)?;
@@ -293,6 +303,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "truncate")]
     #[doc(alias = "delete_all")]
     pub async fn clear(&self) -> Result<u64, Error> {
+        budget::consume().await;
         self.table.clear().await
     }
 

@@ -6,6 +6,7 @@ use mnemon_table::schema::Schema;
 use mnemon_table::{TableError as Error, TableInfo};
 
 use super::Table;
+use crate::budget;
 
 impl<T> Table<T> {
     /// The table's name.
@@ -36,6 +37,7 @@ impl<T> Table<T> {
     /// # Errors
     /// [`Error::NoTable`], [`Error::NoQuorum`].
     pub async fn count(&self) -> Result<u64, Error> {
+        budget::consume().await;
         self.untyped().count_rows().await
     }
 

@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Table;
+use crate::budget;
 use crate::codec::{self, Readable};
 use crate::range::IntoKeyRange;
 
@@ -48,6 +49,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Ok(()) }
     /// ```
     pub async fn range(&self, keys: impl IntoKeyRange) -> Result<Vec<T>, Error> {
+        budget::consume().await;
         self.values(&self.table.range(&keys.into_key_range().bounds()?).await?)
     }
 
@@ -64,6 +66,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         attribute: &str,
         value: &V,
     ) -> Result<Vec<T>, Error> {
+        budget::consume().await;
         let value = codec::term(value)?;
         self.values(&self.table.index_read(attribute, &value).await?)
     }
@@ -87,6 +90,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Ok(()) }
     /// ```
     pub async fn match_object(&self, pattern: &Pattern) -> Result<Vec<T>, Error> {
+        budget::consume().await;
         self.values(&self.table.match_object(pattern).await?)
     }
 
@@ -127,6 +131,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "find")]
     #[doc(alias = "where")]
     pub async fn select(&self, query: &Query) -> Result<Vec<T>, Error> {
+        budget::consume().await;
         self.values(&self.table.select(query).await?)
     }
 
@@ -170,6 +175,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "scan")]
     #[doc(alias = "all")]
     pub async fn fold<A>(&self, start: A, mut step: impl FnMut(A, T) -> A) -> Result<A, Error> {
+        budget::consume().await;
         let mut readable = Readable::default();
         let fold = self.table.fold_objects(start, |sum, object| {
             match readable.take(self.value(object.version(), object.record())) {
@@ -187,6 +193,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Those of every such read.
     pub async fn snapshot(&self) -> Result<Snapshot<T>, Error> {
+        budget::consume().await;
         let snapshot = self.table.snapshot()?;
         let (mut records, mut readable) = (Vec::new(), Readable::default());
         for page in self.table.pages(&snapshot) {

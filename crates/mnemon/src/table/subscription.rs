@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Table;
-use crate::codec;
+use crate::{budget, codec};
 
 /// One change of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,6 +101,7 @@ impl<T: DeserializeOwned> Subscription<T> {
     /// # Errors
     /// [`Error::Term`] for a record that is not a `T`; the next call goes on after it.
     pub async fn recv(&mut self) -> Result<Option<Event<T>>, Error> {
+        budget::consume().await;
         while self.ready.is_empty() {
             match self.changes.recv().await {
                 Some(change) => self.ready.extend(events(&self.table, change)),

@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Table;
+use crate::budget;
 
 /// Most records that are listed.
 const LISTED_MAX: usize = 1_000;
@@ -18,6 +19,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// As of [`snapshot`](Self::snapshot).
     pub async fn unreadable(&self) -> Result<Vec<(Term, Error)>, Error> {
+        budget::consume().await;
         let found = self.table.fold_objects(Vec::new(), |mut found, object| {
             if found.len() < LISTED_MAX
                 && let Err(error) = self.value(object.version(), object.record())

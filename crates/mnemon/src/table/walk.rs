@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Table;
-use crate::codec;
+use crate::{budget, codec};
 
 /// Keys beside keys. Each call is one look at the present, so a walk is not of one moment; inside a transaction
 /// ([`Transaction::next`](crate::Transaction::next)) it is.
@@ -16,6 +16,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// [`Error::Term`] when the key is not a `K`.
     pub async fn first<K: DeserializeOwned>(&self) -> Result<Option<K>, Error> {
+        budget::consume().await;
         key(self.table.first().await?)
     }
 
@@ -24,6 +25,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// As of [`first`](Self::first).
     pub async fn last<K: DeserializeOwned>(&self) -> Result<Option<K>, Error> {
+        budget::consume().await;
         key(self.table.last().await?)
     }
 
@@ -36,6 +38,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     where
         K: Serialize + ToOwned<Owned: DeserializeOwned> + ?Sized,
     {
+        budget::consume().await;
         key(self.table.next(&codec::term(after)?).await?)
     }
 
@@ -47,6 +50,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     where
         K: Serialize + ToOwned<Owned: DeserializeOwned> + ?Sized,
     {
+        budget::consume().await;
         key(self.table.prev(&codec::term(before)?).await?)
     }
 }
