@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Table;
+use crate::budget;
 use crate::codec::{self, Readable};
 use crate::range::IntoKeyRange;
 
@@ -48,6 +49,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Ok(()) }
     /// ```
     pub async fn range(&self, keys: impl IntoKeyRange) -> Result<Vec<T>, Error> {
+        budget::consume().await;
         self.values(&self.table.range(&keys.into_key_range().bounds()?).await?)
     }
 
@@ -64,6 +66,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         attribute: &str,
         value: &V,
     ) -> Result<Vec<T>, Error> {
+        budget::consume().await;
         let value = codec::term(value)?;
         self.values(&self.table.index_read(attribute, &value).await?)
     }
@@ -87,6 +90,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Ok(()) }
     /// ```
     pub async fn match_object(&self, pattern: &Pattern) -> Result<Vec<T>, Error> {
+        budget::consume().await;
         self.values(&self.table.match_object(pattern).await?)
     }
 
@@ -94,8 +98,11 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ///
     /// An atom, which is what the unit variant of an enum is written as, equals the string of its name.
     ///
+    /// Attributes are looked up by name, so a query may be stored and used after a transformation.
+    ///
     /// # Errors
-    /// Those of every such read.
+    /// [`Error::BadQuery`] if the table lacks an attribute of the query; [`Error::Transforming`] if a running transformation removes
+    /// one. Those of every such read.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -124,6 +131,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "find")]
     #[doc(alias = "where")]
     pub async fn select(&self, query: &Query) -> Result<Vec<T>, Error> {
+        budget::consume().await;
         self.values(&self.table.select(query).await?)
     }
 
@@ -145,7 +153,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
             let known = schema.attribute_names().join(", ");
             Error::BadQuery(format!("unknown attribute {attribute:?}; the attributes are {known}"))
         })?;
-        Ok(Condition::On(place, test))
+        Ok(Condition::Named(place, test, attribute.to_owned()))
     }
 
     /// Folds all records. O(n).
@@ -167,6 +175,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     #[doc(alias = "scan")]
     #[doc(alias = "all")]
     pub async fn fold<A>(&self, start: A, mut step: impl FnMut(A, T) -> A) -> Result<A, Error> {
+        budget::consume().await;
         let mut readable = Readable::default();
         let fold = self.table.fold_objects(start, |sum, object| {
             match readable.take(self.value(object.version(), object.record())) {
@@ -184,6 +193,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// # Errors
     /// Those of every such read.
     pub async fn snapshot(&self) -> Result<Snapshot<T>, Error> {
+        budget::consume().await;
         let snapshot = self.table.snapshot()?;
         let (mut records, mut readable) = (Vec::new(), Readable::default());
         for page in self.table.pages(&snapshot) {

@@ -183,13 +183,14 @@ impl Catalog {
     pub(crate) async fn transform_shared(
         &self,
         changing: MutexGuard<'_, ()>,
+        source: &Schema,
         schema: Schema,
         mapping: RowMapping,
         listed: &Listed<'_>,
     ) -> Result<u64, TableError> {
         listed.begin()?;
         let old = self.user_table(schema.name())?.newest_handle();
-        let mut bulk_load = self.begin_shared(changing, Some(old.clone()), schema).await?;
+        let mut bulk_load = self.begin_shared(changing, Some(old.clone()), Some(source), schema).await?;
         let count = copy_rows(&old, &mut bulk_load, Some(mapping), listed.job()).await?;
         bulk_load.complete(listed.job()).await?;
         drop(bulk_load);
@@ -199,10 +200,12 @@ impl Catalog {
     }
 
     /// Begins to fill a table of all nodes, in the place of that one if there is one; nobody writes to that from here on.
+    /// Fails with `Transforming` if `source` is given and is no longer the schema of the old table.
     pub(super) async fn begin_shared<'c>(
         &'c self,
         changing: MutexGuard<'c, ()>,
         old: Option<Arc<Table>>,
+        source: Option<&Schema>,
         schema: Schema,
     ) -> Result<BulkLoad<'c>, TableError> {
         let name = schema.name().to_owned();
@@ -226,6 +229,8 @@ impl Catalog {
             reserved => {
                 let mut bulk_load = reserved?;
                 if let Some(old) = &old {
+                    // This node has now applied every earlier transformation, and the reservation excludes later ones.
+                    source.map_or(Ok(()), |source| old.check_schema_is(source))?;
                     bulk_load.fence_replaced(old).await?;
                 }
                 Ok(bulk_load)
