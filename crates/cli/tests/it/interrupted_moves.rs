@@ -218,15 +218,18 @@ fn a_database_that_returns_to_its_old_group_has_its_latest_values() {
 }
 
 #[test]
-fn a_drop_that_removed_the_name_succeeds_although_the_rows_have_no_quorum() {
+fn a_drop_or_flush_that_took_effect_does_not_return_noquorum() {
     let mut cluster = cluster("drop_without_quorum", 5);
     // The main group keeps its quorum when the last two nodes stop.
     create(&cluster, "orders", &["COPIES", "n1,n4,n5"]);
     fill(&cluster, "orders", 10, 1);
+    ask::<()>(&mut cluster.client(0), &["T.PLACE", "db1", "COPIES", "n1,n4,n5"]).unwrap();
     [3, 4].into_iter().for_each(|at| cluster.kill(at));
     let mut client = cluster.client(0);
     wait_until(|| ask::<()>(&mut client, &["T.CREATE", "probe", "COPIES", "all"]).is_ok());
     wait_until(|| write(&mut client, "orders", 0).is_err_and(|refused| refused.code() == Some("NOQUORUM")));
+    // This clears the local databases, but not the replicated one.
+    assert!(refusal(&mut client, &["FLUSHALL"]).contains("OUTCOMEUNKNOWN"));
     ask::<()>(&mut client, &["T.DROP", "orders"]).unwrap();
     assert!(refusal(&mut client, &["T.READ", "orders", "0"]).contains("NOTABLE"));
     cluster.restart_all(&[3, 4]);

@@ -67,13 +67,26 @@ impl Catalog {
         let submitted: Vec<_> = parts.into_iter().map(submit).collect();
         let order: Vec<Option<u32>> = commit.ops.iter().map(|op| op.table.group()).collect();
         CommitResult::Later(Box::pin(async move {
-            let (mut last, mut outcomes) = (None, BTreeMap::new());
+            let (mut last, mut outcomes, mut failed) = (None, BTreeMap::new(), None);
             for (group, answer) in submitted {
-                let mut applied = answer.await?;
-                outcomes.insert(group, std::mem::take(&mut applied.outcomes).into_iter());
-                last = Some(applied);
+                match answer.await {
+                    Ok(mut applied) => {
+                        outcomes.insert(group, std::mem::take(&mut applied.outcomes).into_iter());
+                        last = Some(applied);
+                    }
+                    Err(unknown @ StoreError::OutcomeUnknown(_)) => return Err(unknown),
+                    Err(refused) => failed = failed.or(Some(refused)),
+                }
             }
-            let mut applied = last.ok_or(StoreError::Closed)?;
+            let mut applied = match (last, failed) {
+                (Some(applied), None) => applied,
+                (Some(_), Some(refused)) => {
+                    return Err(StoreError::OutcomeUnknown(format!(
+                        "only some tables were cleared: {refused}"
+                    )));
+                }
+                (None, refused) => return Err(refused.unwrap_or(StoreError::Closed)),
+            };
             applied.outcomes = order.iter().filter_map(|group| outcomes.get_mut(group)?.next()).collect();
             Ok(applied)
         }))
