@@ -1,5 +1,6 @@
-//! How fast a checkpoint is written and read: `cargo run --release -p mnemon-disc --example checkpoint -- [DIRECTORY]`. One million
-//! entries of 56 bytes, with and without compression; one JSON line for each.
+//! Measures checkpoint write and read speed: `cargo run --release -p mnemon-disc --example checkpoint --
+//! [DIRECTORY]`. Uses one million entries of 56 bytes, with and without compression, and prints one JSON line
+//! for each case.
 
 #![allow(clippy::print_stdout, reason = "it prints what it measured")]
 

@@ -1,5 +1,5 @@
-//! Durable commits a second, how many share a sync, and how long one waits: `cargo run --release -p mnemon-disc --example
-//! commits -- [DIRECTORY] [SECONDS]`. One JSON line for each number of writers.
+//! Measures durable commits per second, commits per sync, and commit latency: `cargo run --release -p
+//! mnemon-disc --example commits -- [DIRECTORY] [SECONDS]`. Prints one JSON line for each number of writers.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it prints what it measured")]
 
@@ -81,7 +81,7 @@ fn measure(
     ))
 }
 
-/// Commits until the time is over; gives how long each took in microseconds.
+/// Commits until the deadline and returns the latency of each commit in microseconds.
 fn write(
     log: &Log,
     durability: Durability,

@@ -1,7 +1,9 @@
-//! Checkpoint files: all entries of one table as of one commit, written once and read whole, in parallel if wished.
+//! Checkpoint files: all entries of one table as of one commit. A checkpoint is written once and read in
+//! full, optionally in parallel.
 //!
-//! What must stay true: a file under its final name is complete and durable; every byte of it is covered by a checksum that is
-//! checked before what it covers is used. What an entry is, is the writer's business; order and duplicates as well.
+//! Invariants: a file that has its final name is complete and durable, and every byte is covered by a
+//! checksum that is verified before the byte is used. The writer defines the meaning and order of entries,
+//! and whether duplicates may occur.
 //!
 //! ```
 //! use mnemon_disc::checkpoint::{Checkpoint, CheckpointHeader, CheckpointOptions, CheckpointWriter};
@@ -38,36 +40,38 @@ pub use writer::{CheckpointWriter, Written};
 
 use crate::identity::NodeId;
 
-/// The longest `meta`.
+/// Maximum length of `meta`.
 pub const MAX_META_BYTES: usize = 1 << 20;
 
-/// The longest entry.
+/// Maximum length of an entry.
 pub const MAX_ENTRY_BYTES: usize = 1 << 30;
 
-/// What a checkpoint is of.
+/// Identifies a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckpointHeader {
-    /// The table's number.
+    /// The table ID.
     pub table: u64,
-    /// The commit clock: commits up to it are in the checkpoint, later ones are not, or may be in part, as the writer
-    /// defines it.
+    /// The commit clock. The checkpoint contains all commits up to this clock. Later commits are absent or
+    /// partly included, as defined by the writer.
     pub clock: u64,
-    /// Who wrote it.
+    /// The node that wrote the checkpoint.
     pub node: NodeId,
-    /// Whatever the writer wants to know when reading, such as a schema. At most [`MAX_META_BYTES`].
+    /// Caller-defined metadata, such as a schema. At most [`MAX_META_BYTES`].
     pub meta: Vec<u8>,
 }
 
-/// How a checkpoint is written.
+/// Options for writing a checkpoint.
 #[derive(Clone, Debug)]
 pub struct CheckpointOptions {
-    /// Bytes of entries in a block before it is compressed and checksummed. Larger blocks compress better; smaller ones spread
-    /// better over threads. Default 128 KiB; 1 KiB to 64 MiB. An entry longer than this is a block of its own.
+    /// Size of a block's entries before compression and checksumming. Larger blocks compress better; smaller
+    /// blocks are distributed more evenly over threads. Default 128 KiB; 1 KiB to 64 MiB. A larger entry gets
+    /// a separate block.
     pub block_bytes: usize,
-    /// Whether blocks are compressed (LZ4). A block that does not shrink is kept as it is. Default: yes.
+    /// Whether to compress blocks with LZ4. A block that does not shrink is stored uncompressed. Default:
+    /// true.
     pub compress: bool,
-    /// After how many bytes what was written is synced. Without that, the operating system writes much at once, and the
-    /// log's syncs wait for it. Default 4 MiB.
+    /// Number of bytes written between syncs. Without periodic syncs, the operating system writes back a
+    /// large amount at once, which stalls the log's syncs. Default 4 MiB.
     pub sync_every_bytes: u64,
 }
 

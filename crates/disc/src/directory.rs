@@ -1,7 +1,8 @@
-//! The data directory: whose it is, what counts in it, and how a node comes back from it.
+//! The data directory: its owner, its current set of files, and recovery from them.
 //!
-//! The way back: the newest good manifest, its checkpoints, then the log from the place they reach to. The way forth: write
-//! checkpoints, [`DataDirectory::publish`] them, then purge the log.
+//! Recovery reads the newest valid manifest, loads its checkpoints, and replays the log from the position
+//! that they cover. To advance the state, write checkpoints, [`DataDirectory::publish`] them, and then purge
+//! the log.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,13 +18,14 @@ use crate::log::{LogConfig, LogPlace, Opened, Record, parse_segment_name};
 use crate::manifest::{CheckpointRef, Manifest, generations, parse_manifest_name};
 use crate::time::MonotonicClock;
 
-/// A file of this name says that a directory is in the middle of being exchanged for a repaired one: no node may use it.
+/// Name of the marker file that exists while a directory is being replaced by a repaired copy. No node may
+/// use a directory that contains it.
 pub const REPAIR_MARK: &str = "repairing";
 
-/// A file of zeros whose room on the disc is for checkpoints.
+/// A zero-filled file that reserves disk space for checkpoints.
 const RESERVE_NAME: &str = "reserve";
 
-/// A node's data directory, locked while this lives.
+/// A node's data directory, locked for the lifetime of this value.
 ///
 /// ```
 /// use mnemon_disc::{DataDirectory, DiscError, Durability, LogConfig, StreamId, time::SystemMonotonicClock};
@@ -57,15 +59,15 @@ pub struct DataDirectory {
 }
 
 impl DataDirectory {
-    /// Opens a directory of the file system and locks it; a new one gets a UUID of the random bytes.
+    /// Opens and locks a directory in the file system. A new directory gets a UUID generated from `random`.
     ///
     /// # Errors
-    /// `Locked` when another node uses it; as [`DataDirectory::on`].
+    /// `Locked` if another node is using the directory; otherwise the same as [`DataDirectory::on`].
     pub fn open(path: &Path, random: impl FnOnce() -> [u8; 16]) -> Result<Self, DiscError> {
         Self::on(Arc::new(FsDisc::open(path)?), random)
     }
 
-    /// Opens the directory that `disc` is. What earlier crashes left half is removed.
+    /// Opens the directory represented by `disc` and removes incomplete files left by earlier crashes.
     ///
     /// # Errors
     /// `Corrupt`, `Missing`, `Foreign`, `UnknownFormat`, `Io`.
@@ -87,46 +89,47 @@ impl DataDirectory {
         };
         let (manifest, damaged) = newest(&*disc, node, &names)?;
         let directory = Self { disc, node, manifest, damaged, reserve_bytes: 0, lacks_reserve: false };
-        // With damage about, everything is kept for a repair.
+        // If anything is damaged, keep all files for repair.
         if directory.damaged.is_empty() {
             directory.clean(&names)?;
         }
         Ok(directory)
     }
 
-    /// Whose directory it is.
+    /// Returns the node that owns the directory.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    /// The files.
+    /// Returns the underlying file access.
     #[must_use]
     pub fn disc(&self) -> &Arc<dyn Disc> {
         &self.disc
     }
 
-    /// What counts.
+    /// Returns the current manifest.
     #[must_use]
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
     }
 
-    /// Newer manifests that could not be used: to be told to the operator. Nothing is lost by that if the log opens.
+    /// Returns the errors of newer manifests that could not be used. These should be reported to the
+    /// operator. No data is lost as long as the log opens.
     #[must_use]
     pub fn damaged(&self) -> &[DiscError] {
         &self.damaged
     }
 
-    /// Opens a checkpoint that counts.
+    /// Opens a published checkpoint.
     ///
     /// # Errors
-    /// As [`Checkpoint::open`]; `Corrupt` when it is not the one that the manifest means.
+    /// Same as [`Checkpoint::open`], and `Corrupt` if the file does not match the manifest.
     pub fn checkpoint(&self, of: &CheckpointRef) -> Result<Checkpoint, DiscError> {
         of.open(&*self.disc, self.node)
     }
 
-    /// Begins a checkpoint of a table. It counts once it is published.
+    /// Starts a checkpoint of a table. It takes effect once it is published.
     ///
     /// # Errors
     /// `Io`, `TooLarge`.
@@ -144,10 +147,10 @@ impl DataDirectory {
         )
     }
 
-    /// Opens the log and hands out the records that the checkpoints do not contain.
+    /// Opens the log and replays the records that the checkpoints do not contain.
     ///
     /// # Errors
-    /// As [`crate::log::open`].
+    /// Same as [`crate::log::open`].
     pub fn open_log<E: From<DiscError>>(
         &self,
         config: LogConfig,
@@ -158,12 +161,13 @@ impl DataDirectory {
         crate::log::open(place, self.manifest.log_from, replay)
     }
 
-    /// Lets these checkpoints count instead of those before: afterwards, and after a crash, either the old ones or the new ones.
-    /// The log up to `log_from` must be durable, or the checkpoints would be ahead of it; it may be purged up to there
-    /// afterwards. Files that no longer count are removed.
+    /// Atomically replaces the current checkpoints with `checkpoints`: after a crash, either the old set or
+    /// the new set is current. The log must be durable up to `log_from`, or the checkpoints would be ahead of
+    /// it. Afterwards the log may be purged up to that position. Obsolete files are removed.
     ///
     /// # Errors
-    /// `Io`, `TooLarge`, `Missing` when a checkpoint is not there that did not count before; then the old ones count.
+    /// `Io`, `TooLarge`, or `Missing` if a newly listed checkpoint does not exist. The old checkpoints then
+    /// remain current.
     pub fn publish(
         &mut self,
         log_from: u64,
@@ -171,7 +175,7 @@ impl DataDirectory {
         meta: Vec<u8>,
     ) -> Result<(), DiscError> {
         let names = self.disc.list().map_err(DiscError::io("list", "the data directory"))?;
-        // One that is missing already stays missed, until its table is cleared or dropped.
+        // A checkpoint that was already missing stays listed until its table is cleared or dropped.
         let new = checkpoints.iter().filter(|of| !self.manifest.checkpoints.contains(of));
         if let Some(absent) = new.map(CheckpointRef::file).find(|file| !names.contains(file)) {
             return Err(DiscError::Missing { file: absent, what: "it was to be published".to_owned() });
@@ -181,12 +185,13 @@ impl DataDirectory {
         manifest.write(&*self.disc, self.node)?;
         self.manifest = manifest;
         self.damaged.clear();
-        // The new state counts already; what cannot be removed now is removed at the next start.
+        // The new state is already in effect. Files that cannot be removed now are removed at the next
+        // startup.
         let _ = self.clean(&names);
         Ok(())
     }
 
-    /// Keeps so many bytes of the disc for checkpoints: they free room, and need some before they do.
+    /// Reserves `bytes` of disk space for checkpoints, which need some space before they can free any.
     pub fn keep_reserve(&mut self, bytes: u64) {
         self.reserve_bytes = bytes;
         let there = self.disc.open(RESERVE_NAME).and_then(|file| file.len()).unwrap_or(0);
@@ -196,31 +201,31 @@ impl DataDirectory {
         }
     }
 
-    /// Gives the next writer the room that is kept for checkpoints. `false`: there is none.
+    /// Releases the reserved space for the next writer. Returns `false` if there is no reserve.
     pub fn use_reserve(&mut self) -> bool {
         let is_given = self.disc.remove(RESERVE_NAME).is_ok();
         self.lacks_reserve |= is_given;
         is_given
     }
 
-    /// Takes the room again that [`DataDirectory::use_reserve`] gave, if there is as much. Otherwise the directory still
-    /// [lacks](DataDirectory::lacks_reserve) it.
+    /// Reserves the space released by [`DataDirectory::use_reserve`] again. If there is not enough free
+    /// space, the directory still [lacks](DataDirectory::lacks_reserve) its reserve.
     pub fn restore_reserve(&mut self) {
         self.lacks_reserve &= self.disc.create(RESERVE_NAME, self.reserve_bytes).is_err();
     }
 
-    /// Whether there is less room for checkpoints than is to be kept.
+    /// Whether less space is reserved for checkpoints than was requested.
     #[must_use]
     pub fn lacks_reserve(&self) -> bool {
         self.lacks_reserve
     }
 
-    /// Lets another node use the directory, although parts of this one may still be held. The log must be closed.
+    /// Unlocks the directory for another node, even if handles to it still exist. The log must be closed.
     pub fn release(&self) {
         self.disc.release();
     }
 
-    /// Removes older manifests, then checkpoints that do not count, and what was never completed.
+    /// Removes older manifests first, then obsolete checkpoints and incomplete files.
     fn clean(&self, names: &[String]) -> Result<(), DiscError> {
         let counts: Vec<String> = self.manifest.checkpoints.iter().map(CheckpointRef::file).collect();
         let old =
@@ -240,15 +245,16 @@ impl DataDirectory {
     }
 }
 
-/// Whether a name is that of a file that only a node's directory has.
+/// Whether `name` is a segment, manifest or checkpoint, which occur only in a node's data directory.
 pub(crate) fn holds_data(name: &str) -> bool {
     parse_segment_name(name).is_some()
         || parse_manifest_name(name).is_some()
         || parse_checkpoint_name(name).is_some()
 }
 
-/// The newest manifest that is good and whose checkpoints are there, and what was wrong with newer ones. When there is none whose
-/// checkpoints are all there, the newest good one: the caller that opens a checkpoint that is not there is told so.
+/// Returns the newest valid manifest whose checkpoints all exist, and the errors of newer manifests. If every
+/// valid manifest lacks a checkpoint, returns the newest valid one; opening the missing checkpoint then
+/// fails.
 fn newest(disc: &dyn Disc, node: NodeId, names: &[String]) -> Result<(Manifest, Vec<DiscError>), DiscError> {
     let mut damaged = Vec::new();
     let mut partial = None;
@@ -266,7 +272,8 @@ fn newest(disc: &dyn Disc, node: NodeId, names: &[String]) -> Result<(Manifest, 
     if let Some(manifest) = partial {
         return Ok((manifest, damaged));
     }
-    // No manifest at all: a new directory. Damaged ones only: the state is lost, and must not be taken for empty.
+    // Without any manifest, the directory is new. If all manifests are damaged, the state is lost and must
+    // not be mistaken for an empty one.
     match damaged.into_iter().next() {
         Some(cause) => Err(cause),
         None => Ok((Manifest::default(), Vec::new())),

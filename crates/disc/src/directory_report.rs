@@ -1,4 +1,5 @@
-//! A look at a data directory that changes nothing: what is intact, what is damaged and where. For `repair --dry-run`.
+//! A read-only check of a data directory that reports intact files and the location of any damage. Used by
+//! `repair --dry-run`.
 
 use std::fmt;
 
@@ -11,58 +12,58 @@ use crate::identity::{self, IDENTITY_NAME, NodeId};
 use crate::log::{log_segments, parse_segment_name, parse_spare_name, segment_name, survey_segment};
 use crate::manifest::{CheckpointRef, Manifest, generations, parse_manifest_name};
 
-/// What a file is.
+/// The kind of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FileKind {
-    /// Whose directory it is.
+    /// The ID of the node that owns the directory.
     Identity,
-    /// Which checkpoints count.
+    /// The list of current checkpoints.
     Manifest,
     /// A table's rows.
     Checkpoint {
-        /// The table's number.
+        /// The table ID.
         table: u64,
     },
-    /// A piece of the log.
+    /// A log segment.
     Segment,
-    /// Something of no account: reserved space, the lock, what a crash left half.
+    /// A file without data: reserved space, the lock file, or an incomplete file left by a crash.
     Spare,
-    /// Nothing of ours.
+    /// A file that does not belong to Mnemon.
     Unknown,
 }
 
-/// One file.
+/// The report for one file.
 #[derive(Clone, Debug)]
 pub struct FileReport {
-    /// Its name.
+    /// The file name.
     pub file: String,
-    /// What it is.
+    /// The kind of file.
     pub kind: FileKind,
-    /// Whether the directory's state rests on it.
+    /// Whether the directory's current state depends on this file.
     pub counts: bool,
-    /// Entries of it that can be read.
+    /// The number of readable entries.
     pub entries: u64,
-    /// A tail that a crash left incomplete, from this byte on; it will be ignored, as it should.
+    /// Offset of a torn tail left by a crash. Recovery ignores the tail, which is expected.
     pub torn_at: Option<u64>,
-    /// What is wrong with it.
+    /// The damage found in the file.
     pub damage: Vec<DiscError>,
 }
 
-/// What a data directory is like.
+/// The result of checking a data directory.
 #[derive(Clone, Debug)]
 pub struct DirectoryReport {
-    /// Whose it is, as far as that can be told.
+    /// The node that owns the directory, if it can be determined.
     pub node: Option<NodeId>,
-    /// Every file, by name, and those that are missing.
+    /// All files in name order, followed by the missing ones.
     pub files: Vec<FileReport>,
 }
 
 impl DirectoryReport {
-    /// Looks at every byte of a directory. Nothing is changed. Reads all files once.
+    /// Checks every byte of a directory, reading each file once. Nothing is modified.
     ///
     /// # Errors
-    /// `Io` when the directory itself cannot be read; what is wrong with files is in the answer.
+    /// `Io` if the directory itself cannot be read. Errors in individual files are part of the report.
     pub fn of(disc: &dyn Disc) -> Result<Self, DiscError> {
         let mut names = disc.list().map_err(DiscError::io("list", "the data directory"))?;
         names.sort_unstable();
@@ -84,13 +85,13 @@ impl DirectoryReport {
         Ok(Self { node, files })
     }
 
-    /// Whether nothing is damaged that the state rests on.
+    /// Whether all files that the current state depends on are undamaged.
     #[must_use]
     pub fn is_intact(&self) -> bool {
         self.files.iter().all(|file| file.damage.is_empty() || !file.counts)
     }
 
-    /// Everything that is wrong.
+    /// Iterates over all damage found.
     pub fn damage(&self) -> impl Iterator<Item = &DiscError> {
         self.files.iter().flat_map(|file| &file.damage)
     }
@@ -138,7 +139,7 @@ impl Look<'_> {
             return report(name, FileKind::Unknown, false, Ok(0));
         };
         if let Some(generation) = parse_manifest_name(name) {
-            // A damaged one newer than the one that can be used counts: it should have been used.
+            // A damaged manifest that is newer than the usable one is required: it should have been current.
             let current = self.manifest.as_ref().map_or(0, |manifest| manifest.generation);
             let read = Manifest::read(self.disc, generation, node);
             return report(name, FileKind::Manifest, generation >= current, read.map(|_| 0));
@@ -155,7 +156,7 @@ impl Look<'_> {
         }
     }
 
-    /// Reads every block, past those that are damaged.
+    /// Reads every block, continuing past damaged ones.
     fn checkpoint(&self, name: &str, table: u64, counts: bool, node: NodeId) -> FileReport {
         let mut found = report(name, FileKind::Checkpoint { table }, counts, Ok(0));
         match Checkpoint::open(self.disc, name, node) {
@@ -185,7 +186,7 @@ impl Look<'_> {
         FileReport { file: name.to_owned(), kind: FileKind::Segment, counts, entries, torn_at, damage }
     }
 
-    /// Files that should be there.
+    /// Reports required files that are missing.
     fn missing(&self, names: &[String]) -> Vec<FileReport> {
         let Some(manifest) = &self.manifest else { return Vec::new() };
         let absent = |file: String, kind, what: &str| {
@@ -211,12 +212,12 @@ fn report(name: &str, kind: FileKind, counts: bool, entries: Result<u64, DiscErr
     FileReport { file: name.to_owned(), kind, counts, entries, torn_at: None, damage }
 }
 
-/// Whose directory it is, as far as that can be told.
+/// Returns the node that owns the directory, if it can be determined.
 pub(crate) fn node_of(disc: &dyn Disc, names: &[String]) -> Option<NodeId> {
     identity::read(disc).ok().or_else(|| guess_node(disc, names))
 }
 
-/// Whose files these seem to be, when the directory does not say.
+/// Infers the owner from file headers when the identity file is unreadable.
 fn guess_node(disc: &dyn Disc, names: &[String]) -> Option<NodeId> {
     names.iter().find_map(|name| {
         let offset = match () {

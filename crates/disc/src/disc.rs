@@ -1,7 +1,8 @@
-//! The boundary to the operating system: one flat directory of files.
+//! The interface to the operating system: one flat directory of files.
 //!
-//! Small enough that a test can stand in for it and fail at every call. What must stay true: when `create`, `rename` or
-//! `remove` return, the directory itself is durable; the bytes of a file are durable only after its `sync`.
+//! The interface is small so that a test can replace it and inject a failure at every call. Invariants: when
+//! `create`, `rename` or `remove` returns, the change to the directory is durable. The contents of a file are
+//! durable only after `sync`.
 
 use std::fmt::Debug;
 use std::io;
@@ -11,54 +12,55 @@ use crate::error::DiscError;
 
 /// A directory of files, whose names contain no separators.
 pub trait Disc: Debug + Send + Sync + 'static {
-    /// Makes a file of `len` zero bytes, all of them reserved on the disc, in place of any file of that name. On an
-    /// error no file of that name is left behind.
+    /// Creates a file of `len` zero bytes, all preallocated, replacing any file of that name. After an error,
+    /// no file of that name remains.
     ///
     /// # Errors
-    /// What the operating system says; `StorageFull` when there is no room.
+    /// Any operating system error; `StorageFull` if there is not enough free space.
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiscFile>>;
 
     /// Opens a file for reading and writing.
     ///
     /// # Errors
-    /// `NotFound` and what else the operating system says.
+    /// `NotFound` or any other operating system error.
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiscFile>>;
 
-    /// Gives a file another name, in place of any file of that name: afterwards, and after a crash, either the old state
-    /// or the new one.
+    /// Atomically renames a file, replacing any file named `to`. A crash leaves either the old or the new
+    /// state.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Any operating system error.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Removes a file.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Any operating system error.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// The names of all files, in no order.
+    /// Returns the names of all files, in unspecified order.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Any operating system error.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// Lets others use the directory. Nothing may be changed through this afterwards, no matter who still holds it.
+    /// Unlocks the directory for other users. Afterwards, no holder of this handle may modify anything
+    /// through it.
     fn release(&self) {}
 }
 
 /// An open file. All methods may be called from several threads.
 pub trait DiscFile: Debug + Send + Sync {
-    /// How many bytes it has.
+    /// Returns the file size in bytes.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Any operating system error.
     fn len(&self) -> io::Result<u64>;
 
-    /// Whether it has no bytes.
+    /// Whether the file is empty.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Any operating system error.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
@@ -66,32 +68,32 @@ pub trait DiscFile: Debug + Send + Sync {
     /// Reads up to `buffer.len()` bytes; fewer only at the end of the file.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Any operating system error.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
 
-    /// Writes all of `bytes`; the file grows if need be.
+    /// Writes all of `bytes`, extending the file if necessary.
     ///
     /// # Errors
-    /// What the operating system says; a part may have been written.
+    /// Any operating system error. Some of the bytes may have been written.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Makes the file `len` zero bytes, all of them reserved; what was in it is gone.
+    /// Replaces the contents of the file with `len` zero bytes, all preallocated.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Any operating system error.
     fn clear(&self, len: u64) -> io::Result<()>;
 
-    /// Cuts the file off at `len`.
+    /// Truncates the file to `len` bytes.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Any operating system error.
     fn cut(&self, len: u64) -> io::Result<()>;
 
-    /// Makes durable what was written so far, the length included. After an error what was written since the last success may
-    /// be lost, and calling again proves nothing.
+    /// Makes all previous writes and the file size durable. After an error, writes since the last successful
+    /// sync may be lost, even if a later call succeeds.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// Any operating system error.
     fn sync(&self) -> io::Result<()>;
 }
 
@@ -104,7 +106,8 @@ pub(crate) fn read_exact(file: &dyn DiscFile, offset: u64, buffer: &mut [u8]) ->
     }
 }
 
-/// All bytes of a file that must not have more than `limit`. Memory is taken for what is there, not for what is claimed.
+/// Reads a whole file of at most `limit` bytes. The allocation is sized by the actual file size, not by a
+/// declared length.
 pub(crate) fn read_whole(disc: &dyn Disc, name: &str, limit: u64) -> Result<Vec<u8>, DiscError> {
     let file = disc.open(name).map_err(DiscError::io("open", name))?;
     let len = file.len().map_err(DiscError::io("measure", name))?;
@@ -117,7 +120,7 @@ pub(crate) fn read_whole(disc: &dyn Disc, name: &str, limit: u64) -> Result<Vec<
     Ok(bytes)
 }
 
-/// Puts `bytes` in place of the file `name`, durably and at once: through a temporary file that is renamed.
+/// Atomically and durably replaces the file `name` with `bytes` by writing and renaming a temporary file.
 pub(crate) fn replace(disc: &dyn Disc, name: &str, bytes: &[u8]) -> Result<(), DiscError> {
     let draft = format!("{name}{DRAFT_SUFFIX}");
     let file = disc.create(&draft, 0).map_err(DiscError::io("create", &draft))?;
@@ -126,5 +129,5 @@ pub(crate) fn replace(disc: &dyn Disc, name: &str, bytes: &[u8]) -> Result<(), D
     disc.rename(&draft, name).map_err(DiscError::io("rename", &draft))
 }
 
-/// How files end that are not complete yet. Those found at a start are what a crash left behind.
+/// Name suffix of incomplete files. Any such file found at startup was left by a crash.
 pub(crate) const DRAFT_SUFFIX: &str = ".draft";

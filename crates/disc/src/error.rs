@@ -1,37 +1,38 @@
-//! What can go wrong on disc. A message names the file and says what to try.
+//! Disk errors. Each message names the file and suggests a remedy.
 
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Why something on disc could not be done.
+/// An error from a disk operation.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DiscError {
-    /// The operating system refused. Unless said otherwise nothing of the operation has taken effect.
+    /// The operating system returned an error. Unless documented otherwise, the operation had no effect.
     #[error("cannot {operation} {file}: {cause}; look at the disc and the permissions of the data directory")]
     Io {
-        /// What was tried, as a verb.
+        /// The operation that failed, as a verb.
         operation: &'static str,
         /// The file, relative to the data directory.
         file: String,
-        /// What the operating system said.
+        /// The operating system error.
         cause: Arc<io::Error>,
     },
-    /// The disc has no room for the log to grow. Nothing was applied. It is asked for again by itself.
+    /// There is no disk space for the log to grow. Nothing was applied. The log retries the allocation
+    /// automatically.
     #[error(
         "no room for {bytes} more bytes of log ({cause}); free space on the disc, then writes go on by themselves"
     )]
     Full {
-        /// How much was asked for.
+        /// The number of bytes requested.
         bytes: u64,
         /// Why the log could not grow.
         cause: String,
     },
-    /// So much waits to be written that the log takes no more at the moment. Nothing was applied.
+    /// The write backlog is too large for the log to accept more entries now. Nothing was applied.
     #[error("the log is behind: {buffered} bytes wait to be written; try again, or write less at once")]
     Busy {
-        /// Bytes that wait.
+        /// Bytes waiting to be written.
         buffered: u64,
     },
     /// An entry is larger than allowed. Nothing was applied.
@@ -39,16 +40,16 @@ pub enum DiscError {
     TooLarge {
         /// The entry's size.
         bytes: u64,
-        /// The limit, or what was reserved.
+        /// The limit, or the size of the reservation.
         limit: u64,
     },
-    /// A write or sync failed while this was on its way: it may or may not be there after the next start.
+    /// A write or sync failed while the entry was in flight. The entry may or may not exist after a restart.
     #[error("outcome unknown: the log failed ({cause}); reopen the data directory to learn what was kept")]
     OutcomeUnknown {
         /// The failure.
         cause: Arc<str>,
     },
-    /// The log failed earlier and takes nothing more. Nothing was applied.
+    /// The log failed earlier and accepts no more entries. Nothing was applied.
     #[error("the log failed earlier ({cause}) and takes no more writes; reopen the data directory")]
     Poisoned {
         /// The failure.
@@ -57,38 +58,38 @@ pub enum DiscError {
     /// The log is closed. Nothing was applied.
     #[error("the log is closed; open the data directory again")]
     Closed,
-    /// The deadline passed first. What was awaited may still come.
+    /// The deadline passed. The awaited operation may still complete.
     #[error("not durable within {waited_ms} ms; the disc is slow or stuck")]
     Timeout {
-        /// How long it was waited for.
+        /// The time spent waiting.
         waited_ms: u64,
     },
-    /// A file is not what was written to it.
+    /// A file's contents differ from what was written.
     #[error("{file} is damaged at byte {offset}: {what}; `repair --dry-run` tells what is intact")]
     Corrupt {
         /// The file, relative to the data directory.
         file: String,
-        /// Where the first damaged thing begins.
+        /// The offset of the first damaged item.
         offset: u64,
-        /// What is wrong there.
+        /// A description of the damage.
         what: String,
     },
-    /// Something that must be there is not.
+    /// A required file is missing.
     #[error("{file} is missing: {what}; restore it or start from a backup")]
     Missing {
         /// The file or files.
         file: String,
-        /// Who needs it.
+        /// Why the file is required.
         what: String,
     },
-    /// A file has a format this version does not know.
+    /// A file has a format that this version does not support.
     #[error("{file} has format {found}, this version knows up to {known}; run a newer version")]
     UnknownFormat {
         /// The file.
         file: String,
-        /// Its format's number.
+        /// The file's format version.
         found: u16,
-        /// The highest number known here.
+        /// The highest supported format version.
         known: u16,
     },
     /// A file belongs to another node.
@@ -98,24 +99,24 @@ pub enum DiscError {
     Foreign {
         /// The file.
         file: String,
-        /// Who wrote it.
+        /// The node that wrote the file.
         found: String,
-        /// Whose directory it is.
+        /// The node that owns the directory.
         own: String,
     },
     /// Another process uses the data directory.
     #[error("{} is in use by another node; stop that node or choose another directory", .0.display())]
     Locked(PathBuf),
-    /// Entries that were asked for have been purged.
+    /// The requested entries have been purged.
     #[error("entry {sequence} is no longer in the log; start from a checkpoint")]
     Purged {
-        /// What was asked for.
+        /// The requested sequence number.
         sequence: u64,
     },
 }
 
 impl DiscError {
-    /// Wraps what the operating system said.
+    /// Wraps an operating system error.
     pub(crate) fn io(operation: &'static str, file: &str) -> impl FnOnce(io::Error) -> Self {
         let file = file.to_owned();
         move |cause| Self::Io { operation, file, cause: Arc::new(cause) }
@@ -125,13 +126,13 @@ impl DiscError {
         Self::Corrupt { file: file.to_owned(), offset, what: what.into() }
     }
 
-    /// Whether the same call may succeed later without anybody's doing.
+    /// Whether the same call may succeed later without intervention.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::Full { .. } | Self::Busy { .. } | Self::Timeout { .. })
     }
 
-    /// Whether the disc has no room.
+    /// Whether the disk is full.
     #[must_use]
     pub fn is_full(&self) -> bool {
         let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
@@ -142,7 +143,7 @@ impl DiscError {
         }
     }
 
-    /// Whether a file was found damaged, missing or foreign: nothing a retry helps.
+    /// Whether a file is damaged, missing or from another node. Retrying does not help.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Corrupt { .. } | Self::Missing { .. } | Self::Foreign { .. })

@@ -1,7 +1,7 @@
-//! The fields that files are made of: fixed-width little-endian numbers, bytes behind their length, lengths in as few bytes
-//! as they take. Read from bytes that may be anything.
+//! Field encodings used in files: fixed-width little-endian integers, length-prefixed byte strings and varint
+//! lengths. The decoders accept arbitrary input.
 
-/// Bytes that are taken field by field; `None` when they are too short.
+/// A cursor that reads fields from a byte slice. Each method returns `None` if too few bytes remain.
 #[derive(Clone, Copy, Debug)]
 pub struct Fields<'a>(pub &'a [u8]);
 
@@ -35,20 +35,20 @@ impl<'a> Fields<'a> {
         self.array().map(u64::from_le_bytes)
     }
 
-    /// Bytes behind their length, a `u32`.
+    /// Reads a byte string with a `u32` length prefix.
     pub fn sized(&mut self) -> Option<&'a [u8]> {
         let count = self.u32()?;
         self.bytes(usize::try_from(count).ok()?)
     }
 }
 
-/// Appends bytes behind their length. Callers keep them below 4 GiB.
+/// Appends a length-prefixed byte string. Callers must keep it below 4 GiB.
 pub(crate) fn put_sized(into: &mut Vec<u8>, bytes: &[u8]) {
     into.extend_from_slice(&u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_le_bytes());
     into.extend_from_slice(bytes);
 }
 
-/// Appends a length of at most 32 bits in as few bytes as it takes, seven bits each, the lowest first.
+/// Appends a 32-bit length as a LEB128 varint: seven bits per byte, least significant first.
 pub fn put_length(into: &mut Vec<u8>, mut length: u32) {
     while length >= 0x80 {
         into.push(length as u8 | 0x80);
@@ -57,7 +57,8 @@ pub fn put_length(into: &mut Vec<u8>, mut length: u32) {
     into.push(length as u8);
 }
 
-/// Takes a length off `bytes`; `None` when they are too short or say more than 32 bits.
+/// Reads a varint length and advances `bytes`. Returns `None` if the input is truncated or the value exceeds
+/// 32 bits.
 pub fn take_length(bytes: &mut &[u8]) -> Option<u32> {
     let mut length = 0_u32;
     for shift in [0, 7, 14, 21, 28] {

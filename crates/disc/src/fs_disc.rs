@@ -1,6 +1,7 @@
-//! The real disc: a directory of the file system, locked while it is in use.
+//! The real disk: a directory in the file system, locked while it is in use.
 //!
-//! It alone knows how this operating system reserves space. Directories are synced after each change of a name.
+//! This is the only module with platform-specific code for preallocating space. The directory is synced after
+//! every change to a file name.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
@@ -14,26 +15,27 @@ use rustix::io::{Errno, retry_on_intr};
 use crate::disc::{Disc, DiscFile};
 use crate::error::DiscError;
 
-/// The file whose lock says that the directory is in use.
+/// The file that is locked while the directory is in use.
 pub(crate) const LOCK_NAME: &str = "lock";
 
-/// What a file is filled with where the file system cannot reserve space otherwise.
+/// Zeros for filling a file on file systems that do not support preallocation.
 static FILL: [u8; 64 << 10] = [0; 64 << 10];
 
-/// A directory of the file system. Two locked ones of one directory never exist at a time, in whatever processes.
+/// A directory in the file system. At most one locked instance per directory exists at a time, across all
+/// processes.
 #[derive(Debug)]
 pub struct FsDisc {
     path: PathBuf,
     directory: File,
-    /// Held for its lock, which the operating system lifts when the process ends, however it ends.
+    /// Holds the lock. The operating system releases it when the process exits for any reason.
     lock: Option<File>,
 }
 
 impl FsDisc {
-    /// Locks the directory, which is made if need be.
+    /// Locks the directory, creating it if necessary.
     ///
     /// # Errors
-    /// `Locked` when another process, or this one, has it open; `Io`.
+    /// `Locked` if this or another process has the directory open; `Io`.
     pub fn open(path: &Path) -> Result<Self, DiscError> {
         let shown = path.display().to_string();
         fs::create_dir_all(path).map_err(DiscError::io("make the directory", &shown))?;
@@ -53,7 +55,7 @@ impl FsDisc {
         Ok(Self { path: path.to_owned(), directory, lock: Some(lock) })
     }
 
-    /// Opens a directory that others may use at the same time, such as one for backups. It is made if need be.
+    /// Opens a directory without locking it, such as a shared backup directory. Creates it if necessary.
     ///
     /// # Errors
     /// `Io`.
@@ -64,7 +66,7 @@ impl FsDisc {
         Ok(Self { path: path.to_owned(), directory, lock: None })
     }
 
-    /// Where it is.
+    /// Returns the path of the directory.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -87,7 +89,7 @@ impl Disc for FsDisc {
         match made {
             Ok(()) => Ok(Arc::new(FsFile(file))),
             Err(cause) => {
-                // The first failure is what matters; a file that stays is found and reused at the next start.
+                // Report the first error. If the file remains, it is found and reused at the next startup.
                 let _ = fs::remove_file(&path);
                 Err(cause)
             }
@@ -113,7 +115,7 @@ impl Disc for FsDisc {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
-            // A name that is not UTF-8 is none of ours.
+            // Mnemon's file names are always UTF-8, so skip any others.
             if let (true, Ok(name)) = (entry.file_type()?.is_file(), entry.file_name().into_string()) {
                 names.push(name);
             }
@@ -122,30 +124,31 @@ impl Disc for FsDisc {
     }
 
     fn release(&self) {
-        // Should this fail, the lock goes with the file.
+        // If this fails, the lock is released when the file is closed.
         if let Some(lock) = &self.lock {
             let _ = lock.unlock();
         }
     }
 }
 
-/// Makes a directory's own name as durable as what is in it.
+/// Makes the directory's entry in its parent durable, like its contents.
 fn sync_name(path: &Path, directory: &File) -> io::Result<()> {
     let path = path.canonicalize()?;
     let Some(above) = path.parent() else { return Ok(()) };
     match File::open(above) {
         Ok(above) => above.sync_all(),
-        // Who may pass through a directory may not always list it, which opening it needs. The name may be new all the same.
+        // Opening the parent requires read permission, and we may have only execute permission. The entry may
+        // still be new, so sync the whole file system.
         Err(cause) if cause.kind() == io::ErrorKind::PermissionDenied => sync_file_system(directory),
         Err(cause) => Err(cause),
     }
 }
 
-/// Syncs all of the file system that a file is on.
+/// Syncs the whole file system that contains `file`.
 fn sync_file_system(file: &File) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     rustix::fs::syncfs(file)?;
-    // Others know only how to sync everything; they say nothing of its failure.
+    // Other platforms can only sync all file systems, and do not report errors.
     #[cfg(not(target_os = "linux"))]
     {
         let _ = file;
@@ -180,14 +183,14 @@ impl DiscFile for FsFile {
     }
 
     fn clear(&self, len: u64) -> io::Result<()> {
-        // Zeroing keeps the blocks, so that a full disc cannot take them away in between.
+        // Zeroing keeps the blocks allocated, so they cannot be lost if the disk fills up in between.
         #[cfg(target_os = "linux")]
         match retry_on_intr(|| rustix::fs::fallocate(&self.0, FallocateFlags::ZERO_RANGE, 0, len)) {
             Ok(()) => return self.0.set_len(len),
             Err(Errno::OPNOTSUPP) => {}
             Err(cause) => return Err(cause.into()),
         }
-        // The same by hand, where the file system cannot (tmpfs).
+        // Write the zeros explicitly on file systems that cannot zero a range (tmpfs).
         let present = self.0.metadata()?.len().min(len);
         fill(&self.0, present)?;
         self.0.set_len(present)?;
@@ -203,7 +206,7 @@ impl DiscFile for FsFile {
     }
 }
 
-/// Makes the file `len` bytes long and reserves all of them; those that it has not had are zero.
+/// Extends the file to `len` bytes and preallocates all of them. New bytes are zero.
 fn reserve(file: &File, len: u64) -> io::Result<()> {
     if len == 0 {
         return Ok(());
@@ -216,7 +219,7 @@ fn reserve(file: &File, len: u64) -> io::Result<()> {
     fill(file, len)
 }
 
-/// Writes so many zeros from the beginning.
+/// Writes `len` zero bytes at the start of the file.
 fn fill(file: &File, len: u64) -> io::Result<()> {
     let mut offset = 0;
     while offset < len {

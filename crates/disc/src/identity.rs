@@ -1,6 +1,7 @@
-//! Who a data directory belongs to: the file `node`, written once.
+//! The file `node`, which is written once and identifies the owner of a data directory.
 //!
-//! The node's UUID outlives its name and addresses; every other file carries it, so that files of two nodes cannot be mixed.
+//! The node's UUID survives changes to its name and addresses. Every other file contains the UUID, so the
+//! files of two nodes cannot be mixed.
 
 use std::fmt;
 
@@ -10,7 +11,8 @@ use crate::fields::Fields;
 
 pub(crate) const IDENTITY_NAME: &str = "node";
 const MAGIC: [u8; 8] = *b"MNEMNODE";
-/// The format of the data directory as a whole: raised when an older version could not use it any more.
+/// The format version of the data directory as a whole. It is incremented when older versions can no longer
+/// use the directory.
 pub const DIRECTORY_FORMAT: u16 = 1;
 const LEN: usize = 32;
 
@@ -19,7 +21,7 @@ const LEN: usize = 32;
 pub struct NodeId(pub [u8; 16]);
 
 impl NodeId {
-    /// Makes a version 4 UUID of 16 random bytes.
+    /// Creates a version 4 UUID from 16 random bytes.
     #[must_use]
     pub fn from_random(mut bytes: [u8; 16]) -> Self {
         bytes[6] = bytes[6] & 0x0f | 0x40;
@@ -46,7 +48,7 @@ impl fmt::Debug for NodeId {
     }
 }
 
-/// The node a directory belongs to, if it belongs to one.
+/// Reads the ID of the node that owns the directory.
 pub(crate) fn read(disc: &dyn Disc) -> Result<NodeId, DiscError> {
     let bytes = read_whole(disc, IDENTITY_NAME, LEN as u64)?;
     let corrupt = |what: &str| DiscError::corrupt(IDENTITY_NAME, 0, what);
@@ -69,7 +71,7 @@ pub(crate) fn read(disc: &dyn Disc) -> Result<NodeId, DiscError> {
     Ok(NodeId(node))
 }
 
-/// Says whose directory this is.
+/// Records `node` as the owner of the directory.
 pub(crate) fn write(disc: &dyn Disc, node: NodeId) -> Result<(), DiscError> {
     let mut bytes = Vec::with_capacity(LEN);
     bytes.extend_from_slice(&MAGIC);

@@ -1,7 +1,9 @@
-//! What a node keeps on disc, as bytes: a write-ahead log, checkpoint files, and the data directory they stand in.
+//! A node's on-disk storage at the byte level: the write-ahead log, checkpoint files, and the data directory
+//! that contains them.
 //!
-//! It knows no rows, no tables and no network. Core parts are state machines over [`Disc`], a trait for one directory of
-//! files; [`FsDisc`] is the real one, [`testing::FaultyDisc`] loses power wherever a test wants it to.
+//! This crate does not interpret rows or tables and does not use the network. Its core parts are state
+//! machines over [`Disc`], a trait for one directory of files. [`FsDisc`] is the real implementation, and
+//! [`testing::FaultyDisc`] simulates a power failure at any point that a test chooses.
 
 pub mod checkpoint;
 mod directory;

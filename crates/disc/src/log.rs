@@ -1,16 +1,20 @@
-//! The write-ahead log: one for a node, appended by everybody, written and synced by one committer.
+//! The write-ahead log. Each node has one log. Any thread may append to it, and a single committer writes and
+//! syncs it.
 //!
-//! What must stay true:
-//! - Entries are durable in the order of their sequence numbers: when one is, all before it are.
-//! - What was acknowledged as durable is found again; what was refused is not. After a failed write or sync nothing more is
-//!   taken, and those who wait are told that the outcome is unknown. One that only lacked room is made good when there is some.
-//! - Only what was never completed is cut off at a start. Anything else that is bad is an error that names file and offset.
+//! Invariants:
+//! - Entries become durable in sequence number order: if an entry is durable, so are all earlier ones.
+//! - An entry acknowledged as durable is recovered, and a rejected entry is not. After a failed write or
+//!   sync, the log accepts no more entries and waiters get an "outcome unknown" error. If the only cause was
+//!   a full disk, the write or sync is retried when space is available.
+//! - Recovery discards only incomplete writes. Any other invalid data is an error that names the file and
+//!   offset.
 //!
-//! The way of a commit: [`Log::reserve`] before any lock (it may wait for the disc, and refuses when there is no room);
-//! [`Log::append`] under the locks of the rows (a copy in memory, no I/O); then, without locks, [`Log::synced`].
+//! A commit has three steps. Call [`Log::reserve`] before taking any lock: it may wait for the disk, and
+//! fails if there is no space. Call [`Log::append`] under the row locks: it copies in memory and does no I/O.
+//! Then release the locks and wait on [`Log::synced`].
 //!
-//! Entries belong to streams, so that several logs, such as Raft groups, can share the syncs of one. A stream can void its
-//! suffix and release its prefix. What the entries mean is the owner's business.
+//! Entries belong to streams, so that several logical logs (one per Raft group, for example) can share syncs.
+//! A stream can truncate its suffix and purge its prefix. The log does not interpret entries.
 
 mod batch;
 mod committer;
@@ -54,23 +58,25 @@ use frame::FrameKind;
 use shared::Shared;
 use state::{CommitterState, LogState, cost};
 
-/// Entries from here on are sure to need segments that are not ready, or nearly so.
+/// Entries of at least this size are likely to need segments that are not prepared yet.
 const LARGE_ENTRY: usize = 1 << 20;
 
 /// When an entry is synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Durability {
-    /// Once somebody waits for it, together with whatever was appended meanwhile; a few milliseconds later at the latest.
+    /// As soon as a caller waits for it, together with all other entries appended by then, and within a few
+    /// milliseconds at the latest.
     #[default]
     Commit,
-    /// This many milliseconds later at the latest. Handed to the operating system within a few milliseconds.
+    /// Within this many milliseconds. The entry is written to the operating system within a few milliseconds.
     Interval(u32),
-    /// With the next sync that somebody else asks for. Handed to the operating system within a few milliseconds.
+    /// With the next sync requested for another reason. The entry is written to the operating system within a
+    /// few milliseconds.
     None,
 }
 
 impl Durability {
-    /// The stricter of two: what an entry needs that concerns tables of both.
+    /// Returns the stricter of two levels, for an entry that affects tables with both.
     #[must_use]
     pub fn strictest(self, other: Self) -> Self {
         match (self, other) {
@@ -81,23 +87,24 @@ impl Durability {
     }
 }
 
-/// What an entry is for. One segment is kept ready for those that free room, so that a disc that is full can be emptied.
+/// The purpose of an entry. One segment is reserved for entries that free space, so that data can still be
+/// deleted when the disk is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Purpose {
-    /// It may add data.
+    /// The entry may add data.
     #[default]
     Write,
-    /// It deletes data, and may use all but a sixteenth of that segment.
+    /// The entry deletes data and may use all but one sixteenth of the reserved segment.
     Delete,
-    /// It deletes data by the table, in few bytes, and may use all of it.
+    /// The entry is small, deletes whole tables of data, and may use the entire reserved segment.
     Clear,
 }
 
-/// Where an entry stands in the log.
+/// The position of an entry in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
-    /// The entry's sequence number: what [`Log::truncate`], [`Log::purge`] and [`Log::read`] mean by it. Grows from entry to
-    /// entry, not always by one.
+    /// The entry's sequence number, as used by [`Log::truncate`], [`Log::purge`] and [`Log::read`]. Sequence
+    /// numbers increase but are not always consecutive.
     pub sequence: u64,
     /// The sequence number of the entry's last part.
     last: u64,
@@ -111,13 +118,13 @@ impl Position {
     }
 }
 
-/// Room for one entry. Dropped unused, it gives the room back.
+/// Log space reserved for one entry. Dropping an unused reservation releases the space.
 #[derive(Debug)]
 #[must_use = "room that is not used is given back"]
 pub struct Reservation<'l> {
     shared: &'l Shared,
     bytes: u64,
-    /// What is still to be given back.
+    /// Bytes still to be released.
     cost: u64,
 }
 
@@ -130,27 +137,26 @@ impl Drop for Reservation<'_> {
     }
 }
 
-/// The log. Clones are the same log.
+/// A handle to the log. Clones refer to the same log.
 #[derive(Clone, Debug)]
 pub struct Log {
     shared: Arc<Shared>,
 }
 
 impl Log {
-    /// Reserves room for an entry of at most `bytes` bytes. When too much waits to be written, or segments are being
-    /// prepared, waits up to `timeout`; to be called without locks, then.
+    /// Reserves space for an entry of at most `bytes` bytes. Waits up to `timeout` if the write backlog is
+    /// too large or segments are being prepared, so it must be called without holding locks.
     ///
     /// # Errors
-    /// `Full` when the disc has no room, `Busy` when the time was not enough, `TooLarge`, `Poisoned`, `Closed`. Nothing has
-    /// changed.
+    /// `Full` if the disk is full, `Busy` on timeout, `TooLarge`, `Poisoned`, `Closed`. Nothing is changed.
     pub fn reserve(&self, bytes: usize, timeout: Duration) -> Result<Reservation<'_>, DiscError> {
         self.reserve_for(Purpose::Write, bytes, timeout)
     }
 
-    /// As [`Log::reserve`], for an entry of any purpose.
+    /// Like [`Log::reserve`], for an entry with the given purpose.
     ///
     /// # Errors
-    /// As [`Log::reserve`].
+    /// Same as [`Log::reserve`].
     pub fn reserve_for(
         &self,
         purpose: Purpose,
@@ -182,10 +188,11 @@ impl Log {
         }
     }
 
-    /// Reserves room for an entry if that can be had at once: never waits, so it may be called under locks.
+    /// Reserves space for an entry if it is available immediately. Never waits, so it may be called under
+    /// locks.
     ///
     /// # Errors
-    /// As [`Log::reserve`].
+    /// Same as [`Log::reserve`].
     pub fn try_reserve(&self, bytes: usize) -> Result<Reservation<'_>, DiscError> {
         let reserved = self.try_in(&mut self.shared.state.lock(), Purpose::Write, bytes);
         if matches!(reserved, Err(DiscError::Busy { .. })) {
@@ -194,14 +201,15 @@ impl Log {
         reserved
     }
 
-    /// Whether an entry of so many bytes would have to wait for room, which is being made then. Mostly one read of memory; never waits.
+    /// Whether an entry of `bytes` bytes would have to wait for space. If so, the log starts preparing that
+    /// space. Usually costs one atomic load, and never waits.
     #[must_use]
     pub fn is_crowded(&self, bytes: usize) -> bool {
         if bytes < LARGE_ENTRY && !self.shared.crowded.load(Relaxed) {
             return false;
         }
         self.shared.crowded.store(false, Relaxed);
-        // An attempt that finds no room sets it again.
+        // The flag is set again if this attempt finds no space.
         matches!(self.try_reserve(bytes), Err(DiscError::Busy { .. }))
     }
 
@@ -222,7 +230,7 @@ impl Log {
         let cost = cost(bytes);
         let buffered = state.buffered();
         let most = self.shared.config.max_buffered_bytes;
-        // A large one counts for half, else it would wait for as long as others come.
+        // A large entry is charged at most half the limit, or a steady stream of others would starve it.
         let is_much = buffered > 0 && buffered + cost.min(most / 2) > most;
         if buffered + cost > most || state.room_for(purpose) < state.reserved + cost {
             self.shared.crowded.store(true, Relaxed);
@@ -241,12 +249,12 @@ impl Log {
         Ok(Reservation { shared: &self.shared, bytes, cost })
     }
 
-    /// Appends an entry: a copy in memory under one short lock, no I/O. The order of appends is the order of the log. What `payload`
-    /// lacks to what was reserved is given back. O(bytes).
+    /// Appends an entry by copying it in memory under one short lock, without I/O. The log is ordered by
+    /// append order. The unused part of the reservation is released. O(bytes).
     ///
     /// # Errors
-    /// `Poisoned`, `Closed`; `TooLarge` when more than reserved is appended. Nothing was appended then, so nothing must be
-    /// applied.
+    /// `Poisoned`, `Closed`, or `TooLarge` if `payload` exceeds the reservation. The entry was not appended,
+    /// so the caller must not apply it.
     pub fn append(
         &self,
         mut reservation: Reservation<'_>,
@@ -258,7 +266,8 @@ impl Log {
         if bytes > reservation.bytes || !std::ptr::eq(reservation.shared, &*self.shared) {
             return Err(DiscError::TooLarge { bytes, limit: reservation.bytes });
         }
-        // The dear part of the work is done before the lock; a payload that is split is summed up in parts again.
+        // Compute the expensive checksum before locking. If the payload is split, each part is checksummed
+        // again.
         let checksum = crc32c::crc32c(payload);
         let mut state = self.shared.state.lock();
         refuse_ended(&state)?;
@@ -277,19 +286,19 @@ impl Log {
         Ok(Position { sequence, last })
     }
 
-    /// A future, or blocking wait, for an entry to be durable. Once it is polled the entry is synced at once, whatever was asked
-    /// for when it was appended.
+    /// Returns a future (which also supports blocking) that completes when the entry is durable. Polling it
+    /// triggers an immediate sync, regardless of the durability requested at append time.
     pub fn synced(&self, position: Position) -> Synced {
         Synced::new(self.shared.clone(), position.last)
     }
 
-    /// As [`Log::synced`], for all entries below a sequence number.
+    /// Like [`Log::synced`], for all entries below `sequence`.
     pub fn synced_before(&self, sequence: u64) -> Synced {
         let last = sequence.saturating_sub(1);
         self.synced(Position { sequence: last, last })
     }
 
-    /// Whether an entry is durable. One read of memory.
+    /// Whether an entry is durable. Costs one atomic load.
     #[must_use]
     pub fn is_durable(&self, position: Position) -> bool {
         position.last < self.durable()
@@ -301,14 +310,14 @@ impl Log {
         self.shared.durable.until()
     }
 
-    /// The sequence number that the next entry will have. Read under the locks of all rows, it is where a replay begins that
-    /// shall not repeat what those rows contain.
+    /// Returns the sequence number of the next entry. When read while all rows are locked, it is the position
+    /// from which replay does not repeat changes that the rows already contain.
     #[must_use]
     pub fn next(&self) -> u64 {
         self.shared.state.lock().next
     }
 
-    /// Makes all entries durable that were appended so far. Blocks.
+    /// Blocks until all entries appended so far are durable.
     ///
     /// # Errors
     /// `OutcomeUnknown`, `Timeout`.
@@ -321,8 +330,8 @@ impl Log {
         self.synced(Position { sequence: last, last }).wait(timeout)
     }
 
-    /// Voids the entries of a stream from sequence number `from` up to now. A reader of the log is told; the owner of the stream
-    /// forgets them.
+    /// Invalidates the existing entries of a stream from sequence number `from` onward. Readers receive a
+    /// truncate record, and the owner of the stream must discard those entries.
     ///
     /// # Errors
     /// `Full`, `Busy`, `Poisoned`, `Closed`.
@@ -335,11 +344,12 @@ impl Log {
         self.mark(FrameKind::Truncate, stream, from, durability)
     }
 
-    /// Notes that entries of a stream below sequence number `below` are no longer needed, and frees the segments that no
-    /// stream needs any more. What replaces the entries must be durable before.
+    /// Records that the entries of a stream below sequence number `below` are no longer needed, and frees the
+    /// segments that no stream needs. The data that replaces the entries must already be durable.
     ///
     /// # Errors
-    /// `Full`, `Busy`, `Poisoned`, `Closed`; the segments are freed all the same when there is no room for the note.
+    /// `Full`, `Busy`, `Poisoned`, `Closed`. The segments are freed even if there is no space for the purge
+    /// record.
     pub fn purge(&self, stream: StreamId, below: u64) -> Result<(), DiscError> {
         let marked = self.mark(FrameKind::Purge, stream, below, Durability::None);
         if !matches!(marked, Err(DiscError::Poisoned { .. } | DiscError::Closed)) {
@@ -368,7 +378,8 @@ impl Log {
         Ok(Position { sequence, last: sequence })
     }
 
-    /// Reads the durable entries of all streams from sequence number `from` on, while the log goes on.
+    /// Reads the durable entries of all streams, starting at sequence number `from`, concurrently with
+    /// appends.
     #[must_use]
     pub fn read(&self, from: u64) -> Reader {
         Reader::new(self.shared.clone(), from)
@@ -380,7 +391,7 @@ impl Log {
         self.shared.counters.read()
     }
 
-    /// How the log stands: size on disc, what waits, whether there is room.
+    /// Returns the log's status: size on disk, write backlog and space availability.
     #[must_use]
     pub fn status(&self) -> LogStatus {
         let state = self.shared.state.lock();
@@ -398,29 +409,31 @@ impl Log {
         }
     }
 
-    /// Ends the log: what was appended is synced, then the committer and the preparer end. See [`Workers::close`].
+    /// Closes the log. Appended entries are synced, and then the committer and the preparer exit. See
+    /// [`Workers::close`].
     pub fn close(&self) {
         self.shared.close();
     }
 }
 
-/// How a log stands.
+/// The status of a log.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct LogStatus {
-    /// Bytes of all segments in use, as they lie on the disc.
+    /// Size on disk of all segments in use.
     pub bytes: u64,
-    /// The first sequence number that is still there.
+    /// The oldest sequence number still in the log.
     pub first: u64,
     /// The next sequence number.
     pub next: u64,
-    /// Bytes that are reserved or wait to be written.
+    /// Bytes that are reserved or waiting to be written.
     pub buffered_bytes: u64,
-    /// How many wait for a sync.
+    /// The number of callers waiting for a sync.
     pub waiters: usize,
-    /// Why no further segment could be reserved, while less than a quarter of one is left for writes.
+    /// The error from allocating another segment, set while less than a quarter of a segment remains for
+    /// writes.
     pub no_space: Option<String>,
-    /// Why the log takes nothing more.
+    /// The failure that stopped the log from accepting entries.
     pub failure: Option<Arc<str>>,
 }
 
@@ -432,7 +445,7 @@ fn refuse_ended(state: &LogState) -> Result<(), DiscError> {
     }
 }
 
-/// Notes until when an entry has to be durable. Tells whether the committer must be woken.
+/// Records when an entry must be durable. Returns whether the committer must be woken.
 fn note_durability(state: &mut LogState, last: u64, durability: Durability) -> bool {
     match durability {
         Durability::Commit => state.sync_wanted = state.sync_wanted.max(last + 1),
@@ -444,7 +457,7 @@ fn note_durability(state: &mut LogState, last: u64, durability: Durability) -> b
     match state.committer_state {
         CommitterState::Busy => false,
         CommitterState::Asleep => true,
-        // For a sync the one who waits for it wakes it: until then others may join.
+        // The first waiter wakes the committer for a sync. Until then, more entries can join the batch.
         CommitterState::Napping => state.batch.bytes >= WRITE_AT_BYTES,
     }
 }

@@ -1,6 +1,7 @@
-//! The manifest: which checkpoints count, and from where the log is replayed on top of them.
+//! The manifest lists the current checkpoints and the log position from which to replay on top of them.
 //!
-//! Each one is a file of its own with a growing generation, put in place at once. The newest one counts.
+//! Each manifest is a separate file, written atomically, with an increasing generation number. The newest one
+//! is current.
 
 use crate::checkpoint::{Checkpoint, checkpoint_name};
 use crate::disc::{Disc, read_whole, replace};
@@ -9,9 +10,9 @@ use crate::fields::{Fields, put_sized};
 use crate::identity::NodeId;
 use crate::log::parse_number;
 
-/// The newest format of manifests.
+/// The current manifest format version.
 pub const MANIFEST_FORMAT: u16 = 1;
-/// The longest `meta`.
+/// Maximum length of `meta`.
 pub const MAX_META_BYTES: usize = 32 << 20;
 
 const MAGIC: [u8; 8] = *b"MNEMNMAN";
@@ -19,30 +20,30 @@ const PREFIX: &str = "manifest-";
 const MAX_LEN: u64 = 64 << 20;
 const CHECKPOINT_LEN: usize = 32;
 
-/// A checkpoint that counts.
+/// A manifest's reference to a checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckpointRef {
-    /// The table's number.
+    /// The table ID.
     pub table: u64,
     /// The commit clock it was taken at.
     pub clock: u64,
-    /// How many entries it has.
+    /// The number of entries.
     pub entries: u64,
-    /// How long its file is.
+    /// The file size.
     pub bytes: u64,
 }
 
 impl CheckpointRef {
-    /// Its file.
+    /// Returns the checkpoint's file name.
     #[must_use]
     pub fn file(&self) -> String {
         checkpoint_name(self.table, self.clock)
     }
 
-    /// Opens it on the disc of its node.
+    /// Opens the checkpoint in the data directory of `node`.
     ///
     /// # Errors
-    /// As [`Checkpoint::open`]; `Corrupt` when it is not the one that is meant.
+    /// Same as [`Checkpoint::open`], and `Corrupt` if the file does not match this reference.
     pub fn open(&self, disc: &dyn Disc, node: NodeId) -> Result<Checkpoint, DiscError> {
         let name = self.file();
         let checkpoint = Checkpoint::open(disc, &name, node)?;
@@ -55,16 +56,16 @@ impl CheckpointRef {
     }
 }
 
-/// What a data directory holds: checkpoints, and the place in the log that they reach to.
+/// The contents of a data directory: its checkpoints and the log position that they cover.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
-    /// Counts manifests; 0: there was none yet.
+    /// The manifest's generation number, or 0 if none has been written yet.
     pub generation: u64,
-    /// The first entry of the log that is not in the checkpoints. 1: all of the log is needed.
+    /// The first log entry that is not in the checkpoints. 1 means that the whole log is needed.
     pub log_from: u64,
-    /// The checkpoints, at most one a table.
+    /// The checkpoints, at most one per table.
     pub checkpoints: Vec<CheckpointRef>,
-    /// Whatever belongs to this state, such as the schemas of all tables. At most [`MAX_META_BYTES`].
+    /// Caller-defined metadata, such as the schemas of all tables. At most [`MAX_META_BYTES`].
     pub meta: Vec<u8>,
 }
 
@@ -108,7 +109,7 @@ impl Manifest {
         let node = NodeId(fields.array()?);
         let (generation, log_from) = (fields.u64()?, fields.u64()?);
         let mut checkpoints = Vec::new();
-        // Grows with what is there, not with what is announced.
+        // Do not preallocate from the declared count, which may be wrong.
         for _ in 0..fields.u32()? {
             let (table, clock) = (fields.u64()?, fields.u64()?);
             checkpoints.push(CheckpointRef { table, clock, entries: fields.u64()?, bytes: fields.u64()? });
@@ -144,7 +145,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Puts this manifest in place.
+    /// Writes this manifest atomically.
     pub(crate) fn write(&self, disc: &dyn Disc, node: NodeId) -> Result<(), DiscError> {
         let (meta, limit) = (self.meta.len() as u64, MAX_META_BYTES as u64);
         if meta > limit {

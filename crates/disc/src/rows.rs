@@ -1,8 +1,8 @@
-//! The boundary to sorted rows on disc: those of tables that may exceed the memory.
+//! The interface to sorted on-disk rows, for tables that may be larger than memory.
 //!
-//! A tree holds the keys of one table in the order of their bytes. It is written in batches, each of which is there as a whole
-//! or not at all and is durable when [`RowTree::ingest`] returns, so that the caller that keeps the log knows what may be purged.
-//! Each tree has a generation: emptying a table is beginning a new one.
+//! A tree holds the keys of one table in byte order. It is written in atomic batches that are durable when
+//! [`RowTree::ingest`] returns, so the owner of the log knows which entries it can purge. Each tree has a
+//! generation, and clearing a table starts a new generation.
 
 mod block;
 mod contents;
@@ -20,25 +20,25 @@ use crate::error::DiscError;
 
 pub use lsm::LsmTrees;
 
-/// The longest key of a tree.
+/// Maximum length of a key in a tree.
 pub const MAX_ROW_KEY_BYTES: usize = u16::MAX as usize;
 
-/// A key and its new value; `None`: it goes.
+/// A key and its new value, or `None` to delete the key.
 pub type RowChange = (Vec<u8>, Option<Vec<u8>>);
 
-/// A part of a tree and the direction to walk it.
+/// A key range and a scan direction.
 #[derive(Clone, Copy, Debug)]
 pub struct RowSpan<'a> {
-    /// Where it begins.
+    /// The lower bound.
     pub from: Bound<&'a [u8]>,
-    /// Where it ends.
+    /// The upper bound.
     pub to: Bound<&'a [u8]>,
-    /// From the end to the beginning.
+    /// Whether to scan in descending order.
     pub reverse: bool,
 }
 
 impl<'a> RowSpan<'a> {
-    /// Whether the bounds cross. `BTreeMap::range` panics on such; an empty span is a plain answer here.
+    /// Whether the bounds cross. `BTreeMap::range` panics on such bounds; here they denote an empty span.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         match (self.from, self.to) {
@@ -49,8 +49,8 @@ impl<'a> RowSpan<'a> {
         }
     }
 
-    /// The same part of any tree, by bounds that may be keys. No key is as long as one that is cut, so those that are equal to what is
-    /// left of it are before it.
+    /// Returns an equivalent span whose bounds do not exceed the maximum key length. No key is as long as an
+    /// overlong bound, so a key equal to the truncated bound sorts before the original bound.
     fn within_keys(self) -> Self {
         let cut = |bound: Bound<&'a [u8]>| match bound {
             Bound::Included(key) | Bound::Excluded(key) if key.len() > MAX_ROW_KEY_BYTES => {
@@ -65,7 +65,7 @@ impl<'a> RowSpan<'a> {
         }
     }
 
-    /// Whether a key is in it.
+    /// Whether the span contains `key`.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         let above = match self.from {
@@ -82,78 +82,82 @@ impl<'a> RowSpan<'a> {
     }
 }
 
-/// What a tree holds on disc.
+/// Counts of a tree's entries on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Entries {
-    /// Values and tombstones, those included that younger ones hide.
+    /// Values and tombstones, including those shadowed by newer entries.
     pub all: u64,
-    /// Tombstones: what says that a key was removed, until a compaction drops it with what it hides.
+    /// Tombstones. Each marks a deleted key until compaction drops it along with the entries it shadows.
     pub tombstones: u64,
 }
 
-/// What [`RowTree::walk_all`] shows a key and its value to; `None`: a removed one. `false` ends the walk.
+/// The callback of [`RowTree::walk_all`]. It receives a key and its value, or `None` for a deleted key, and
+/// returns `false` to stop the scan.
 pub type VisitKey<'v> = dyn FnMut(&[u8], Option<&[u8]>) -> bool + 'v;
 
-/// Sorted keys with values on disc. All methods may be called from several threads; readers see whole batches.
+/// Sorted keys and values on disk. All methods may be called from several threads, and readers see only whole
+/// batches.
 pub trait RowTree: Debug + Send + Sync + 'static {
-    /// The value of a key; none of one that is too long.
+    /// Returns the value of a key. Returns `None` for a key that is too long.
     ///
     /// # Errors
     /// `Corrupt`, `Io`.
     fn get(&self, key: &[u8]) -> Result<Option<Box<[u8]>>, DiscError>;
 
-    /// Shows keys and values in order until `visit` has had enough, which it says by `false`.
+    /// Visits keys and values in order until `visit` returns `false`.
     ///
     /// # Errors
-    /// `Corrupt`, `Io`; what was shown before is right.
+    /// `Corrupt`, `Io`. Entries visited before the error are valid.
     fn walk(&self, span: RowSpan<'_>, visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<(), DiscError> {
         self.walk_all(span, &mut |key, value| value.is_none_or(|value| visit(key, value)))
     }
 
-    /// The same with removed keys, as `None`, as long as there are tombstones of them: passing one costs as much as a value.
+    /// Like `walk`, but also visits deleted keys, as `None`, while their tombstones exist. Skipping a
+    /// tombstone costs as much as reading a value.
     ///
     /// # Errors
-    /// As [`RowTree::walk`].
+    /// Same as [`RowTree::walk`].
     fn walk_all(&self, span: RowSpan<'_>, visit: &mut VisitKey<'_>) -> Result<(), DiscError>;
 
-    /// Writes changes, which come in ascending order of their keys. Afterwards all of them are durable. Blocks.
+    /// Writes a batch of changes, which must be in ascending key order. Blocks until all of them are durable.
     ///
     /// # Errors
-    /// `Io`, also when there is no room; `TooLarge` for a key: then none of them is there.
+    /// `Io` (including a full disk), or `TooLarge` for an overlong key. None of the changes is then applied.
     fn ingest(&self, changes: &mut dyn Iterator<Item = RowChange>) -> Result<(), DiscError>;
 
-    /// Drops what was overwritten and removed, as far as it is due, or until `ended` is set. Readers and writers go on. Blocks.
+    /// Drops overwritten and deleted entries until no compaction is due or `ended` is set. Blocks the caller,
+    /// but not readers or writers.
     ///
     /// # Errors
-    /// `Corrupt`, `Io`; the rows are as before.
+    /// `Corrupt`, `Io`. The rows are unchanged.
     fn compact(&self, ended: &Arc<AtomicBool>) -> Result<(), DiscError>;
 
-    /// Bytes on disc.
+    /// Returns the size on disk in bytes.
     fn bytes(&self) -> u64;
 
-    /// Entries on disc.
+    /// Returns the entry counts on disk.
     fn entries(&self) -> Entries;
 }
 
 /// The trees of a node, by table and generation.
 pub trait RowTrees: Debug + Send + Sync + 'static {
-    /// Makes an empty tree, in place of one of that name.
+    /// Creates an empty tree, replacing any tree with the same table and generation.
     ///
     /// # Errors
     /// `Io`.
     fn create(&self, table: u64, generation: u64) -> Result<Arc<dyn RowTree>, DiscError>;
 
-    /// Opens a tree that is there.
+    /// Opens an existing tree.
     ///
     /// # Errors
     /// `Corrupt`, `Missing`, `Io`.
     fn open(&self, table: u64, generation: u64) -> Result<Arc<dyn RowTree>, DiscError>;
 
-    /// Shows the intact keys and values of a tree in order, also of one that cannot be opened: nothing that is damaged, and nothing
-    /// that was overwritten or removed later.
+    /// Visits the intact keys and values of a tree in order, even if the tree cannot be opened. Never returns
+    /// a damaged value, or one that was later overwritten or deleted.
     ///
     /// # Errors
-    /// When nothing can be made out; what was shown before is right.
+    /// Fails if nothing can be recovered. Entries visited before the error are valid.
     fn salvage(
         &self,
         table: u64,
@@ -167,8 +171,9 @@ pub trait RowTrees: Debug + Send + Sync + 'static {
         })
     }
 
-    /// Removes all trees but these (table and generation). One that is still read stays for its reader; it goes with the last
-    /// one when a newer generation is among these, else with the next call, as it may be named by then.
+    /// Removes all trees except `kept` (pairs of table and generation). A tree that is still open remains
+    /// available to its readers. If `kept` has a newer generation of it, it is removed when the last reader
+    /// drops it. Otherwise it is left for the next call, which may list it.
     ///
     /// # Errors
     /// `Io`.

@@ -1,7 +1,8 @@
-//! Reading what is left of a damaged data directory. Nothing in it is changed.
+//! Reads the intact parts of a damaged data directory without modifying it.
 //!
-//! What must stay true: nothing is handed out whose checksum is wrong; of the log, nothing behind the first damage, as it
-//! would be applied to a state that misses what came before. What the bytes mean is the owner's business.
+//! Invariants: data with a bad checksum is never returned. Log records after the first damage are never
+//! returned, because they would be applied to a state that lacks earlier changes. The caller interprets the
+//! bytes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::identity::NodeId;
 use crate::log::{Record, read_log_prefix};
 use crate::manifest::{CheckpointRef, Manifest, generations};
 
-/// A data directory whose intact parts are wanted.
+/// A data directory opened for salvage.
 #[derive(Debug)]
 pub struct Salvage {
     disc: Arc<dyn Disc>,
@@ -23,14 +24,14 @@ pub struct Salvage {
     names: Vec<String>,
 }
 
-/// What was read of a checkpoint.
+/// The result of salvaging a checkpoint.
 #[derive(Debug, Default)]
 pub struct SalvagedCheckpoint {
-    /// What its writer put into its header; empty when that is damaged.
+    /// The metadata from the header, or empty if the header is damaged.
     pub meta: Vec<u8>,
-    /// Entries that were handed out.
+    /// The number of entries recovered.
     pub entries: u64,
-    /// What is wrong with it.
+    /// The damage found.
     pub damage: Vec<DiscError>,
 }
 
@@ -47,10 +48,10 @@ impl<E> From<DiscError> for Stopped<E> {
 }
 
 impl Salvage {
-    /// Looks for the newest good manifest. The directory should be locked by `disc`.
+    /// Finds the newest valid manifest. `disc` should hold the directory lock.
     ///
     /// # Errors
-    /// `Io` when the directory cannot be read; `Missing` when nothing says whose it is.
+    /// `Io` if the directory cannot be read, or `Missing` if no file identifies its owner.
     pub fn of(disc: Arc<dyn Disc>) -> Result<Self, DiscError> {
         let mut names = disc.list().map_err(DiscError::io("list", "the data directory"))?;
         names.sort_unstable();
@@ -63,19 +64,20 @@ impl Salvage {
         Ok(Self { disc, node, manifest, names })
     }
 
-    /// Whose directory it is.
+    /// Returns the node that owns the directory.
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.node
     }
 
-    /// The newest manifest that is good.
+    /// Returns the newest valid manifest.
     #[must_use]
     pub fn manifest(&self) -> Option<&Manifest> {
         self.manifest.as_ref()
     }
 
-    /// The checkpoints that count: those of the manifest; without one the youngest of each table, with unknown sizes.
+    /// Returns the checkpoints listed in the manifest. Without a manifest, returns the newest checkpoint of
+    /// each table, with unknown sizes.
     #[must_use]
     pub fn checkpoints(&self) -> Vec<CheckpointRef> {
         if let Some(manifest) = &self.manifest {
@@ -92,10 +94,10 @@ impl Salvage {
             .collect()
     }
 
-    /// Hands out the entries of a checkpoint's good blocks.
+    /// Passes the entries of a checkpoint's valid blocks to `each`.
     ///
     /// # Errors
-    /// What `each` answers; damage is in the answer.
+    /// Any error from `each`. Damage is reported in the returned value.
     pub fn read_checkpoint<E>(
         &self,
         of: &CheckpointRef,
@@ -126,11 +128,11 @@ impl Salvage {
         Ok(found)
     }
 
-    /// Hands out the records of the log that are not in the checkpoints, up to the first damage, which is the answer. Without
-    /// a manifest these are all that are there.
+    /// Passes the log records that are not in the checkpoints to `each`, stopping at the first damage and
+    /// returning it. Without a manifest, reads all available records.
     ///
     /// # Errors
-    /// What `each` answers.
+    /// Any error from `each`.
     pub fn read_log<E>(
         &self,
         mut each: impl FnMut(Record<'_>) -> Result<(), E>,

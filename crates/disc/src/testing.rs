@@ -1,7 +1,8 @@
-//! A disc in memory that fails where a test tells it to; for the tests of this crate and of those above it.
+//! An in-memory disk with fault injection, for the tests of this crate and its dependents.
 //!
-//! It keeps for each file what readers see and what would be there after a power cut. Every call that changes something is a
-//! step; a test runs its script once to count the steps and then once for each step and each [`Fault`].
+//! For each file, it tracks both the contents that readers see and the contents that would survive a power
+//! failure. Every mutating call is a step. A test runs its script once to count the steps, and then once for
+//! each combination of step and [`Fault`].
 
 mod faulty_disc;
 mod faulty_file;

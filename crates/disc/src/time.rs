@@ -1,11 +1,11 @@
-//! Time that only goes forward, for intervals and latencies. It enters as a value, so that tests need none.
+//! Monotonic time for intervals and latencies. The clock is injected, so tests do not depend on real time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-/// Microseconds since some fixed moment; never goes back.
+/// A clock that counts microseconds since a fixed instant and never goes backward.
 pub trait MonotonicClock: std::fmt::Debug + Send + Sync + 'static {
-    /// The present reading.
+    /// Returns the current time.
     fn now_us(&self) -> u64;
 }
 
@@ -14,7 +14,7 @@ pub trait MonotonicClock: std::fmt::Debug + Send + Sync + 'static {
 pub struct SystemMonotonicClock(Instant);
 
 impl SystemMonotonicClock {
-    /// Counts from now on.
+    /// Creates a clock that starts at zero now.
     #[must_use]
     #[expect(clippy::disallowed_methods, reason = "the one place in this crate that asks for the time")]
     pub fn new() -> Self {
@@ -34,12 +34,12 @@ impl MonotonicClock for SystemMonotonicClock {
     }
 }
 
-/// A ticker that stands still until it is moved; for tests.
+/// A clock for tests that advances only when requested.
 #[derive(Debug, Default)]
 pub struct ManualMonotonicClock(AtomicU64);
 
 impl ManualMonotonicClock {
-    /// Moves it forward.
+    /// Advances the clock.
     pub fn advance_us(&self, by_us: u64) {
         self.0.fetch_add(by_us, Ordering::SeqCst);
     }

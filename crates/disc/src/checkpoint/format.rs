@@ -6,7 +6,7 @@ use crate::fields::Fields;
 use crate::identity::NodeId;
 use crate::log::parse_number;
 
-/// The newest format of checkpoint files.
+/// The current checkpoint format version.
 pub const CHECKPOINT_FORMAT: u16 = 1;
 
 pub(super) const MAGIC: [u8; 8] = *b"MNEMNCKP";
@@ -19,20 +19,20 @@ pub(super) const TRAILER: usize = 48;
 const PREFIX: &str = "table-";
 const SUFFIX: &str = ".ckp";
 
-/// The name of a table's checkpoint at a clock.
+/// Returns the file name of the checkpoint of `table` at `clock`.
 #[must_use]
 pub fn checkpoint_name(table: u64, clock: u64) -> String {
     format!("{PREFIX}{table:016x}-{clock:016x}{SUFFIX}")
 }
 
-/// Table and clock that a checkpoint's name tells; `None` for other names.
+/// Parses the table and clock from a checkpoint file name. Returns `None` for other names.
 #[must_use]
 pub fn parse_checkpoint_name(name: &str) -> Option<(u64, u64)> {
     let (table, clock) = name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?.split_once('-')?;
     Some((parse_number(table)?, parse_number(clock)?))
 }
 
-/// The bytes of a header with its meta, and the salt of all other checksums of the file.
+/// Encodes a header and its metadata. Also returns the salt for all other checksums in the file.
 pub(super) fn encode_header(header: &CheckpointHeader) -> Result<(Vec<u8>, u32), DiscError> {
     let (bytes, limit) = (header.meta.len() as u64, MAX_META_BYTES as u64);
     if bytes > limit {
@@ -53,7 +53,7 @@ pub(super) fn encode_header(header: &CheckpointHeader) -> Result<(Vec<u8>, u32),
     Ok((bytes, checksum))
 }
 
-/// How many bytes of meta the fixed part of a header announces, if it is a header.
+/// Validates the fixed part of a header and returns the metadata length that it declares.
 pub(super) fn meta_len(fixed: &[u8; HEADER], name: &str) -> Result<usize, DiscError> {
     let mut fields = Fields(fixed);
     let (magic, format, _, len) =
@@ -74,7 +74,7 @@ pub(super) fn meta_len(fixed: &[u8; HEADER], name: &str) -> Result<usize, DiscEr
     }
 }
 
-/// The header of a file, and the salt of its other checksums.
+/// Decodes a header. Also returns the salt for all other checksums in the file.
 pub(super) fn decode_header(
     fixed: &[u8; HEADER],
     meta: Vec<u8>,
@@ -91,11 +91,11 @@ pub(super) fn decode_header(
     Ok((CheckpointHeader { table, clock, node: NodeId(node), meta }, checksum))
 }
 
-/// How a block is stored.
+/// The header of a stored block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BlockHeader {
     pub(super) stored: u32,
-    /// The length of the entries; when it is more than `stored`, they are compressed.
+    /// Uncompressed length of the entries. The block is compressed if this exceeds `stored`.
     pub(super) raw: u32,
     pub(super) entries: u32,
     pub(super) number: u32,
@@ -112,7 +112,7 @@ impl BlockHeader {
         bytes
     }
 
-    /// The header and payload that make up `bytes` exactly, if they are good.
+    /// Splits `bytes` into header and payload. Returns `None` unless `bytes` is exactly one valid block.
     pub(super) fn decode(bytes: &[u8], salt: u32) -> Option<(Self, &[u8])> {
         let mut fields = Fields(bytes);
         let checksum = fields.u32()?;
@@ -124,7 +124,7 @@ impl BlockHeader {
     }
 }
 
-/// What a file ends with.
+/// The last bytes of a checkpoint file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Trailer {
     pub(super) index_offset: u64,
@@ -147,7 +147,8 @@ impl Trailer {
         bytes
     }
 
-    /// The trailer, before its checksum was checked: that covers the index, which it tells how to find.
+    /// Decodes the trailer without verifying its checksum. The checksum also covers the index, which can only
+    /// be located through the trailer.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut fields = Fields(bytes);
         if fields.array::<8>()? != END_MAGIC {

@@ -1,5 +1,5 @@
-//! Reading a checkpoint block by block. Nothing is used before its checksum was checked, and no memory is taken for what the
-//! file only claims to have.
+//! Reads a checkpoint block by block. Checksums are verified before data is used, and allocations are bounded
+//! by the actual file contents instead of the lengths that the file declares.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use crate::error::DiscError;
 use crate::fields::{Fields, take_length};
 use crate::identity::NodeId;
 
-/// LZ4 cannot shrink more than this.
+/// Upper bound on the LZ4 compression ratio.
 const MAX_RATIO: usize = 256;
 
-/// A checkpoint file whose header and index are good. Threads may share it, each reading blocks of its own.
+/// A checkpoint file with a verified header and index. Several threads may read blocks from it concurrently.
 #[derive(Debug)]
 pub struct Checkpoint {
     name: String,
@@ -23,12 +23,13 @@ pub struct Checkpoint {
     header: CheckpointHeader,
     salt: u32,
     trailer: Trailer,
-    /// Where blocks begin, and at last where the index begins.
+    /// The start offset of each block, followed by the offset of the index.
     offsets: Vec<u64>,
 }
 
 impl Checkpoint {
-    /// Opens a checkpoint of this node and checks its header and its index; blocks are checked when they are read.
+    /// Opens a checkpoint of this node and verifies its header and index. Blocks are verified when they are
+    /// read.
     ///
     /// # Errors
     /// `Corrupt`, `Missing`, `Foreign`, `UnknownFormat`, `Io`.
@@ -76,11 +77,12 @@ impl Checkpoint {
         Ok(Self { name: name.to_owned(), file, header, salt, trailer, offsets })
     }
 
-    /// Opens a checkpoint whose header or index is damaged, by going from block to block: for salvage. Blocks are checked when
-    /// they are read, against the salt that the header holds; a block whose length is damaged hides those behind it.
+    /// Opens a checkpoint with a damaged header or index for salvage, by scanning its blocks sequentially.
+    /// Blocks are verified when they are read, using the salt stored in the header. If the length of a block
+    /// is damaged, the blocks after it cannot be found.
     ///
     /// # Errors
-    /// `Corrupt` when nothing can be found, `Io`.
+    /// `Corrupt` if nothing can be recovered, `Io`.
     pub(crate) fn open_without_index(disc: &dyn Disc, name: &str, own: NodeId) -> Result<Self, DiscError> {
         let file = disc.open(name).map_err(DiscError::io("open", name))?;
         let len = file.len().map_err(DiscError::io("measure", name))?;
@@ -90,7 +92,7 @@ impl Checkpoint {
         read_exact(&*file, HEADER as u64, &mut meta).map_err(DiscError::io("read", name))?;
         let begin = (HEADER + meta.len()) as u64;
         let salt = Fields(&fixed[HEADER - 4..]).u32().unwrap_or_default();
-        // A header that is damaged says nothing that could be trusted, its salt apart, which every block proves.
+        // Only the salt of a damaged header is used, because each block's checksum confirms it.
         let header = decode_header(&fixed, meta, name)
             .map(|(header, _)| header)
             .unwrap_or(CheckpointHeader { table: 0, clock: 0, node: own, meta: Vec::new() });
@@ -104,7 +106,7 @@ impl Checkpoint {
             let mut fields = Fields(&block[4..]);
             let (stored, number) = (fields.u32().unwrap_or_default(), Fields(&block[16..]).u32());
             let end = at + BLOCK_HEADER as u64 + u64::from(stored);
-            // Each block bears its number; what does not is the index, or what damage has made of a block.
+            // Each block stores its number. A mismatch means that this is the index or a damaged block.
             if end > len || number.map(u64::from) != Some(offsets.len() as u64 - 1) {
                 break;
             }
@@ -116,41 +118,41 @@ impl Checkpoint {
         Ok(Self { name: name.to_owned(), file, header, salt, trailer, offsets })
     }
 
-    /// What it is of.
+    /// Returns the header.
     #[must_use]
     pub fn header(&self) -> &CheckpointHeader {
         &self.header
     }
 
-    /// How many entries it has.
+    /// Returns the number of entries.
     #[must_use]
     pub fn entries(&self) -> u64 {
         self.trailer.entries
     }
 
-    /// How many bytes its entries have together, each with its length before it.
+    /// Returns the total size of the entries, including their length prefixes.
     #[must_use]
     pub fn raw_bytes(&self) -> u64 {
         self.trailer.raw_bytes
     }
 
-    /// How many blocks it has.
+    /// Returns the number of blocks.
     #[must_use]
     pub fn blocks(&self) -> usize {
         self.offsets.len() - 1
     }
 
-    /// Reads and checks a block. Blocks hold the entries in the order in which they were written.
+    /// Reads and verifies a block. Blocks hold the entries in the order in which they were written.
     ///
     /// # Errors
-    /// `Corrupt`, `Io`, `Missing` beyond the last block.
+    /// `Corrupt`, `Io`, or `Missing` if `number` is past the last block.
     pub fn read_block(&self, number: usize) -> Result<Block, DiscError> {
         let (Some(from), Some(to)) = (self.offsets.get(number), self.offsets.get(number + 1)) else {
             let what = format!("there are {} blocks, not {number}", self.blocks());
             return Err(DiscError::Missing { file: self.name.clone(), what });
         };
         let bad = |what: &str| DiscError::corrupt(&self.name, *from, format!("block {number} {what}"));
-        // The index lies within the file, so this is no more than the file has.
+        // The index lies within the file, so this allocation cannot exceed the file size.
         let mut stored = vec![0; usize::try_from(to - from).unwrap_or(usize::MAX)];
         read_exact(&*self.file, *from, &mut stored).map_err(DiscError::io("read", &self.name))?;
         let (header, payload) =
@@ -180,7 +182,7 @@ impl Checkpoint {
     /// Reads and checks every block.
     ///
     /// # Errors
-    /// As [`Checkpoint::read_block`], and `Corrupt` when the sums do not agree.
+    /// Same as [`Checkpoint::read_block`], and `Corrupt` if the entry count differs from the trailer's.
     pub fn verify(&self) -> Result<(), DiscError> {
         let mut entries = 0;
         for number in 0..self.blocks() {
@@ -195,7 +197,7 @@ impl Checkpoint {
     }
 }
 
-/// The beginnings of blocks, which follow one another without gaps from `begin` to the index.
+/// Returns the start offsets of the blocks, which must be contiguous from `begin` to the index.
 fn offsets(index: &[u8], trailer: &Trailer, begin: u64) -> Option<Vec<u64>> {
     let mut offsets = Vec::with_capacity(index.len() / INDEX_ENTRY + 1);
     let mut fields = Fields(index);
@@ -220,14 +222,14 @@ pub struct Block {
 }
 
 impl Block {
-    /// The entries in their order.
+    /// Iterates over the entries in order.
     #[must_use]
     pub fn entries(&self) -> Entries<'_> {
         Entries { rest: &self.raw }
     }
 }
 
-/// Goes through the entries of a block.
+/// An iterator over the entries of a block.
 #[derive(Clone, Debug)]
 pub struct Entries<'b> {
     rest: &'b [u8],

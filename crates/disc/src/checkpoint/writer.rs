@@ -1,4 +1,4 @@
-//! Writing a checkpoint: entries in, blocks out; memory for one block.
+//! Writes a checkpoint as a stream of blocks, buffering one block at a time.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::disc::{DRAFT_SUFFIX, Disc, DiscFile};
 use crate::error::DiscError;
 use crate::fields::put_length;
 
-/// Writes one checkpoint. Dropped before [`CheckpointWriter::finish`], it leaves nothing.
+/// Writes one checkpoint. Dropping it before [`CheckpointWriter::finish`] removes the partial file.
 #[derive(Debug)]
 pub struct CheckpointWriter {
     disc: Arc<dyn Disc>,
@@ -19,7 +19,7 @@ pub struct CheckpointWriter {
     salt: u32,
     block: Vec<u8>,
     block_entries: u32,
-    /// A block with its header, as it goes to the disc.
+    /// Output buffer for a block and its header.
     out: Vec<u8>,
     index: Vec<u8>,
     offset: u64,
@@ -29,24 +29,24 @@ pub struct CheckpointWriter {
     finished: bool,
 }
 
-/// A checkpoint that was written.
+/// Summary of a finished checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
-    /// Its file.
+    /// The file name.
     pub file: String,
-    /// How many entries it has.
+    /// The number of entries.
     pub entries: u64,
-    /// How long the file is.
+    /// The file size.
     pub bytes: u64,
-    /// How long the entries are together.
+    /// The total uncompressed size of the entries.
     pub raw_bytes: u64,
 }
 
 impl CheckpointWriter {
-    /// Begins a checkpoint. A file of the same table and clock is replaced when this one is finished.
+    /// Starts a checkpoint. Once finished, it replaces any file with the same table and clock.
     ///
     /// # Errors
-    /// `Io`, `TooLarge` for the meta.
+    /// `Io`, or `TooLarge` if the metadata is too long.
     pub fn create(
         disc: Arc<dyn Disc>,
         header: &CheckpointHeader,
@@ -81,7 +81,7 @@ impl CheckpointWriter {
     /// Appends an entry.
     ///
     /// # Errors
-    /// `TooLarge` beyond [`MAX_ENTRY_BYTES`]; `Io`, after which the checkpoint must be given up.
+    /// `TooLarge` if the entry exceeds [`MAX_ENTRY_BYTES`]. After `Io`, the checkpoint must be abandoned.
     pub fn push(&mut self, entry: &[u8]) -> Result<(), DiscError> {
         if entry.len() > MAX_ENTRY_BYTES {
             return Err(DiscError::TooLarge { bytes: entry.len() as u64, limit: MAX_ENTRY_BYTES as u64 });
@@ -131,10 +131,10 @@ impl CheckpointWriter {
         Ok(())
     }
 
-    /// Completes the file, makes it durable and gives it its name.
+    /// Completes the file, syncs it and renames it to its final name.
     ///
     /// # Errors
-    /// `Io`; then there is no such checkpoint.
+    /// `Io`, in which case the checkpoint is not created.
     pub fn finish(mut self) -> Result<Written, DiscError> {
         if !self.block.is_empty() {
             self.end_block()?;
@@ -160,7 +160,7 @@ impl CheckpointWriter {
 impl Drop for CheckpointWriter {
     fn drop(&mut self) {
         if !self.finished {
-            // What stays because of an error is removed at the next start.
+            // If this fails, the file is removed at the next startup.
             let _ = self.disc.remove(&self.draft);
         }
     }

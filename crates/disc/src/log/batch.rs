@@ -1,4 +1,4 @@
-//! What waits to be written: frames, ready as bytes, for the current segment and those to be opened after it.
+//! The pending batch: encoded frames for the current segment and for any segments to be opened after it.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use super::segment::{self, SegmentHeader, segment_name};
 use crate::disc::DiscFile;
 use crate::identity::NodeId;
 
-/// A reserved file that waits to become a segment.
+/// A preallocated file that will become a segment.
 #[derive(Clone, Debug)]
 pub(crate) struct Spare {
     pub(crate) name: String,
@@ -23,34 +23,34 @@ pub(crate) struct Opening {
 }
 
 impl Opening {
-    /// Makes a segment of a spare one; gives the salt for its frames, too.
+    /// Turns a spare file into a segment. Also returns the salt for its frames.
     pub(crate) fn new(spare: Spare, first: u64, node: NodeId, len: u64) -> (Self, u32) {
         let (header, salt) = SegmentHeader { first, node, len }.encode();
         (Self { spare, name: segment_name(first), first, header }, salt)
     }
 }
 
-/// Bytes that follow one another in one segment.
+/// A contiguous range of bytes in one segment.
 #[derive(Debug)]
 pub(crate) struct Piece {
-    /// `None`: they go to the segment that is open.
+    /// The segment to open first, or `None` to write to the current segment.
     pub(crate) opens: Option<Opening>,
     pub(crate) offset: u64,
     pub(crate) bytes: Vec<u8>,
 }
 
-/// What the committer writes at once.
+/// The data that the committer writes in one step.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     pub(crate) pieces: Vec<Piece>,
     pub(crate) bytes: u64,
     pub(crate) entries: u64,
-    /// An emptied buffer whose memory is used again.
+    /// An empty buffer kept for reuse.
     pub(crate) scrap: Vec<u8>,
 }
 
 impl Batch {
-    /// The buffer for what comes next in the current segment, whose end is at `offset`.
+    /// Returns the buffer for appending to the current segment, which ends at `offset`.
     pub(crate) fn tail(&mut self, offset: u64) -> &mut Vec<u8> {
         if self.pieces.is_empty() {
             let bytes = std::mem::take(&mut self.scrap);
@@ -60,7 +60,7 @@ impl Batch {
         &mut self.pieces[last].bytes
     }
 
-    /// From here on, bytes go to a new segment.
+    /// Directs subsequent bytes to a new segment.
     pub(crate) fn open(&mut self, opening: Opening) {
         let bytes = if self.pieces.is_empty() { std::mem::take(&mut self.scrap) } else { Vec::new() };
         self.pieces.push(Piece { opens: Some(opening), offset: segment::HEADER as u64, bytes });

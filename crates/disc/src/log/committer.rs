@@ -1,10 +1,11 @@
-//! The one who writes and syncs for everybody.
+//! The committer, which writes and syncs the log for all writers (group commit).
 //!
-//! All entries that gathered while it was busy go to the disc in one write and one sync. [`Committer::step`] is the whole of
-//! it, without any waiting, so that a test can take it through every fault; [`Committer::run`] calls it when there is work.
+//! All entries that accumulate while it is busy are committed with one write and one sync.
+//! [`Committer::step`] contains all the logic and never waits, so tests can drive it through every fault.
+//! [`Committer::run`] calls it when there is work.
 //!
-//! The segments' space is reserved, which is no promise where a file system copies what is written to a place of its own: a write or a
-//! sync can still find the disc full. So what was written stays in memory until it is synced, and is written again when there is room.
+//! Segments are preallocated, but on a copy-on-write file system a write or sync can still fail with a full
+//! disk. Written data therefore stays in memory until it is synced, and is rewritten when space is available.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -20,44 +21,45 @@ use crate::error::DiscError;
 
 /// A batch of this size is written without waiting for more.
 pub(crate) const WRITE_AT_BYTES: u64 = 1 << 20;
-/// With more than this written and not synced, the log is synced before anybody asks for it: all of it stays in memory until then.
+/// The log is synced without a request once this many bytes are unsynced, because they all stay in memory
+/// until the sync.
 const SYNC_AT_BYTES: u64 = 8 << 20;
 
-/// Writes and syncs what was appended.
+/// Writes and syncs appended entries.
 #[derive(Debug)]
 pub struct Committer {
     shared: Arc<Shared>,
-    /// The segment that is open, with its name.
+    /// The open segment and its name.
     open: Option<(String, Arc<dyn DiscFile>)>,
-    /// What was written to it since the last sync.
+    /// Data written to the open segment since the last sync.
     unsynced: Unsynced,
-    /// What it was about to do when the disc was full.
+    /// The plan that was interrupted by a full disk.
     halted: Option<Plan>,
 }
 
-/// How the committer left its thread.
+/// Why the committer's thread exited.
 #[derive(Debug)]
 pub(crate) enum End {
     /// The log was closed, or has failed.
     Done(Result<(), DiscError>),
-    /// It was called off, and can go on elsewhere.
+    /// The committer was recalled and can resume on another thread.
     Recalled(Box<Committer>),
 }
 
-/// What the committer is to do next.
+/// The committer's next action.
 enum Call {
     Work,
     Rest,
     Leave,
 }
 
-/// What a step is about to do.
+/// The work for one step.
 #[derive(Debug)]
 struct Plan {
     batch: Batch,
-    /// How many pieces of it are written.
+    /// The number of pieces of the batch already written.
     written: usize,
-    /// The sequence number after the last one that is durable when the plan has been carried out.
+    /// The first sequence number that is not durable once the plan has been executed.
     until: u64,
     sync: bool,
 }
@@ -67,12 +69,13 @@ impl Committer {
         Self { shared, open: None, unsynced: Unsynced::default(), halted: None }
     }
 
-    /// Writes what was appended so far, and syncs it if somebody waits for that. Never waits. Tells whether there was
-    /// anything to do.
+    /// Writes all appended entries, and syncs them if a sync is due. Never waits for work. Returns whether
+    /// there was any.
     ///
     /// # Errors
-    /// One of which [`DiscError::is_full`] is true leaves all as it is: the log takes nothing more, and the next step goes on with the
-    /// same. After any other the log takes nothing more, and callers that wait get `OutcomeUnknown`; that is never tried again.
+    /// If [`DiscError::is_full`] is true for the error, the state is preserved: the log rejects new entries
+    /// and the next step retries the same batch. Any other error fails the log permanently: it rejects new
+    /// entries, waiters get `OutcomeUnknown`, and the batch is never retried.
     pub fn step(&mut self) -> Result<bool, DiscError> {
         let halted = self.halted.take();
         let was_halted = halted.is_some();
@@ -90,7 +93,7 @@ impl Committer {
             Err(cause) if cause.is_full() => {
                 self.shared.state.lock().halted = Some(cause.to_string());
                 self.halted = Some(plan);
-                // Who waits for room in memory is told that there is none on the disc.
+                // Wake writers that wait for buffer space, so that they see that the disk is full.
                 self.shared.room.notify_all();
                 Err(cause)
             }
@@ -101,7 +104,8 @@ impl Committer {
         }
     }
 
-    /// Takes the batch. Whether it will be synced is decided here, because what is appended from now on may rely on it.
+    /// Takes the batch. The decision to sync is made here because frames appended from now on may depend on
+    /// it.
     fn plan(&mut self) -> Result<Option<Plan>, DiscError> {
         let now_us = self.shared.monotonic_clock.now_us();
         let durable = self.shared.durable.until();
@@ -136,7 +140,7 @@ impl Committer {
         Ok(Some(Plan { batch, written: 0, until, sync }))
     }
 
-    /// Does what is left of a plan.
+    /// Executes the remaining part of a plan.
     fn carry_out(&mut self, plan: &mut Plan) -> Result<(), DiscError> {
         while let Some(piece) = plan.batch.pieces.get_mut(plan.written) {
             if let Some(opening) = &piece.opens {
@@ -158,7 +162,7 @@ impl Committer {
         if plan.sync { self.sync_open() } else { Ok(()) }
     }
 
-    /// Tells of a plan that was carried out.
+    /// Publishes the result of an executed plan and wakes waiters.
     fn finish(&mut self, plan: Plan) {
         let mut state = self.shared.state.lock();
         state.in_flight = 0;
@@ -183,15 +187,15 @@ impl Committer {
         Ok(())
     }
 
-    /// Goes on in another file. The old one is synced first, so that the log never has a hole; the new one gets its name
-    /// only when its header is durable.
+    /// Switches to a new segment. The old segment is synced first, so the log never has a gap. The new one is
+    /// renamed only after its header is durable.
     fn change_segment(&mut self, opening: &Opening) -> Result<(), DiscError> {
         self.sync_open()?;
         let Opening { spare, name, first, header } = opening;
         spare.file.write_at(0, header).map_err(DiscError::io("write", &spare.name))?;
         spare.file.sync().map_err(DiscError::io("sync", &spare.name))?;
         let named = self.shared.disc.rename(&spare.name, name).or_else(|cause| {
-            // When the disc was full it may have got its name, and only the directory was not synced. That is done now.
+            // On a full disk, the rename may have succeeded and only the directory sync failed. Redo it.
             let is_again = cause.kind() == ErrorKind::NotFound && self.shared.state.lock().halted.is_some();
             if is_again { self.shared.disc.rename(name, name) } else { Err(cause) }
         });
@@ -203,7 +207,7 @@ impl Committer {
         Ok(())
     }
 
-    /// Works until the log is closed or fails, or the committer is called off. To be called on a thread of its own.
+    /// Runs until the log is closed or fails, or the committer is recalled. Call this on a dedicated thread.
     pub(crate) fn run(mut self) -> End {
         let _guard = FailOnPanic(self.shared.clone());
         loop {
@@ -222,7 +226,8 @@ impl Committer {
         }
     }
 
-    /// Waits until a full disc is to be tried again. `false`: the log is being closed, and has been tried once more.
+    /// Waits for the retry interval after the disk was full. Returns `false` if the log is closing and the
+    /// final retry has been made.
     fn awaits_room(&self) -> bool {
         let mut state = self.shared.state.lock();
         let was_closing = state.closing;
@@ -233,7 +238,7 @@ impl Committer {
         !was_closing
     }
 
-    /// Waits until there is something to do, or there never will be, or another thread is to do it.
+    /// Waits until there is work, the log has stopped, or the committer is recalled.
     fn await_work(&self) -> Call {
         let durable = self.shared.durable.until();
         let delay = Duration::from_millis(self.shared.config.write_delay_ms);
@@ -243,7 +248,7 @@ impl Committer {
                 return Call::Rest;
             }
             if state.committer.recalled {
-                // Nobody needs to wake it: on its next thread it looks by itself.
+                // No wakeup is needed: the committer checks for work when it starts on its next thread.
                 state.committer_state = CommitterState::Busy;
                 return Call::Leave;
             }
@@ -265,7 +270,7 @@ impl Committer {
             };
             match nap {
                 Some(nap) => {
-                    // Entries that come before a distant sync is due are to be written soon.
+                    // While a distant sync is pending, new entries must still be written promptly.
                     state.committer_state = if state.batch.pieces.is_empty() {
                         CommitterState::Asleep
                     } else {
@@ -286,16 +291,17 @@ impl Committer {
     }
 }
 
-/// Says in the log that it was closed in order, if anything was written and there is room to say so.
+/// Appends a clean-shutdown mark, if anything was written and there is space for the mark.
 fn mark_close(state: &mut LogState) {
     state.marked = true;
     if state.is_open() && state.room().saturating_sub(state.reserved) >= cost(8) {
-        // Synced like an entry, so that damage to the entries before it is told from a torn write.
+        // The mark is synced like an entry, so damage to earlier entries can be distinguished from a torn
+        // write.
         state.mark(FrameKind::Close, StreamId::LOCAL, 0);
     }
 }
 
-/// Should the committer panic, no one may wait for it forever.
+/// Fails the log if the committer panics, so that waiters do not hang.
 struct FailOnPanic(Arc<Shared>);
 
 impl Drop for FailOnPanic {

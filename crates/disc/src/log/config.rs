@@ -3,25 +3,26 @@
 use super::frame;
 use super::segment;
 
-/// How a log is set up.
+/// Log configuration.
 #[derive(Clone, Debug)]
 pub struct LogConfig {
-    /// Bytes of a segment, reserved as a whole. Larger ones are changed less often (each change costs three syncs, some 400
-    /// µs); smaller ones free space sooner. Default 16 MiB; 1 KiB to 1 GiB.
+    /// Size of a segment, which is preallocated in full. Larger segments are switched less often (each switch
+    /// costs three syncs, about 400 µs); smaller ones free space sooner. Default 16 MiB; 1 KiB to 1 GiB.
     pub segment_bytes: u64,
-    /// Segments that are kept ready, besides the one that only entries may use that free room (see [`Purpose`](super::Purpose)).
-    /// More of them take longer bursts without waiting for the disc to reserve; each takes `segment_bytes` on the disc. Default 1;
-    /// at least 1.
+    /// Number of preallocated spare segments, not counting the one reserved for entries that free space (see
+    /// [`Purpose`](super::Purpose)). More spares absorb longer bursts without waiting for preallocation; each
+    /// uses `segment_bytes` of disk space. Default 1; at least 1.
     pub spares: usize,
-    /// Bytes that may wait to be written. It bounds memory when the disc is slower than the writers. Default 64 MiB. An entry
-    /// larger than half of that is taken when no more than the other half waits.
+    /// Maximum bytes waiting to be written. This bounds memory use when the disk is slower than the writers.
+    /// Default 64 MiB. An entry larger than half the limit is accepted when the backlog is at most half the
+    /// limit.
     pub max_buffered_bytes: u64,
-    /// Bytes of the largest entry. Default 1 GiB; at most 4 GiB − 1.
+    /// Maximum size of an entry. Default 1 GiB; at most 4 GiB − 1.
     pub max_entry_bytes: u64,
-    /// How long entries whose sync nobody waits for may wait to be handed to the operating system, in milliseconds: what a
-    /// killed process may lose of them. Default 2.
+    /// Maximum delay, in milliseconds, before an entry with no waiter is written to the operating system. A
+    /// killed process can lose the entries of this period. Default 2.
     pub write_delay_ms: u64,
-    /// How often reserving space is tried again when the disc is full, in milliseconds. Default 200.
+    /// Interval between attempts to allocate space when the disk is full, in milliseconds. Default 200.
     pub retry_ms: u64,
 }
 
@@ -39,7 +40,7 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
-    /// The same with every value inside its limits.
+    /// Clamps every value to its limits.
     pub(crate) fn within_limits(mut self) -> Self {
         self.segment_bytes =
             self.segment_bytes.clamp(segment::MIN_LEN, segment::MAX_LEN) & !(frame::ALIGN as u64 - 1);

@@ -1,17 +1,19 @@
-//! A frame: what one append, or a part of a large one, is on disc.
+//! A frame: the on-disk form of one entry, or of one part of a large entry.
 //!
-//! The header has a checksum of its own, so that looking for frames behind a damaged one costs a glance at each place.
+//! The header has a separate checksum, so searching for frames after a damaged one needs only a cheap check
+//! at each offset.
 
 use crate::fields::Fields;
 
-/// Bytes of a frame's header.
+/// Size of a frame header.
 pub(crate) const HEADER: usize = 28;
-/// Frames begin at multiples of this.
+/// Alignment of frames.
 pub(crate) const ALIGN: usize = 4;
-/// Streams are numbered below this.
+/// Exclusive upper bound on stream IDs.
 pub(crate) const STREAMS: u32 = 1 << 24;
 
-/// Which log in the log: the node's own tables, or a Raft group. Numbers go up to 2²⁴ − 1.
+/// Identifies a logical log within the physical log: the node's local tables, or a Raft group. The maximum ID
+/// is 2²⁴ − 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct StreamId(u32);
 
@@ -19,36 +21,36 @@ impl StreamId {
     /// The stream of the node's local tables.
     pub const LOCAL: Self = Self(0);
 
-    /// The stream of this number; `None` from 2²⁴ on.
+    /// Returns the stream with this number, or `None` if it is 2²⁴ or greater.
     #[must_use]
     pub const fn new(number: u32) -> Option<Self> {
         if number < STREAMS { Some(Self(number)) } else { None }
     }
 
-    /// Its number.
+    /// Returns the stream's number.
     #[must_use]
     pub const fn number(self) -> u32 {
         self.0
     }
 }
 
-/// What a frame is.
+/// The kind of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum FrameKind {
     /// A whole entry.
     Whole = 1,
-    /// The first part of an entry that goes on in the next segment.
+    /// The first part of an entry that continues in the next segment.
     First = 2,
-    /// A part between.
+    /// An intermediate part.
     Middle = 3,
     /// The last part.
     Last = 4,
-    /// Entries of the stream from a sequence number on are void.
+    /// Invalidates the stream's entries from a given sequence number onward.
     Truncate = 5,
     /// Entries of the stream below a sequence number are no longer needed.
     Purge = 6,
-    /// The log was closed in order here.
+    /// The log was closed cleanly here.
     Close = 7,
 }
 
@@ -59,20 +61,21 @@ impl FrameKind {
             .find(|kind| *kind as u8 == byte)
     }
 
-    /// Whether its segment must stay as long as its stream needs it.
+    /// Whether the frame keeps its segment from being freed while its stream needs it.
     pub(crate) fn pins(self) -> bool {
         matches!(self, Self::Whole | Self::First | Self::Middle | Self::Last)
     }
 }
 
-/// What stands before a frame's payload.
+/// The header that precedes a frame's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FrameHeader {
     pub(crate) payload_checksum: u32,
     pub(crate) sequence: u64,
     pub(crate) length: u32,
-    /// How many frames before this one may not have been durable when it was written: those from `sequence - unsynced` on. All
-    /// before had been synced, so if one of them is bad, it is damage and no torn write.
+    /// The number of preceding frames that may not have been durable when this one was written, starting at
+    /// `sequence - unsynced`. All earlier frames had been synced, so an invalid one among them indicates
+    /// corruption and not a torn write.
     pub(crate) unsynced: u32,
     pub(crate) kind: FrameKind,
     pub(crate) stream: StreamId,
@@ -93,7 +96,7 @@ impl FrameHeader {
         bytes
     }
 
-    /// The header at the beginning of `bytes`, if a good one stands there.
+    /// Decodes the header at the start of `bytes`, if it is valid.
     pub(crate) fn decode(bytes: &[u8], salt: u32) -> Option<Self> {
         let header = bytes.get(..HEADER)?;
         let mut fields = Fields(header);
@@ -111,18 +114,18 @@ impl FrameHeader {
         Some(Self { payload_checksum, sequence, length, unsynced, kind, stream })
     }
 
-    /// Everything below this was durable before the frame was written.
+    /// All frames below this sequence number were durable before this frame was written.
     pub(crate) fn floor(&self) -> u64 {
         self.sequence.saturating_sub(u64::from(self.unsynced))
     }
 }
 
-/// How many bytes a frame takes with this much payload.
+/// Returns the size of a frame with `payload` bytes of payload.
 pub(crate) const fn frame_len(payload: usize) -> usize {
     (HEADER + payload).next_multiple_of(ALIGN)
 }
 
-/// A good frame.
+/// A valid frame.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Frame<'a> {
     pub(crate) header: FrameHeader,
@@ -130,7 +133,7 @@ pub(crate) struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// The frame at the beginning of `bytes`, if a good one stands there.
+    /// Decodes the frame at the start of `bytes`, if it is valid.
     pub(crate) fn decode(bytes: &'a [u8], salt: u32) -> Option<Self> {
         let header = FrameHeader::decode(bytes, salt)?;
         let length = usize::try_from(header.length).ok()?;

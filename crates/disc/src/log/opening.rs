@@ -1,7 +1,8 @@
-//! Opening a log: every segment from a sequence number on is read and checked once, and its records are handed out.
+//! Opens a log: reads and verifies each segment from a given sequence number once, and replays its records.
 //!
-//! Nothing on the disc is changed. Writing goes on in a new segment, whose header tells where the old one ended: so a torn tail
-//! needs no repair, and later damage to the last entries before it is found.
+//! Opening does not change the contents of any file. Writing resumes in a new segment, whose header records
+//! where the old one ended. A torn tail therefore needs no repair, and later damage to the entries just
+//! before it is detected.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -26,38 +27,39 @@ use crate::error::DiscError;
 use crate::identity::NodeId;
 use crate::time::MonotonicClock;
 
-/// Where a log is.
+/// The location and environment of a log.
 #[derive(Debug)]
 pub struct LogPlace {
     /// The directory.
     pub disc: Arc<dyn Disc>,
-    /// Whose log it is.
+    /// The node that owns the log.
     pub node: NodeId,
-    /// Where intervals and latencies come from.
+    /// The clock for intervals and latencies.
     pub monotonic_clock: Box<dyn MonotonicClock>,
     /// The settings.
     pub config: LogConfig,
 }
 
-/// A log that was read and can be written, and what will do the writing: either [`Opened::start`] puts the two on threads, or
-/// a test takes their steps itself.
+/// A recovered log that is ready for writing, with its two workers. [`Opened::start`] runs the workers on
+/// threads; a test can step them manually instead.
 #[derive(Debug)]
 pub struct Opened {
     /// The log.
     pub log: Log,
     /// Writes and syncs.
     pub committer: Committer,
-    /// Reserves and removes segments.
+    /// Preallocates and removes segments.
     pub preparer: Preparer,
-    /// What was there.
+    /// Statistics from recovery.
     pub found: Found,
 }
 
 impl Opened {
-    /// Starts the threads but that of the committer, which the caller works by itself: for one who waits for each sync anyway.
+    /// Starts only the preparer thread and returns the committer for the caller to drive. This suits a caller
+    /// that waits for every sync anyway.
     ///
     /// # Errors
-    /// `Io` when a thread cannot be made.
+    /// `Io` if a thread cannot be spawned.
     pub fn start_beside(self) -> Result<(Log, Committer, Workers, Found), DiscError> {
         let workers = Workers::beside(self.log.shared.clone(), self.preparer)?;
         Ok((self.log, self.committer, workers, self.found))
@@ -66,28 +68,28 @@ impl Opened {
     /// Starts the threads.
     ///
     /// # Errors
-    /// `Io` when the operating system gives no threads.
+    /// `Io` if a thread cannot be spawned.
     pub fn start(self) -> Result<(Log, Workers, Found), DiscError> {
         let workers = Workers::start(self.log.shared.clone(), self.committer, self.preparer)?;
         Ok((self.log, workers, self.found))
     }
 }
 
-/// What was found when a log was opened.
+/// Statistics collected while opening a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Found {
     /// Segments that were read.
     pub segments: u64,
-    /// Entries that were handed out.
+    /// Entries that were replayed.
     pub entries: u64,
-    /// Bytes of good frames.
+    /// Bytes of valid frames.
     pub bytes: u64,
     /// The next sequence number.
     pub next: u64,
-    /// Whether the log had been closed in order.
+    /// Whether the log had been closed cleanly.
     pub closed: bool,
-    /// What was cut off.
+    /// The torn tail that was discarded, if any.
     pub torn: Option<Torn>,
 }
 
@@ -99,15 +101,16 @@ pub struct Torn {
     pub file: String,
     /// Where the tail begins.
     pub offset: u64,
-    /// Good frames in it, behind the incomplete one. None of them had been acknowledged as durable.
+    /// The number of valid frames after the incomplete one. None of them had been acknowledged as durable.
     pub frames: u64,
 }
 
-/// Opens the log of a directory and hands the records from sequence number `from` on (1: all) to `replay`, in their order. A
-/// record that `Truncate` voids has been handed out before.
+/// Opens the log in a directory and passes its records to `replay` in order, starting at sequence number
+/// `from` (1 for all). Records that a `Truncate` invalidates are replayed before that `Truncate`.
 ///
 /// # Errors
-/// `Corrupt`, `Missing`, `Foreign`, `UnknownFormat`, `Io`, and what `replay` answers. The disc is unchanged.
+/// `Corrupt`, `Missing`, `Foreign`, `UnknownFormat`, `Io`, or any error from `replay`. The files are
+/// unchanged.
 pub fn open<E: From<DiscError>>(
     place: LogPlace,
     from: u64,
@@ -123,13 +126,13 @@ pub fn open<E: From<DiscError>>(
     let mut state = LogState::new(node, config.segment_bytes, from.max(1));
     let mut releases = Vec::new();
     let mut last = None;
-    // Those before are no longer needed; the next purge frees them.
+    // Earlier segments are no longer needed. The next purge frees them.
     let unread = firsts.iter().take(begin).map(|first| Sealed { first: *first, streams: Streams::new() });
     state.sealed.extend(unread);
     for (place, first) in firsts.iter().enumerate().skip(begin) {
         let followed_by = firsts.get(place + 1).copied();
         let (streams, good) = walk.segment(*first, followed_by, &mut releases, &mut replay)?;
-        // An empty last segment is replaced when the next one is begun: it would have the same name.
+        // An empty last segment is replaced by the next segment, which has the same name.
         if walk.found.next > *first {
             state.sealed.push_back(Sealed { first: *first, streams });
             state.placed(*first);
@@ -143,7 +146,7 @@ pub fn open<E: From<DiscError>>(
             format!("the log ends before entry {}, the checkpoints need it from {from} on", state.next);
         return Err(DiscError::Missing { file: "the end of the log".to_owned(), what }.into());
     }
-    // Even a log that says it was closed: that it says so does not mean that it reached the disc.
+    // Do this even if the log has a close mark: a readable mark has not necessarily reached the disk.
     if let Some((first, good)) = last {
         settle(&*disc, first, &good)?;
     }
@@ -153,8 +156,9 @@ pub fn open<E: From<DiscError>>(
     Ok(assemble(disc, monotonic_clock, config, state, found, &names))
 }
 
-/// What was replayed must not vanish in the next crash: a killed process may have left it unsynced. It is written again, not
-/// only synced: after a sync that failed, the operating system shows bytes that it will never write by itself.
+/// Makes the replayed data durable, because a killed process may have left it unsynced. The data is rewritten
+/// as well as synced: after a failed sync, the page cache can hold bytes that the operating system will never
+/// write back.
 fn settle(disc: &dyn Disc, first: u64, good: &[u8]) -> Result<(), DiscError> {
     let name = segment_name(first);
     let file = disc.open(&name).map_err(DiscError::io("open", &name))?;
@@ -176,7 +180,7 @@ fn assemble(
     state.awaited = state.next;
     let spares: Vec<&String> = names.iter().filter(|name| parse_spare_name(name).is_some()).collect();
     let last_spare = spares.iter().filter_map(|name| parse_spare_name(name)).max().unwrap_or(0);
-    // Their content is whatever the crash left: they are cleared before they are used.
+    // Spare files may contain anything after a crash, so they are cleared before reuse.
     state.retired.extend(spares.into_iter().cloned());
     let shared = Arc::new(Shared {
         disc,
@@ -207,7 +211,7 @@ pub(crate) fn segments(names: &[String]) -> Vec<u64> {
     firsts
 }
 
-/// The place of the segment that holds `from`.
+/// Returns the index of the segment that contains `from`.
 fn first_needed(firsts: &[u64], from: u64) -> Result<usize, DiscError> {
     let missing = |file: String, what: String| Err(DiscError::Missing { file, what });
     match (firsts.first(), firsts.partition_point(|first| *first <= from.max(1)).checked_sub(1)) {
@@ -224,12 +228,12 @@ fn first_needed(firsts: &[u64], from: u64) -> Result<usize, DiscError> {
     }
 }
 
-/// A segment's bytes, its header checked, and the salt of its frames.
+/// Reads a segment and verifies its header. Returns its bytes and the salt for its frames.
 pub(crate) fn load(disc: &dyn Disc, first: u64, node: NodeId) -> Result<(Vec<u8>, u32), DiscError> {
     let name = segment_name(first);
     let bytes = read_whole(disc, &name, segment::MAX_LEN)?;
     let (header, salt) = SegmentHeader::decode(&bytes, &name, node)?;
-    // Segments are reserved as a whole and never shortened: what is missing may have held entries.
+    // Segments are preallocated in full and never truncated, so the missing bytes may have held entries.
     if bytes.len() as u64 == header.len {
         Ok((bytes, salt))
     } else {
@@ -238,7 +242,7 @@ pub(crate) fn load(disc: &dyn Disc, first: u64, node: NodeId) -> Result<(Vec<u8>
     }
 }
 
-/// Goes through segments in order.
+/// Reads segments in order.
 struct Walk<'d> {
     disc: &'d dyn Disc,
     node: NodeId,
@@ -248,8 +252,8 @@ struct Walk<'d> {
 }
 
 impl Walk<'_> {
-    /// Reads one segment and gives it up to the end of its good frames. `followed_by`: the first sequence number of the
-    /// next one.
+    /// Reads one segment and returns its bytes up to the end of the valid frames. `followed_by` is the first
+    /// sequence number of the next segment.
     fn segment<E: From<DiscError>>(
         &mut self,
         first: u64,
@@ -288,11 +292,11 @@ impl Walk<'_> {
         Ok((streams, bytes))
     }
 
-    /// Decides what it means that the segment's good frames end here.
+    /// Classifies the end of the segment's valid frames as clean, torn or corrupt.
     fn finish(&mut self, name: &str, scan: &Scan<'_>, followed_by: Option<u64>) -> Result<(), DiscError> {
         let (offset, expected) = (scan.offset() as u64, scan.expected());
         match followed_by {
-            // The next header says where this segment ended; what lies behind is of no account.
+            // The next header confirms that this segment ends here, so the remaining bytes are irrelevant.
             Some(next) if next == expected => Ok(()),
             Some(next) => {
                 let what =
@@ -311,8 +315,8 @@ impl Walk<'_> {
     }
 }
 
-/// Hands out the records from sequence number `from` on, or all that are there, until the end or the first damage. Changes
-/// nothing and prepares no writing.
+/// Replays the records from sequence number `from`, or all available records, up to the end of the log or the
+/// first damage. Modifies nothing and does not prepare the log for writing.
 pub(crate) fn read_prefix<E: From<DiscError>>(
     disc: &dyn Disc,
     node: NodeId,
@@ -331,7 +335,8 @@ pub(crate) fn read_prefix<E: From<DiscError>>(
     Ok(())
 }
 
-/// What is intact in one segment: its good frames, and why they end. For a survey, which goes on past damage.
+/// Returns the number of valid frames in one segment, their end offset, and the reason they end. Used by the
+/// directory report, which continues past damage.
 pub(crate) fn survey_segment(
     disc: &dyn Disc,
     first: u64,

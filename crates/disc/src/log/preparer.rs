@@ -1,6 +1,8 @@
-//! The one who keeps segments ready and removes those that nobody needs: all that is slow about files, off the way of commits.
+//! The preparer, which preallocates segments and removes obsolete ones. It keeps slow file operations off the
+//! commit path.
 //!
-//! When the disc is full it says so to those who reserve, and tries again now and then, so that writes go on by themselves.
+//! When the disk is full, it makes reservations fail and retries periodically, so writes resume
+//! automatically.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,33 +15,33 @@ use super::state::LogState;
 use super::worker_run::WorkerKind;
 use crate::error::DiscError;
 
-/// Segments for entries that free room.
+/// The number of segments reserved for entries that free space.
 const KEPT_SEGMENTS: usize = 1;
 
-/// Reserves and removes segments.
+/// Preallocates and removes segments.
 #[derive(Debug)]
 pub struct Preparer {
     shared: Arc<Shared>,
 }
 
 enum Job {
-    /// Use this file's blocks again.
+    /// Reuse this file's blocks.
     Recycle(String),
     Remove(String),
     Create,
 }
 
 impl Preparer {
-    /// What it needs to go on stands in `shared`, so another one can take its place at any time.
+    /// All state is kept in `shared`, so a new preparer can replace this one at any time.
     pub(crate) fn over(shared: Arc<Shared>) -> Self {
         Self { shared }
     }
 
-    /// Does one thing, if there is something to do, and tells whether there was. Never waits.
+    /// Performs one pending job and returns whether there was one. Never waits for work.
     ///
     /// # Errors
-    /// Why space could not be reserved or freed. The log stays usable: reservations are refused with `Full` until a later step
-    /// succeeds.
+    /// The error from allocating or freeing space. The log stays usable: reservations fail with `Full` until
+    /// a later step succeeds.
     pub fn step(&mut self) -> Result<bool, DiscError> {
         let Some(job) = self.job() else {
             return Ok(false);
@@ -49,7 +51,7 @@ impl Preparer {
                 let removed = self.shared.disc.remove(&name).map_err(DiscError::io("remove", &name));
                 return removed.map(|()| true);
             }
-            // Blocks that cannot be used again are at least given back.
+            // If the file cannot be reused, at least free its blocks.
             Job::Recycle(name) => match self.recycle(&name) {
                 Ok(spare) => Ok(spare),
                 Err(cause) => {
@@ -117,7 +119,7 @@ impl Preparer {
         spare_name(self.shared.last_spare.fetch_add(1, Relaxed) + 1)
     }
 
-    /// Works until the log is closed or fails, or it is called off. To be called on a thread of its own.
+    /// Runs until the log is closed or fails, or the preparer is recalled. Call this on a dedicated thread.
     pub fn run(mut self) {
         let _guard = TellOnPanic(self.shared.clone());
         let retry = Duration::from_millis(self.shared.config.retry_ms);
@@ -132,7 +134,7 @@ impl Preparer {
             }
             let more = !state.retired.is_empty() || is_short(&mut state, self.shared.config.spares);
             if outcome.is_err() {
-                // A wait that anything cuts short would make this a busy loop while the disc is full.
+                // Back off while the disk is full. If every event ended this wait, it would be a busy loop.
                 self.shared.prepare.wait_for(&mut state, retry);
             } else if !more {
                 self.shared.prepare.wait(&mut state);
@@ -141,7 +143,7 @@ impl Preparer {
     }
 }
 
-/// The preparer's monitor hears of its panic.
+/// Notifies the preparer's monitor if the preparer panics.
 struct TellOnPanic(Arc<Shared>);
 
 impl Drop for TellOnPanic {
@@ -152,7 +154,7 @@ impl Drop for TellOnPanic {
     }
 }
 
-/// Whether more segments should be ready.
+/// Whether more spare segments are needed.
 fn is_short(state: &mut LogState, spares: usize) -> bool {
     if state.room() >= state.demand {
         state.demand = 0;

@@ -1,4 +1,4 @@
-//! Reading the log while it is written: what is durable, from a sequence number on.
+//! Reads the durable records from a given sequence number while the log is being written.
 
 use std::sync::Arc;
 
@@ -9,14 +9,14 @@ use super::segment::segment_name;
 use super::shared::Shared;
 use crate::error::DiscError;
 
-/// Gives the durable records one after the other. When it has given all, it can be asked again later.
+/// Returns durable records in order. After reaching the end, it can be called again later for new records.
 ///
-/// Each segment is read as a whole; so is the present end of the log each time it has grown. It is made for catching up, not for
-/// listening.
+/// Each segment is read in full, and the last segment is reread whenever it has grown. The reader is designed
+/// for catching up, not for tailing the log.
 #[derive(Debug)]
 pub struct Reader {
     shared: Arc<Shared>,
-    /// Records below are skipped.
+    /// Records below this sequence number are skipped.
     from: u64,
     /// The frame to be read next.
     expected: u64,
@@ -31,7 +31,7 @@ struct Image {
     bytes: Vec<u8>,
     salt: u32,
     offset: usize,
-    /// How far the log was durable when it was read.
+    /// The log's durable position at the time the segment was read.
     until: u64,
 }
 
@@ -40,7 +40,7 @@ impl Reader {
         Self { shared, from: from.max(1), expected: 0, image: None, assembler: Assembler::default() }
     }
 
-    /// The next durable record; `None` when there is none yet.
+    /// Returns the next durable record, or `None` if there is none yet.
     ///
     /// # Errors
     /// `Purged` when the entries are gone, `Corrupt`, `Io`.
@@ -73,7 +73,7 @@ impl Reader {
         if self.expected == 0 {
             self.expected = first;
         }
-        // A segment that was read before goes on where it ended then.
+        // When rereading a segment, resume at the previous offset.
         let again = self.image.as_ref().filter(|image| image.first == first).map(|image| image.offset);
         let (bytes, salt) =
             load(&*self.shared.disc, first, self.shared.node).map_err(|cause| self.explain(cause))?;
@@ -90,7 +90,7 @@ impl Reader {
         let Some(frame) = scan.next_frame() else {
             let first = image.first;
             let (offset, sequence) = (image.offset as u64, self.expected);
-            // A durable entry that is not here must begin the next segment.
+            // A durable entry that is not in this segment must be the first in the next one.
             return if self.shared.state.lock().segments().contains(&sequence) && sequence != first {
                 Ok(Step::End)
             } else {
@@ -108,7 +108,7 @@ impl Reader {
         }
     }
 
-    /// What is bad because its file was freed meanwhile is not damaged.
+    /// Reports `Purged` instead of damage if the segment was freed concurrently.
     fn explain(&self, cause: DiscError) -> DiscError {
         let sequence = self.expected.max(self.from);
         let oldest = self.shared.state.lock().segments().first().copied();
@@ -120,6 +120,6 @@ enum Step {
     Record(Record<'static>),
     /// A part of an entry.
     Part,
-    /// It goes on in the next segment.
+    /// The log continues in the next segment.
     End,
 }

@@ -1,24 +1,24 @@
-//! What a reader of the log is given: entries, put together from their parts, and marks.
+//! The records that a log reader returns: reassembled entries, and marks.
 
 use std::borrow::Cow;
 
 use super::frame::{Frame, FrameKind, StreamId};
 
-/// Something that was appended.
+/// An entry or mark read from the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
-    /// Its sequence number: that of its first frame.
+    /// The sequence number of the record's first frame.
     pub sequence: u64,
-    /// The sequence number of its last frame; the same unless it was split.
+    /// The sequence number of its last frame. Equal to `sequence` unless the entry was split.
     pub last: u64,
-    /// Whose it is.
+    /// The stream that the record belongs to.
     pub stream: StreamId,
-    /// What it is.
+    /// The record's content.
     pub content: Content<'a>,
 }
 
 impl Record<'_> {
-    /// The same, borrowing from nobody.
+    /// Converts the record into one that owns its data.
     #[must_use]
     pub fn into_owned(self) -> Record<'static> {
         let content = match self.content {
@@ -31,31 +31,32 @@ impl Record<'_> {
     }
 }
 
-/// What a record is.
+/// The content of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Content<'a> {
     /// The bytes that were appended.
     Entry(Cow<'a, [u8]>),
-    /// All entries of the stream from this sequence number up to here are void.
+    /// Invalidates all entries of the stream from sequence number `from` up to this record.
     Truncate {
-        /// The first void one.
+        /// The first invalidated sequence number.
         from: u64,
     },
     /// Entries of the stream below this sequence number are no longer needed.
     Purge {
-        /// The first one that is still needed.
+        /// The first sequence number that is still needed.
         below: u64,
     },
-    /// The log was closed in order here.
+    /// The log was closed cleanly here.
     Close,
 }
 
-/// Puts split entries together. An entry whose end is missing vanishes: its append was never acknowledged.
+/// Reassembles split entries. An entry without its last part is dropped, because it was never acknowledged.
 #[derive(Debug, Default)]
 pub(crate) struct Assembler {
     partial: Option<Partial>,
-    /// Whether a beginning was met. Before, a part may belong to an entry that begins before the reader does.
+    /// Whether the start of a record has been seen. Until then, a part may belong to an entry that starts
+    /// before the reader's position.
     begun: bool,
 }
 
@@ -67,8 +68,8 @@ struct Partial {
 }
 
 impl Assembler {
-    /// Takes the next frame. `leads`: it is the first of its segment. Only there may an entry be left unfinished, by a crash
-    /// after which the log went on in a new segment.
+    /// Consumes the next frame. `leads` is true for the first frame of a segment. Only there may the previous
+    /// entry be unfinished, because after a crash the log continues in a new segment.
     pub(crate) fn feed<'a>(
         &mut self,
         frame: Frame<'a>,

@@ -1,17 +1,17 @@
-//! The frames of one segment, and what the place where they end means. Pure: bytes in, verdict out.
+//! Scans the frames of one segment and classifies the point where they end. Does no I/O.
 //!
-//! Where no good frame stands, either nothing was written yet, or a write was torn by a crash, or bytes were damaged. Only
-//! the first two may be cut off. It is damage when
-//! - a later good frame says that this place had been synced before it was written, or
-//! - a good frame follows, and no sector in between is missing: a torn write lacks whole sectors, which then are zero, as a
-//!   segment is zero throughout before it is written.
+//! If an offset holds no valid frame, then either nothing was written there, a crash tore the write, or the
+//! data is corrupt. Only the first two cases may be discarded. The data is corrupt if:
+//! - a later valid frame shows that this offset had been synced before that frame was written, or
+//! - a valid frame follows and no sector in between is missing. A torn write lacks whole sectors, which read
+//!   as zeros because segments are zeroed before use.
 
 use super::frame::{ALIGN, Frame, FrameHeader, HEADER};
 
-/// What a disc writes as a whole or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR: usize = 512;
 
-/// Goes through the frames of a segment.
+/// Iterates over the frames of a segment.
 #[derive(Clone, Debug)]
 pub(crate) struct Scan<'a> {
     bytes: &'a [u8],
@@ -20,12 +20,12 @@ pub(crate) struct Scan<'a> {
     expected: u64,
 }
 
-/// Why there is no further good frame.
+/// The reason why no valid frame follows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     /// Nothing was written from here on.
     Clean,
-    /// What follows was never completed. `frames` good ones stand among it.
+    /// The remaining data is an incomplete write that contains `frames` valid frames.
     Torn { frames: u64 },
     /// Bytes that had been written have changed.
     Corrupt { what: String },
@@ -37,12 +37,12 @@ impl<'a> Scan<'a> {
         Self { bytes, salt, offset: super::segment::HEADER, expected: first }
     }
 
-    /// Goes on where another scan of the same segment has stopped.
+    /// Resumes where an earlier scan of the same segment stopped.
     pub(crate) fn resume(bytes: &'a [u8], salt: u32, offset: usize, expected: u64) -> Self {
         Self { bytes, salt, offset, expected }
     }
 
-    /// The next frame, if a good one with the right sequence number stands here.
+    /// Returns the next frame if it is valid and has the expected sequence number.
     pub(crate) fn next_frame(&mut self) -> Option<Frame<'a>> {
         let frame = Frame::decode(self.bytes.get(self.offset..)?, self.salt)?;
         if frame.header.sequence != self.expected {
@@ -53,17 +53,17 @@ impl<'a> Scan<'a> {
         Some(frame)
     }
 
-    /// Where the next frame would stand.
+    /// The offset of the next frame.
     pub(crate) fn offset(&self) -> usize {
         self.offset
     }
 
-    /// Its sequence number.
+    /// The sequence number of the next frame.
     pub(crate) fn expected(&self) -> u64 {
         self.expected
     }
 
-    /// What it means that there is no good frame here, in the last segment of the log. O(bytes left).
+    /// Determines why there is no valid frame at this offset in the log's last segment. O(remaining bytes).
     pub(crate) fn judge(&self) -> End {
         let rest = self.bytes.get(self.offset..).unwrap_or(&[]);
         if is_zero(rest) {
@@ -101,7 +101,8 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// The header of a frame that may belong behind this place. The look at the number is what makes the search cheap.
+    /// Decodes a frame header whose sequence number could follow this position. Checking the sequence number
+    /// first keeps the search cheap.
     fn plausible(&self, bytes: &[u8]) -> Option<FrameHeader> {
         let sequence = u64::from_le_bytes(*bytes.get(8..)?.first_chunk()?);
         let reach = (self.bytes.len() / HEADER) as u64;
@@ -111,8 +112,8 @@ impl<'a> Scan<'a> {
         FrameHeader::decode(bytes, self.salt)
     }
 
-    /// Whether a whole sector, or the end of the one that the good frames reach into, is missing in the `len` bytes
-    /// from here.
+    /// Whether the next `len` bytes contain a missing (zeroed) sector. The remainder of the sector in which
+    /// the valid frames end also counts as one.
     fn lacks_a_sector(&self, len: usize) -> bool {
         let end = self.offset + len;
         let mut from = self.offset;
@@ -130,8 +131,8 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// Whether there are only zeros. Most of a log's last segment is such, and is looked at before anyone is served: without an
-/// end at the first other byte, a piece is compared many bytes at once.
+/// Whether all bytes are zero. Most of the last segment is zero, and it is scanned before the node serves
+/// requests. The inner loop has no early exit so that it can be vectorized.
 fn is_zero(bytes: &[u8]) -> bool {
     bytes.chunks(SECTOR).all(|sector| sector.iter().fold(0, |all, byte| all | byte) == 0)
 }

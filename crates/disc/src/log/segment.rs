@@ -1,36 +1,37 @@
-//! A segment: the file that holds a run of frames, its name and its header.
+//! A segment is a file that holds a sequence of frames. This module defines its name and header.
 //!
-//! A header is durable before the file gets its name, so a segment without a good header is damaged. The header's checksum salts
-//! the checksums of the segment's frames: what an earlier life of a recycled file left is never taken for a frame.
+//! The header is durable before the file gets its name, so a segment with an invalid header is corrupt. The
+//! header's checksum salts the checksums of the frames, so stale data in a recycled file is never mistaken
+//! for a frame.
 
 use crate::error::DiscError;
 use crate::fields::Fields;
 use crate::identity::NodeId;
 
-/// Bytes of a header.
+/// Size of a segment header.
 pub(crate) const HEADER: usize = 64;
-/// The newest format of segments.
+/// The current segment format version.
 pub(crate) const FORMAT: u16 = 1;
-/// Segments larger than this are no segments.
+/// Maximum size of a segment.
 pub(crate) const MAX_LEN: u64 = 1 << 30;
-/// Segments smaller than this could not hold what the accounting of space sets aside.
+/// Minimum size of a segment. A smaller one could not hold the margins that space accounting sets aside.
 pub(crate) const MIN_LEN: u64 = 1 << 10;
 
 const MAGIC: [u8; 8] = *b"MNEMNLOG";
 
-/// What stands at the beginning of a segment.
+/// The header at the start of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentHeader {
     /// The sequence number of the first frame.
     pub(crate) first: u64,
-    /// Who writes it.
+    /// The node that writes the segment.
     pub(crate) node: NodeId,
-    /// How long the file was made.
+    /// The preallocated file size.
     pub(crate) len: u64,
 }
 
 impl SegmentHeader {
-    /// The header's bytes, and the salt for the frames.
+    /// Returns the encoded header and the salt for the frames.
     pub(crate) fn encode(&self) -> ([u8; HEADER], u32) {
         let mut bytes = [0; HEADER];
         bytes[..8].copy_from_slice(&MAGIC);
@@ -44,7 +45,8 @@ impl SegmentHeader {
         (bytes, checksum)
     }
 
-    /// The header at the beginning of `bytes` of the file `name`, and the salt for the frames.
+    /// Decodes the header at the start of `bytes`, read from the file `name`. Also returns the salt for the
+    /// frames.
     pub(crate) fn decode(bytes: &[u8], name: &str, own: NodeId) -> Result<(Self, u32), DiscError> {
         let corrupt = |what: &str| DiscError::corrupt(name, 0, what);
         let header = bytes.get(..HEADER).ok_or_else(|| corrupt("the segment's header is cut off"))?;
@@ -79,17 +81,17 @@ impl SegmentHeader {
     }
 }
 
-/// The name of the segment that begins with this sequence number. Names sort as the numbers do.
+/// Returns the name of the segment that starts at sequence number `first`. Names sort in numeric order.
 pub(crate) fn segment_name(first: u64) -> String {
     format!("log-{first:016x}.seg")
 }
 
-/// The sequence number a segment's name tells.
+/// Parses the first sequence number from a segment's name.
 pub(crate) fn parse_segment_name(name: &str) -> Option<u64> {
     parse(name, "log-", ".seg")
 }
 
-/// The name of a reserved file that waits to become a segment.
+/// Returns the name of a preallocated file that will become a segment.
 pub(crate) fn spare_name(number: u64) -> String {
     format!("spare-{number:016x}.seg")
 }
@@ -103,7 +105,7 @@ fn parse(name: &str, prefix: &str, suffix: &str) -> Option<u64> {
     parse_number(name.strip_prefix(prefix)?.strip_suffix(suffix)?)
 }
 
-/// A number of 16 lower-case hexadecimal digits.
+/// Parses exactly 16 lowercase hexadecimal digits.
 pub(crate) fn parse_number(digits: &str) -> Option<u64> {
     let plain = digits.len() == 16 && digits.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     plain.then(|| u64::from_str_radix(digits, 16).ok()).flatten()

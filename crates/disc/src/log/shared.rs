@@ -1,4 +1,4 @@
-//! What the log's handles, its committer and its preparer share.
+//! State shared by the log's handles, its committer and its preparer.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -23,22 +23,23 @@ pub(crate) struct Shared {
     pub(crate) config: LogConfig,
     pub(crate) monotonic_clock: Box<dyn MonotonicClock>,
     pub(crate) state: Mutex<LogState>,
-    /// There is something to write.
+    /// Signaled when there is data to write.
     pub(crate) work: Condvar,
-    /// There is something to reserve or to remove.
+    /// Signaled when a segment must be preallocated or removed.
     pub(crate) prepare: Condvar,
-    /// There may be room again.
+    /// Signaled when space may be available again.
     pub(crate) room: Condvar,
-    /// Entries had to wait for room a moment ago, or the next ones may have to.
+    /// Set if entries recently had to wait for space, or the next ones may have to.
     pub(crate) crowded: AtomicBool,
-    /// The number of the last file that was made to be a segment.
+    /// The number of the most recently created spare file.
     pub(crate) last_spare: AtomicU64,
     pub(crate) durable: Durable,
     pub(crate) counters: Counters,
 }
 
 impl Shared {
-    /// The log takes nothing more: what was not durable before is of unknown outcome. Never undone.
+    /// Fails the log permanently. It accepts no more entries, and entries that are not yet durable have an
+    /// unknown outcome.
     pub(crate) fn fail(&self, cause: &dyn Display) {
         let cause: Arc<str> = cause.to_string().into();
         let mut state = self.state.lock();
@@ -52,19 +53,19 @@ impl Shared {
         monitors.for_each(Waker::wake);
     }
 
-    /// Whether this worker was called off its thread.
+    /// Whether this worker has been asked to leave its thread.
     pub(crate) fn is_recalled(&self, worker_kind: WorkerKind) -> bool {
         self.state.lock().watch(worker_kind).recalled
     }
 
-    /// It may go on.
+    /// Allows the worker to run again.
     pub(crate) fn end_recall(&self, worker_kind: WorkerKind) {
         let mut state = self.state.lock();
         let watch = state.watch(worker_kind);
         (watch.recalled, watch.crashed) = (false, false);
     }
 
-    /// It has left its thread by a panic.
+    /// Records that the worker's thread panicked.
     pub(crate) fn note_crash(&self, worker_kind: WorkerKind) {
         let mut state = self.state.lock();
         let watch = state.watch(worker_kind);
@@ -74,7 +75,7 @@ impl Shared {
         monitor.into_iter().for_each(Waker::wake);
     }
 
-    /// Has the committer sync now what was appended up to this sequence number.
+    /// Asks the committer to sync all entries up to and including `sequence` now.
     pub(crate) fn ask_for_sync(&self, sequence: u64) {
         let mut state = self.state.lock();
         if state.awaited > sequence {
@@ -89,7 +90,7 @@ impl Shared {
         }
     }
 
-    /// Ends the log after all that was appended is durable.
+    /// Closes the log once all appended entries are durable.
     pub(crate) fn close(&self) {
         let mut state = self.state.lock();
         state.closing = true;

@@ -1,7 +1,8 @@
-//! The log's state in memory, behind one lock: sequence numbers, space, streams, and the batch that grows. No I/O, no waiting.
+//! The log's in-memory state, protected by one lock: sequence numbers, space accounting, streams and the
+//! pending batch. Nothing here does I/O or waits.
 //!
-//! What must stay true: whatever order appends come in, what is reserved fits into the segments that are ready. An entry that
-//! does not fit into the rest of a segment is split, so that no more than [`MARGIN`] bytes of a segment are ever wasted.
+//! Invariant: all reservations fit into the prepared segments, regardless of append order. An entry that does
+//! not fit into the rest of a segment is split, so at most [`MARGIN`] bytes per segment are wasted.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,16 +14,16 @@ use super::segment;
 use super::worker_run::WorkerWatch;
 use crate::identity::NodeId;
 
-/// Bytes of a segment that are not counted on: the header of the frame that continues a split entry, and the rest that is
-/// too short for a frame.
+/// Bytes per segment excluded from space accounting. They cover the frame header that continues a split
+/// entry, and a remainder too short for a frame.
 const MARGIN: u64 = 64;
-/// A rest of a segment shorter than this holds no frame worth writing.
+/// If fewer bytes than this remain in a segment, no further part is written to it.
 const SHORTEST_PART: u64 = frame::HEADER as u64 + 4;
 
 /// The last sequence number of each stream that has entries in a segment.
 pub(crate) type Streams = BTreeMap<StreamId, u64>;
 
-/// A segment that is full, or was found at the start.
+/// A segment that is full or already existed at startup.
 #[derive(Clone, Debug)]
 pub(crate) struct Sealed {
     pub(crate) first: u64,
@@ -38,67 +39,67 @@ struct Active {
     streams: Streams,
 }
 
-/// Everything about the log that changes under its lock.
+/// All mutable state of the log, protected by its lock.
 #[derive(Debug)]
 pub(crate) struct LogState {
     node: NodeId,
     segment_bytes: u64,
     /// The next sequence number.
     pub(crate) next: u64,
-    /// Everything below is durable before anything of the present batch is written.
+    /// All entries below this sequence number are durable before any part of the current batch is written.
     pub(crate) floor: u64,
     active: Option<Active>,
     pub(crate) sealed: VecDeque<Sealed>,
-    /// Names of segments that nobody needs any more, oldest first.
+    /// Names of segments that are no longer needed, oldest first.
     pub(crate) retired: VecDeque<String>,
     pub(crate) spares: VecDeque<Spare>,
     floors: BTreeMap<StreamId, u64>,
-    /// Where reading began when the log was opened.
+    /// The sequence number at which replay started when the log was opened.
     opened_from: u64,
-    /// The first sequence number of the newest segment on the disc.
+    /// The first sequence number of the newest segment on disk.
     placed: u64,
-    /// Bytes of frames promised to reservations.
+    /// Bytes of frames held by outstanding reservations.
     pub(crate) reserved: u64,
     /// Bytes taken by the committer that are not written yet.
     pub(crate) in_flight: u64,
     pub(crate) batch: Batch,
-    /// Up to which sequence number the next batch is to be synced.
+    /// Entries below this sequence number must be synced with the next batch.
     pub(crate) sync_wanted: u64,
-    /// Up to which sequence number somebody waits, so that the next batch is not to wait for more.
+    /// A caller is waiting for entries below this sequence number, so the next batch must not be delayed.
     pub(crate) awaited: u64,
-    /// The shortest interval asked for since the last sync.
+    /// The shortest sync interval requested since the last sync.
     pub(crate) interval_ms: Option<u32>,
-    /// When the sync for it is due, once the committer has looked.
+    /// The deadline for that sync, set when the committer sees the request.
     pub(crate) due_us: Option<u64>,
-    /// How much space is asked for beyond the usual.
+    /// Space requested in excess of the usual spare segments.
     pub(crate) demand: u64,
-    /// Why space could not be reserved, until it can.
+    /// The error from allocating a segment. Cleared when allocation succeeds.
     pub(crate) no_space: Option<String>,
-    /// Why the committer cannot write what it has, until it can.
+    /// The error that keeps the committer from writing its batch. Cleared when the write succeeds.
     pub(crate) halted: Option<String>,
     pub(crate) failure: Option<Arc<str>>,
     pub(crate) closing: bool,
-    /// How the committer is watched over.
+    /// Supervision state of the committer.
     pub(crate) committer: WorkerWatch,
-    /// How the preparer is.
+    /// Supervision state of the preparer.
     pub(crate) preparer: WorkerWatch,
     /// Whether the close mark has been appended.
     pub(crate) marked: bool,
     pub(crate) committer_state: CommitterState,
 }
 
-/// What the committer is doing, so that writers wake it only when they must.
+/// The committer's activity, which lets writers avoid unnecessary wakeups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CommitterState {
-    /// It will look at the batch by itself.
+    /// It will check the batch without being woken.
     Busy,
-    /// It will look in a few milliseconds; wake it for what is urgent.
+    /// It will check the batch within a few milliseconds. Wake it only for urgent work.
     Napping,
-    /// It waits to be woken, or for a sync that is due in a while.
+    /// It is waiting for a wakeup or for a distant sync deadline.
     Asleep,
 }
 
-/// How many bytes of log an entry takes.
+/// Returns the number of log bytes that an entry occupies.
 pub(crate) fn cost(payload: u64) -> u64 {
     (payload + frame::HEADER as u64).next_multiple_of(frame::ALIGN as u64)
 }
@@ -140,7 +141,7 @@ impl LogState {
         self.node
     }
 
-    /// What a fresh segment can be counted on to hold.
+    /// The guaranteed capacity of an empty segment.
     pub(crate) fn segment_room(&self) -> u64 {
         self.segment_bytes.saturating_sub(segment::HEADER as u64 + MARGIN)
     }
@@ -154,12 +155,12 @@ impl LogState {
         self.active.as_ref().map_or(0, |active| self.segment_bytes.saturating_sub(active.used))
     }
 
-    /// Bytes of frames that surely fit, reserved ones included.
+    /// Bytes of frames that are guaranteed to fit, including reserved ones.
     pub(crate) fn room(&self) -> u64 {
         self.left().saturating_sub(MARGIN) + self.spares.len() as u64 * self.segment_room()
     }
 
-    /// The same for entries of a purpose: they leave alone what is kept for those that free more.
+    /// Like `room`, but excludes the space reserved for purposes that free more space than `purpose`.
     pub(crate) fn room_for(&self, purpose: Purpose) -> u64 {
         self.room().saturating_sub(self.kept_from(purpose))
     }
@@ -172,12 +173,12 @@ impl LogState {
         }
     }
 
-    /// Bytes that wait to be written, the promised ones included.
+    /// Bytes waiting to be written, including reservations.
     pub(crate) fn buffered(&self) -> u64 {
         self.reserved + self.batch.bytes + self.in_flight
     }
 
-    /// Appends an entry; its room has been reserved. Gives its first and its last sequence number.
+    /// Appends an entry whose space has been reserved. Returns its first and last sequence numbers.
     pub(crate) fn append(&mut self, stream: StreamId, payload: &[u8], checksum: u32) -> (u64, u64) {
         let first = self.next;
         let whole = frame_len(payload.len()) as u64;
@@ -214,7 +215,8 @@ impl LogState {
         }
     }
 
-    /// Appends a mark, whose room has been reserved. It pins no segment: what it is about lies before it.
+    /// Appends a mark whose space has been reserved. A mark pins no segment, because it refers only to
+    /// earlier entries.
     pub(crate) fn mark(&mut self, kind: FrameKind, stream: StreamId, argument: u64) -> u64 {
         let payload = argument.to_le_bytes();
         if (frame_len(payload.len()) as u64) > self.left() {
@@ -249,7 +251,7 @@ impl LogState {
         self.next += 1;
     }
 
-    /// Goes on in a fresh segment.
+    /// Switches to a new segment.
     fn roll(&mut self) {
         let spare = self.spares.pop_front().expect("what is appended was reserved, so a segment is ready");
         if let Some(full) = self.active.take() {
@@ -261,22 +263,23 @@ impl LogState {
         self.active = Some(Active { first: self.next, used, salt, streams: Streams::new() });
     }
 
-    /// Notes that a stream needs nothing below `below`.
+    /// Records that a stream no longer needs entries below `below`.
     pub(crate) fn release(&mut self, stream: StreamId, below: u64) {
         let floor = self.floors.entry(stream).or_insert(0);
         *floor = (*floor).max(below);
         self.retire();
     }
 
-    /// Notes that the segment that begins with `first` has its place on the disc.
+    /// Records that the segment starting at `first` now exists on disk.
     pub(crate) fn placed(&mut self, first: u64) {
         self.placed = first;
         self.retire();
     }
 
-    /// Retires the segments that no stream needs any more. The last one on the disc always stays: it tells how far the log has
-    /// come. One that exists in memory only does not count. So does one that reaches beyond the place from which the next start
-    /// reads, if only with marks: that start cannot know that what is missing were marks.
+    /// Retires the segments that no stream needs. The last segment on disk is always kept because it records
+    /// the end of the log; a segment that exists only in memory does not qualify as the last. A segment that
+    /// extends past the next startup's replay position is also kept, even if only marks lie past it, because
+    /// recovery could not know that the missing frames were marks.
     fn retire(&mut self) {
         let read_from = self.next_start_reads_from();
         while let Some(oldest) = self.sealed.front()
@@ -292,13 +295,14 @@ impl LogState {
         }
     }
 
-    /// The floor of the local stream, or in a log without one the highest floor. Before any purge it is where this start began.
+    /// Returns the floor of the local stream, or the highest floor if the log has no local stream. Before any
+    /// purge, returns the position at which the last replay started.
     fn next_start_reads_from(&self) -> u64 {
         let floor = self.floors.get(&StreamId::LOCAL).or_else(|| self.floors.values().max());
         floor.map_or(self.opened_from, |floor| self.opened_from.max(*floor))
     }
 
-    /// Where the segment behind the oldest sealed one begins.
+    /// Returns the first sequence number of the segment after the oldest sealed one.
     fn first_after_oldest(&self) -> Option<u64> {
         let sealed = self.sealed.get(1).map(|sealed| sealed.first);
         sealed.or_else(|| self.active.as_ref().map(|active| active.first))

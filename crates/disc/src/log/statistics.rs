@@ -1,23 +1,23 @@
-//! How the log is doing: counters that the committer keeps and anyone may read.
+//! Log statistics: counters that the committer updates and any thread may read.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Latencies are counted in classes that double: class `n` holds those below 2ⁿ µs.
+/// The number of buckets in the latency histogram. Bucket `n` counts latencies below 2ⁿ µs.
 pub const LATENCY_CLASSES: usize = 32;
 
 /// Counters since the log was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LogStatistics {
-    /// Entries handed to the operating system.
+    /// Entries written to the operating system.
     pub entries: u64,
-    /// Bytes handed to it, headers included.
+    /// Bytes written to the operating system, including headers.
     pub bytes: u64,
-    /// Writes, each of all entries that waited.
+    /// Batches written. Each contains all entries that were pending.
     pub batches: u64,
     /// Syncs that made entries durable.
     pub syncs: u64,
-    /// Entries that those syncs made durable: divided by `syncs`, the size of a group.
+    /// Entries made durable by those syncs. Divide by `syncs` for the mean group commit size.
     pub synced_entries: u64,
     /// The most entries that one sync made durable.
     pub largest_group: u64,
@@ -25,9 +25,9 @@ pub struct LogStatistics {
     pub sync_us: u64,
     /// The longest sync in microseconds.
     pub longest_sync_us: u64,
-    /// Syncs by how long they took: place `n` counts those of less than 2ⁿ µs and not less than half of that.
+    /// Histogram of sync latency. Bucket `n` counts syncs that took at least 2ⁿ⁻¹ µs and less than 2ⁿ µs.
     pub sync_classes: [u64; LATENCY_CLASSES],
-    /// Segments begun.
+    /// Segments opened.
     pub segments_opened: u64,
 }
 

@@ -1,6 +1,7 @@
 //! Waiting until an append is durable: as a future, or blocking the thread.
 //!
-//! Works with any executor, and without one: a waiter leaves a waker, and the committer calls it after the sync.
+//! Works with any executor or with none: a waiter registers a waker, and the committer wakes it after the
+//! sync.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -15,7 +16,7 @@ use parking_lot::Mutex;
 use super::shared::Shared;
 use crate::error::DiscError;
 
-/// How far the log is durable, and who waits for more.
+/// The log's durable position and the tasks waiting for it to advance.
 #[derive(Debug)]
 pub(crate) struct Durable {
     /// The first sequence number that is not durable.
@@ -46,18 +47,18 @@ impl Durable {
         self.until.load(Ordering::Acquire)
     }
 
-    /// Everything below `until` is durable: wakes all who waited for it.
+    /// Marks all entries below `until` as durable and wakes their waiters.
     pub(crate) fn advance(&self, until: u64) {
         self.until.store(until, Ordering::Release);
         let ready: Vec<Waiter> =
             self.waiting.lock().list.extract_if(.., |waiter| waiter.sequence < until).collect();
-        // Outside of the lock: a waker may run its task at once.
+        // Wake outside the lock, because a waker may run its task immediately.
         for waiter in ready {
             waiter.waker.wake();
         }
     }
 
-    /// Nothing more will become durable.
+    /// Fails all waiters. No more entries will become durable.
     pub(crate) fn fail(&self, cause: &Arc<str>) {
         let waiting = {
             let mut waiting = self.waiting.lock();
@@ -69,14 +70,15 @@ impl Durable {
         }
     }
 
-    /// The outcome if it is known; else leaves the waker. `ticket` names a waker left earlier.
+    /// Returns the outcome if it is known, and registers the waker otherwise. `ticket` identifies an earlier
+    /// registration.
     fn poll(&self, sequence: u64, ticket: &mut Option<u64>, waker: &Waker) -> Poll<Result<(), DiscError>> {
         if sequence < self.until() {
             *ticket = None;
             return Poll::Ready(Ok(()));
         }
         let mut waiting = self.waiting.lock();
-        // `advance` may have come in between; it stores before it takes the lock.
+        // Check again: `advance` may have run in between, and it stores `until` before taking the lock.
         if sequence < self.until() {
             *ticket = None;
             return Poll::Ready(Ok(()));
@@ -100,14 +102,14 @@ impl Durable {
         self.waiting.lock().list.retain(|waiter| waiter.ticket != ticket);
     }
 
-    /// How many wait.
+    /// Returns the number of waiters.
     pub(crate) fn waiters(&self) -> usize {
         self.waiting.lock().list.len()
     }
 }
 
-/// Comes true when an append is durable. The sync is asked for when this is first polled, so that what is appended until then
-/// shares it. Dropping it changes nothing for the append.
+/// A future that completes when an entry is durable. The sync is requested on the first poll, so entries
+/// appended before then share it. Dropping the future does not affect the entry.
 #[derive(Debug)]
 #[must_use = "nothing is awaited until it is polled or waited for"]
 pub struct Synced {
@@ -122,14 +124,14 @@ impl Synced {
         Self { shared, sequence, ticket: None, asked: false }
     }
 
-    /// Has the committer sync now, once.
+    /// Asks the committer to sync now. Only the first call has an effect.
     fn ask(&mut self) {
         if !std::mem::replace(&mut self.asked, true) && !self.is_durable() {
             self.shared.ask_for_sync(self.sequence);
         }
     }
 
-    /// Whether the append is durable. One read of memory.
+    /// Whether the entry is durable. Costs one atomic load.
     #[must_use]
     pub fn is_durable(&self) -> bool {
         self.sequence < self.shared.durable.until()

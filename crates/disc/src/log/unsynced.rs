@@ -1,4 +1,5 @@
-//! What was written to the open segment and is not durable yet. It stays in memory, as a sync that fails may have dropped any of it.
+//! Data written to the open segment that is not durable yet. It stays in memory because a failed sync may
+//! discard any of it.
 
 use crate::disc::DiscFile;
 use crate::error::DiscError;
@@ -6,16 +7,16 @@ use crate::error::DiscError;
 /// A buffer that grew beyond this is not kept for the next batch.
 const KEEP_BYTES: usize = 4 << 20;
 
-/// What the next sync has to make durable.
+/// The data that the next sync must make durable.
 #[derive(Debug, Default)]
 pub(crate) struct Unsynced {
-    /// Bytes with their places in the file.
+    /// File offsets and the bytes written there.
     written: Vec<(u64, Vec<u8>)>,
     bytes: u64,
-    /// A sync has failed since.
+    /// Whether a sync has failed since the data was written.
     is_dropped: bool,
     pub(crate) entries: u64,
-    /// An emptied buffer whose memory can be used again.
+    /// An empty buffer kept for reuse.
     pub(crate) scrap: Vec<u8>,
 }
 
@@ -29,10 +30,10 @@ impl Unsynced {
         self.written.push((offset, bytes));
     }
 
-    /// Syncs the file. After a failure all of it is written again first.
+    /// Syncs the file. If the previous sync failed, all data is rewritten first.
     ///
     /// # Errors
-    /// What the operating system said. All of it is still here.
+    /// Any operating system error. All data is retained for a retry.
     pub(crate) fn sync(&mut self, file: &dyn DiscFile, name: &str) -> Result<(), DiscError> {
         if self.is_dropped {
             for (offset, bytes) in &self.written {

@@ -1,4 +1,4 @@
-//! A worker's time at work, as its monitor holds it.
+//! A run of a log worker, held by the worker's monitor.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -8,23 +8,23 @@ use std::task::{Context, Poll, Waker};
 use super::shared::Shared;
 use super::state::LogState;
 
-/// Which of the log's two workers.
+/// Identifies one of the log's two workers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WorkerKind {
     Committer,
     Preparer,
 }
 
-/// How a worker is watched over.
+/// Supervision state of a worker.
 #[derive(Debug, Default)]
 pub(crate) struct WorkerWatch {
-    /// Whether it is to leave its thread, to go on on another one.
+    /// Whether the worker must leave its thread, to resume later on another.
     pub(crate) recalled: bool,
     /// Whether it has panicked.
     pub(crate) crashed: bool,
-    /// Runs that are held.
+    /// The number of live `WorkerRun` handles.
     runs: usize,
-    /// Who watches over it.
+    /// The waker of the worker's monitor.
     pub(crate) monitor: Option<Waker>,
 }
 
@@ -36,27 +36,28 @@ impl LogState {
         }
     }
 
-    /// A worker's monitor, to be woken without the lock.
+    /// Takes the wakers of both monitors. Wake them after releasing the lock.
     pub(crate) fn monitors(&mut self) -> impl Iterator<Item = Waker> + use<> {
         [self.committer.monitor.take(), self.preparer.monitor.take()].into_iter().flatten()
     }
 }
 
-/// How a worker's last run has ended.
+/// The reason why a worker exited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WorkerExit {
     /// The log was closed.
     Closed,
-    /// The log has failed, with the cause. A committer that panics fails it.
+    /// The log failed with this cause. A panic in the committer also fails the log.
     Failed(Arc<str>),
-    /// The preparer has panicked. The log goes on with the segments that are ready; the caller that takes the next run puts
-    /// another preparer to work.
+    /// The preparer panicked. The log continues with the segments already prepared, and taking the next run
+    /// starts a new preparer.
     Crashed,
 }
 
-/// A run of the committer or of the preparer: see [`Workers::take_committer`](super::Workers::take_committer). As a future it waits
-/// for the worker's last one. Dropping the last one there is calls the worker off its thread.
+/// A run of the committer or the preparer; see [`Workers::take_committer`](super::Workers::take_committer).
+/// As a future, it completes when the worker exits. Dropping the last handle recalls the worker from its
+/// thread.
 #[derive(Debug)]
 #[must_use = "a worker leaves its thread when its run is dropped"]
 pub struct WorkerRun {
@@ -65,7 +66,7 @@ pub struct WorkerRun {
 }
 
 impl WorkerRun {
-    /// From now on the end of an older run calls nobody off.
+    /// While this handle exists, dropping an older one does not recall the worker.
     pub(crate) fn new(shared: Arc<Shared>, worker_kind: WorkerKind) -> Self {
         shared.state.lock().watch(worker_kind).runs += 1;
         Self { shared, worker_kind }

@@ -1,4 +1,4 @@
-//! The threads of a log: the committer's and the preparer's.
+//! The log's committer and preparer threads.
 
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -11,21 +11,21 @@ use super::shared::Shared;
 use super::worker_run::{WorkerKind, WorkerRun};
 use crate::error::DiscError;
 
-/// The threads. Dropping this closes the log and waits for what was appended to be durable.
+/// The worker threads. Dropping this closes the log and waits until all appended entries are durable.
 #[derive(Debug)]
 pub struct Workers {
     shared: Arc<Shared>,
     committer: Mutex<CommitterThread>,
-    /// `None`: no thread could be made, or it has ended for good.
+    /// `None` if the thread could not be spawned or has stopped permanently.
     preparer: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// Where the committer is.
+/// The state of the committer's thread.
 #[derive(Debug)]
 enum CommitterThread {
-    /// At work on a thread.
+    /// The committer is running on a thread.
     Working(JoinHandle<End>),
-    /// It has ended, with its failure if there was one.
+    /// The committer has exited with this result.
     Ended(Result<(), DiscError>),
 }
 
@@ -41,27 +41,28 @@ impl Workers {
         Ok(workers)
     }
 
-    /// The threads beside a committer that its owner works by itself, calling [`Committer::step`].
+    /// Starts only the preparer, for an owner that drives the committer by calling [`Committer::step`].
     pub(crate) fn beside(shared: Arc<Shared>, preparer: Preparer) -> Result<Self, DiscError> {
         let preparer = Mutex::new(Some(spawn_preparer(preparer)?));
         Ok(Self { shared, committer: Mutex::new(CommitterThread::Ended(Ok(()))), preparer })
     }
 
-    /// As [`close`](Self::close), with the committer that was worked by its owner.
+    /// Like [`close`](Self::close), for a committer that its owner has been driving.
     ///
     /// # Errors
-    /// Why the log had failed, or that no thread could be made: `Io`.
+    /// The error that failed the log, or `Io` if a thread cannot be spawned.
     pub fn close_with(mut self, committer: Committer) -> Result<(), DiscError> {
         *self.committer.get_mut() = CommitterThread::Working(spawn(committer)?);
         self.end()
     }
 
-    /// The committer's present time at work, to be watched over: as long as a run is held, it works; when the last one is
-    /// dropped, it leaves its thread after the batch at hand. The caller that takes the next run puts it on a new thread. What was
-    /// appended meanwhile waits, and nothing is lost. Waits for the batch at hand.
+    /// Returns a handle for supervising the committer. The committer runs as long as a handle exists. When
+    /// the last handle is dropped, it finishes the current batch and leaves its thread, and the next call
+    /// restarts it on a new thread. Entries appended in between are queued, not lost. This call waits for the
+    /// current batch.
     ///
     /// # Errors
-    /// Why the log had failed, or that no thread could be made: `Io`.
+    /// The error that failed the log, or `Io` if a thread cannot be spawned.
     pub fn take_committer(&self) -> Result<WorkerRun, DiscError> {
         let mut slot = self.committer.lock();
         let worker_run = WorkerRun::new(self.shared.clone(), WorkerKind::Committer);
@@ -72,7 +73,7 @@ impl Workers {
             *slot = match join(ended) {
                 End::Recalled(committer) => {
                     self.shared.end_recall(WorkerKind::Committer);
-                    // Without a thread it is lost, and the log with it.
+                    // If the thread cannot be spawned, the committer is lost, so fail the log.
                     CommitterThread::Working(spawn(*committer).inspect_err(|cause| self.shared.fail(cause))?)
                 }
                 End::Done(outcome) => CommitterThread::Ended(outcome),
@@ -87,11 +88,12 @@ impl Workers {
         }
     }
 
-    /// As [`take_committer`](Self::take_committer), of the one who keeps segments ready. While it is off its thread, commits go on as
-    /// long as there is room in the segments that are ready. One that has panicked is replaced. Waits for the file at hand.
+    /// Like [`take_committer`](Self::take_committer), for the preparer. While the preparer is stopped,
+    /// commits continue as long as the prepared segments have space. A preparer that panicked is replaced.
+    /// This call waits for the current file operation.
     ///
     /// # Errors
-    /// `Poisoned`, `Closed`, or that no thread could be made: `Io`.
+    /// `Poisoned`, `Closed`, or `Io` if a thread cannot be spawned.
     pub fn take_preparer(&self) -> Result<WorkerRun, DiscError> {
         let mut slot = self.preparer.lock();
         let worker_run = WorkerRun::new(self.shared.clone(), WorkerKind::Preparer);
@@ -108,7 +110,7 @@ impl Workers {
             |thread: &JoinHandle<()>| thread.is_finished() || self.shared.is_recalled(WorkerKind::Preparer);
         if slot.as_ref().is_none_or(is_off) {
             if let Some(thread) = slot.take() {
-                // A panic was reported by the thread itself.
+                // The thread has already reported any panic.
                 let _ = thread.join();
             }
             self.shared.end_recall(WorkerKind::Preparer);
@@ -117,11 +119,11 @@ impl Workers {
         Ok(worker_run)
     }
 
-    /// Makes durable what was appended, says in the log that it was closed in order, and ends the threads. Waits for the
-    /// disc as long as that takes.
+    /// Syncs all appended entries, writes a clean-shutdown mark, and stops the threads. Waits for the disk
+    /// without a timeout.
     ///
     /// # Errors
-    /// Why the log had failed.
+    /// The error that failed the log.
     pub fn close(mut self) -> Result<(), DiscError> {
         self.end()
     }
@@ -131,7 +133,7 @@ impl Workers {
         let slot = std::mem::replace(self.committer.get_mut(), CommitterThread::Ended(Ok(())));
         let committed = match join(slot) {
             End::Done(outcome) => outcome,
-            // Nobody has taken the next run: the rest is done here.
+            // The committer was recalled and not restarted, so finish its work on this thread.
             End::Recalled(committer) => {
                 self.shared.end_recall(WorkerKind::Committer);
                 match committer.run() {
@@ -141,7 +143,7 @@ impl Workers {
             }
         };
         if let Some(thread) = self.preparer.get_mut().take() {
-            // A panic was reported by the thread itself.
+            // The thread has already reported any panic.
             let _ = thread.join();
         }
         committed
@@ -158,7 +160,8 @@ fn spawn_preparer(preparer: Preparer) -> Result<JoinHandle<()>, DiscError> {
     started.map_err(DiscError::io("start a thread for", "the log"))
 }
 
-/// How the committer left its thread. A panic was reported by the thread itself, and has failed the log.
+/// Waits for the committer's thread to exit. If it panicked, it has already reported the panic and failed the
+/// log.
 fn join(slot: CommitterThread) -> End {
     match slot {
         CommitterThread::Working(thread) => thread.join().unwrap_or(End::Done(Ok(()))),
@@ -168,7 +171,7 @@ fn join(slot: CommitterThread) -> End {
 
 impl Drop for Workers {
     fn drop(&mut self) {
-        // The caller that wants to know calls `close`.
+        // Callers that need the result use `close`.
         let _ = self.end();
     }
 }

@@ -1,17 +1,18 @@
-//! A block of rows as the library `lsm-tree` (format 3) writes it: entries in the order of their keys, each with its sequence
-//! number. The library itself reads blocks only through lists of them.
+//! Parses a data block of the `lsm-tree` library (format 3): entries in key order, each with a sequence
+//! number. The library itself can read blocks only through a block index.
 //!
-//! Layout of an entry: kind (0 value, 1 and 2 removed), sequence number, then at the beginning of each interval the length of the
-//! key, else how many bytes it shares with that first key and how many follow; the key's bytes; of a value its length and its
-//! bytes. Numbers are varints. The entries end with a byte 255; the block ends with a trailer of 31 bytes, which begins with the
-//! interval and ends with the number of entries.
+//! An entry starts with its kind (0 for a value, 1 and 2 for tombstones) and sequence number. The first entry
+//! of each restart interval then has the key length. Other entries have the length of the prefix shared with
+//! that first key, and the length of the rest. The key bytes follow and, for a value, its length and bytes.
+//! Numbers are varints. The byte 255 terminates the entries. The block ends with a 31-byte trailer that
+//! starts with the restart interval and ends with the number of entries.
 
 const VALUE: u8 = 0;
 const REMOVED: [u8; 2] = [1, 2];
 const END: u8 = 255;
 const TRAILER: usize = 31;
 
-/// A key of a run, with its value unless it was removed.
+/// A key in a run, with its value unless it is a tombstone.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) key: Vec<u8>,
@@ -20,13 +21,14 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// With a sequence number that is higher by so much.
+    /// Returns the entry with `by` added to its sequence number.
     pub(super) fn raised(self, by: u64) -> Self {
         Self { seqno: self.seqno.saturating_add(by), ..self }
     }
 }
 
-/// The entries of a block whose checksum is right; `None` if it is none of this format.
+/// Parses the entries of a block whose checksum has been verified. Returns `None` if the block is not in this
+/// format.
 pub(super) fn entries(block: &[u8]) -> Option<Vec<Entry>> {
     let (mut rest, trailer) = block.split_at_checked(block.len().checked_sub(TRAILER)?)?;
     let interval = usize::from(*trailer.first()?);

@@ -1,10 +1,11 @@
-//! The table of contents that ends each file of the library `lsm-tree`, which says where its sections are.
+//! Parses the table of contents at the end of each `lsm-tree` file, which locates the file's sections.
 //!
-//! The library believes the number of sections before it looks at the checksum, and asks for as much memory: a damaged byte would
-//! end the process. So the caller that lets it open a file comes here first.
+//! The library allocates memory for the declared number of sections before it verifies the checksum, so one
+//! damaged byte could abort the process. Callers must validate a file here before the library opens it.
 //!
-//! Layout, little endian: `TOC!`, number of sections (u32), of each its place and length (u64) and its name behind its length
-//! (u16); then `SFA!`, 1, 0, the XXH3-128 of the table, its place and its length (u64).
+//! Layout (little-endian): `TOC!`, the number of sections (u32), and for each section its offset and length
+//! (u64) and its name with a u16 length prefix. The trailer follows: `SFA!`, 1, 0, the XXH3-128 of the table,
+//! and the table's offset and length (u64).
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -16,10 +17,10 @@ use crate::fields::Fields;
 const TABLE_MAGIC: [u8; 4] = *b"TOC!";
 const TRAILER_MAGIC: [u8; 6] = *b"SFA!\x01\x00";
 const TRAILER: u64 = 6 + 16 + 8 + 8;
-/// A longer table is none of ours.
+/// Maximum size of a valid table of contents.
 const TABLE_MAX: u64 = 1 << 20;
 
-/// A part of a file.
+/// A section of a file.
 pub(super) struct Section {
     pub(super) name: Vec<u8>,
     pub(super) offset: u64,
@@ -27,18 +28,18 @@ pub(super) struct Section {
 }
 
 impl Section {
-    /// Where it ends.
+    /// Returns the end offset.
     pub(super) fn end(&self) -> Option<u64> {
         self.offset.checked_add(self.len)
     }
 }
 
-/// The section of this name.
+/// Finds a section by name.
 pub(super) fn section<'s>(sections: &'s [Section], name: &[u8]) -> Option<&'s Section> {
     sections.iter().find(|section| section.name == name)
 }
 
-/// The sections of a file, which is called `shown`.
+/// Reads the sections of a file. `shown` is the file name to use in errors.
 ///
 /// # Errors
 /// `Corrupt`, `Missing`, `Io`.

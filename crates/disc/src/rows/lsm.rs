@@ -1,8 +1,9 @@
-//! Trees of rows as log-structured merge trees, each in a directory of its own: `<table>.<generation>`.
+//! Row trees implemented as log-structured merge (LSM) trees, each in a directory named
+//! `<table>.<generation>`.
 //!
-//! What must stay true: the library's memtable and its versions of keys are not used. Every change is an ingestion, which is
-//! one sorted run and then one new list of runs, both synced; a reader sees the newest list. What a failed write leaves
-//! behind is removed at once, as a full disc must not become fuller by trying again.
+//! Invariants: the library's memtable and key versioning are not used. Every change is an ingestion, which
+//! writes and syncs one sorted run and then a new list of runs. Readers see the newest list. Files left by a
+//! failed write are removed immediately, so that retries do not use up more space on a full disk.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -25,15 +26,16 @@ use super::walk::merged;
 use super::{Entries, MAX_ROW_KEY_BYTES, RowChange, RowSpan, RowTree, RowTrees, VisitKey, salvage};
 use crate::error::DiscError;
 
-/// Open files that all trees share.
+/// The number of cached file descriptors, shared by all trees.
 const DESCRIPTORS: usize = 256;
-/// What a read brings into the cache.
+/// The block size, which is the unit that a read loads into the cache.
 const BLOCK_BYTES: u32 = 4 << 10;
 /// Compactions write files of about this size.
 const RUN_BYTES: u64 = 32 << 20;
-/// Reads are of the newest state, so a compaction need not keep any other: not even its files until the next one.
+/// Reads always use the newest state, so compaction need not keep older states, nor keep their files until
+/// the next compaction.
 const NEWEST: SeqNo = SeqNo::MAX;
-/// The file that names the newest list of runs: its number, its checksum and the checksum's kind.
+/// The file that identifies the newest list of runs by its number, checksum and checksum type.
 const CURRENT_NAME: &str = "current";
 const CURRENT_LEN: usize = 8 + 16 + 1;
 pub(super) const RUNS_NAME: &str = "tables";
@@ -48,8 +50,8 @@ pub struct LsmTrees {
 }
 
 impl LsmTrees {
-    /// The trees in this directory, which is made with the first of them. Blocks that were read stay in a cache of so many
-    /// bytes, which all trees share.
+    /// Uses the trees in `path`, which is created along with the first tree. All trees share a block cache of
+    /// `cache_bytes` bytes.
     #[must_use]
     pub fn new(path: &Path, cache_bytes: u64) -> Self {
         Self {
@@ -61,7 +63,7 @@ impl LsmTrees {
         }
     }
 
-    /// The same for a repair: trees that do not count stay.
+    /// Disables the removal of obsolete trees, for use during repair.
     #[must_use]
     pub fn keeping_all(self) -> Self {
         Self { keeps_all: true, ..self }
@@ -108,7 +110,8 @@ impl RowTrees for LsmTrees {
     fn create(&self, table: u64, generation: u64) -> Result<Arc<dyn RowTree>, DiscError> {
         self.make_directory().map_err(DiscError::io("make the directory", "rows"))?;
         let name = tree_name(table, generation);
-        // Held until it is known to be open: `retain` must not take its directory for one that nobody needs.
+        // Hold the lock until the tree is registered as open, or `retain` could remove its directory as
+        // unused.
         let mut open = self.open.lock();
         remove_tree(&self.path.join(&name)).map_err(DiscError::io("remove", &name))?;
         let tree = self.load(table, generation)?;
@@ -152,7 +155,8 @@ impl RowTrees for LsmTrees {
             let Some(of) = name.to_str().and_then(parse_tree_name) else { continue };
             let is_kept = kept.contains(&of);
             if let Some(tree) = open.get(&of).and_then(Weak::upgrade) {
-                // One that is not named at all may be newer than what is kept, and be named the next time.
+                // A tree that is not listed at all may be newer than the kept ones, and be listed in the next
+                // call.
                 let is_outdated = kept.iter().any(|(table, newer)| *table == of.0 && *newer > of.1);
                 tree.discarded.store(is_outdated, Ordering::SeqCst);
             } else if !is_kept {
@@ -171,16 +175,16 @@ impl fmt::Debug for LsmTrees {
 }
 
 struct LsmTree {
-    /// There until this is dropped.
+    /// Always `Some`, except during drop.
     tree: Option<AnyTree>,
     path: PathBuf,
     name: String,
-    /// Held by who writes a batch.
+    /// Held while writing a batch.
     changing: Mutex<()>,
-    /// Held by who compacts.
+    /// Held while compacting.
     compacting: Mutex<()>,
     interrupt: Interrupt,
-    /// Its files go when the last reader does.
+    /// If set, the files are removed when the last reader drops the tree.
     discarded: AtomicBool,
 }
 
@@ -189,13 +193,14 @@ impl LsmTree {
         self.tree.as_ref().ok_or(DiscError::Closed)
     }
 
-    /// Whether dropping what was removed is worth writing all of the tree.
+    /// Whether enough entries were deleted to justify rewriting the whole tree.
     fn is_worth_merging(&self) -> bool {
         let entries = self.entries();
         entries.is_compaction_due() && entries.have_room(self.bytes(), &self.path)
     }
 
-    /// Removes runs from this number on that no list names: what a failed write has left. Nobody writes meanwhile.
+    /// Removes unlisted runs numbered `from` or higher, which a failed write left behind. There must be no
+    /// concurrent writer.
     fn remove_leftovers(&self, tree: &AnyTree, from: u64) {
         let version = tree.current_version();
         let named: HashSet<u64> = version.iter_tables().map(lsm_tree::Table::id).collect();
@@ -203,7 +208,7 @@ impl LsmTree {
         for file in files.flatten() {
             let number = file.file_name().to_str().and_then(|name| name.parse::<u64>().ok());
             if number.is_some_and(|number| number >= from && !named.contains(&number)) {
-                // What cannot be removed now is removed at the next start.
+                // Files that cannot be removed now are removed at the next startup.
                 let _ = fs::remove_file(file.path());
             }
         }
@@ -213,7 +218,7 @@ impl LsmTree {
 impl RowTree for LsmTree {
     fn get(&self, key: &[u8]) -> Result<Option<Box<[u8]>>, DiscError> {
         let tree = self.tree()?;
-        // The library panics at one.
+        // The library panics on an overlong key.
         if key.len() > MAX_ROW_KEY_BYTES {
             return Ok(None);
         }
@@ -314,7 +319,7 @@ impl Drop for LsmTree {
     fn drop(&mut self) {
         self.tree = None;
         if self.discarded.load(Ordering::SeqCst) {
-            // What cannot be removed now is removed at the next start.
+            // Files that cannot be removed now are removed at the next startup.
             let _ = remove_tree(&self.path);
         }
     }
@@ -335,7 +340,7 @@ fn parse_tree_name(name: &str) -> Option<(u64, u64)> {
     Some((table.parse().ok()?, generation.parse().ok()?))
 }
 
-/// Removes a tree: first what makes it one, so that a half of it is none.
+/// Removes a tree. The `current` file goes first, so that a partly removed tree is not taken for a valid one.
 fn remove_tree(path: &Path) -> io::Result<()> {
     let absent = |cause: &io::Error| cause.kind() == io::ErrorKind::NotFound;
     match fs::remove_file(path.join(CURRENT_NAME)) {
@@ -352,7 +357,7 @@ fn sync_directory(path: &Path) -> io::Result<()> {
     fs::File::open(path)?.sync_all()
 }
 
-/// Whether the list of runs is what was written: the library itself does not look. Gives its file.
+/// Verifies the checksum of the list of runs, which the library does not check. Returns the list's file name.
 pub(super) fn check_current(path: &Path, name: &str) -> Result<String, DiscError> {
     let read = |file: &str| {
         let mut bytes = Vec::new();
@@ -381,7 +386,7 @@ pub(super) fn check_current(path: &Path, name: &str) -> Result<String, DiscError
     }
 }
 
-/// Does something with the library, whose errors and panics become ours.
+/// Calls into the library and converts its errors and panics to `DiscError`.
 pub(super) fn guarded<T>(
     operation: &'static str,
     name: &str,
@@ -395,7 +400,7 @@ pub(super) fn guarded<T>(
         }
         Ok(Err(lsm_tree::Error::Io(cause))) => Err(DiscError::io(operation, &file)(cause)),
         Ok(Err(cause)) => Err(DiscError::corrupt(&file, 0, cause.to_string())),
-        // It trusts what its checksums say, and contradictions end it.
+        // The library trusts data with valid checksums and panics if it is inconsistent.
         Err(_) => Err(DiscError::corrupt(&file, 0, "its files contradict one another")),
     }
 }

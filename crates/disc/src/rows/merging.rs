@@ -1,6 +1,6 @@
-//! When a tree is written anew to drop what was removed, and how a compaction ends early.
+//! Decides when to rewrite a tree to drop deleted rows, and interrupts running compactions.
 //!
-//! The library compacts by bytes alone: a tree could be tombstones for the most part and stay so.
+//! The library triggers compaction by size only, so a tree could consist mostly of tombstones indefinitely.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,43 +11,46 @@ use parking_lot::Mutex;
 
 use super::Entries;
 
-/// A tree is written anew when one of so many entries is a tombstone: then each removal costs the writing of a few rows at most.
+/// A tree is rewritten when one in this many entries is a tombstone. Each deletion then costs at most a few
+/// row writes, amortized.
 const TOMBSTONES_PART: u64 = 4;
 
 impl Entries {
-    /// Whether so much was removed that it is worth to write the rest anew.
+    /// Whether enough entries were deleted to justify rewriting the rest.
     #[must_use]
     pub fn is_compaction_due(self) -> bool {
         self.tombstones > 0 && self.tombstones.saturating_mul(TOMBSTONES_PART) >= self.all
     }
 
-    /// Of so many bytes those that stay when it is written anew: each tombstone goes with the row that it hides.
+    /// Estimates how many of `bytes` remain after a rewrite. Each tombstone is dropped along with the row it
+    /// shadows.
     fn staying(self, bytes: u64) -> u64 {
         let staying = self.all.saturating_sub(self.tombstones.saturating_mul(2));
         let part = u128::from(bytes) * u128::from(staying) / u128::from(self.all.max(1));
         u64::try_from(part).unwrap_or(u64::MAX)
     }
 
-    /// Whether the disc has room for what is written before the old files go. The log needs room as well, so half of it stays free.
+    /// Whether the disk has space for the new files, which are written before the old ones are removed. Half
+    /// of the free space is left for the log.
     pub(super) fn have_room(self, bytes: u64, directory: &Path) -> bool {
-        // Who cannot tell tries.
+        // If the free space is unknown, try anyway.
         rustix::fs::statvfs(directory)
             .map_or(true, |disc| disc.f_bavail.saturating_mul(disc.f_frsize) / 2 >= self.staying(bytes))
     }
 }
 
-/// Ends compactions between two rows, however many they merge.
+/// Interrupts a compaction between two rows, regardless of its size.
 #[derive(Clone, Default)]
 pub(super) struct Interrupt(Arc<Mutex<Arc<AtomicBool>>>);
 
 impl Interrupt {
-    /// The next compaction ends when this is set.
+    /// Makes the next compaction stop when `ended` is set.
     pub(super) fn listen(&self, ended: &Arc<AtomicBool>) {
         *self.0.lock() = ended.clone();
     }
 }
 
-// Nothing is half done in it when the library panics.
+// A panic in the library cannot leave this type in an inconsistent state.
 impl std::panic::RefUnwindSafe for Interrupt {}
 
 impl Factory for Interrupt {

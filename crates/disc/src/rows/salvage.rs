@@ -1,8 +1,9 @@
-//! The intact rows of a tree that is damaged: its runs are read block by block, without the lists that lead to the blocks.
+//! Recovers the intact rows of a damaged tree by reading its runs block by block, without the block indexes.
 //!
-//! What must stay true: nothing is shown whose checksum is wrong, and nothing that was overwritten or removed later. Where a block
-//! of one run is lost, nobody knows which keys it had, so what other runs have between its neighbours is not shown either. The
-//! list of runs is needed, as it says which of them count and which are newer.
+//! Invariant: salvage never returns data with a bad checksum, or a value that was later overwritten or
+//! deleted. The keys of a lost block are unknown, so keys in other runs that fall between its neighboring
+//! blocks are skipped too. The list of runs is required, because it identifies the current runs and their
+//! order.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -20,17 +21,17 @@ use super::contents::{self, Section};
 use super::lsm::{RUNS_NAME, check_current, guarded};
 use crate::error::DiscError;
 
-/// What the list of runs has of a run.
+/// An entry in the list of runs.
 struct Listed {
     number: u64,
-    /// What is added to the sequence numbers of its entries.
+    /// The offset added to the sequence numbers of the run's entries.
     seqno: SeqNo,
 }
 
-/// Shows the intact rows of the tree in this directory, in the order of their keys.
+/// Visits the intact rows of the tree in this directory, in key order.
 ///
 /// # Errors
-/// Of the list of runs: then there is nothing to show.
+/// Fails if the list of runs cannot be read. No rows are visited in that case.
 pub(super) fn salvage(path: &Path, name: &str, visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), DiscError> {
     let list = check_current(path, name)?;
     let mut runs: Vec<Run> = listed(path, name, &list)?
@@ -43,7 +44,7 @@ pub(super) fn salvage(path: &Path, name: &str, visit: &mut dyn FnMut(&[u8], &[u8
         heads.extend(run.next.as_ref().map(|next| Reverse((next.key.clone(), place))));
     }
     while let Some(Reverse((key, first))) = heads.pop() {
-        // All that the runs have of this key; the newest counts.
+        // Collect this key's entries from all runs. The newest one wins.
         let mut places = vec![first];
         while let Some(place) = pop_if_same(&mut heads, &key) {
             places.push(place);
@@ -73,7 +74,7 @@ fn pop_if_same(heads: &mut BinaryHeap<Reverse<(Vec<u8>, usize)>>, key: &[u8]) ->
     heads.pop().map(|Reverse((_, place))| place)
 }
 
-/// The runs that count, from a list whose checksum is right.
+/// Reads the current runs from a list whose checksum has been verified.
 fn listed(path: &Path, name: &str, list: &str) -> Result<Vec<Listed>, DiscError> {
     let file = path.join(list);
     let shown = format!("rows/{name}/{list}");
@@ -110,7 +111,7 @@ fn parse_list(bytes: &[u8]) -> Option<Vec<Listed>> {
     rest.is_empty().then_some(runs)
 }
 
-/// Looks at the end of each run that counts, before the library does.
+/// Validates the table of contents of each current run before the library opens it.
 ///
 /// # Errors
 /// `Corrupt`, `Missing`, `Io`.
@@ -122,27 +123,27 @@ pub(super) fn check_runs(path: &Path, name: &str, list: &str) -> Result<(), Disc
     Ok(())
 }
 
-/// A run that is read from its beginning.
+/// A sequential reader of a run.
 struct Run {
     file: Option<BufReader<File>>,
-    /// Where its blocks of rows end, if that is known.
+    /// The end offset of the data blocks, if known.
     end: Option<u64>,
     at: u64,
     seqno: SeqNo,
     /// Entries of the block that is being read, in reverse.
     block: Vec<Entry>,
     next: Option<Entry>,
-    /// Some keys before `next`, or all from here on if there is none, are not known.
+    /// Whether keys were lost before `next`, or up to the end of the run if `next` is `None`.
     has_gap: bool,
 }
 
-/// What stands at some place of a run.
+/// The result of reading at an offset in a run.
 enum Found {
     Entries(Vec<Entry>),
     /// A block of rows that cannot be read.
     Lost,
     End,
-    /// Nobody knows where the next block begins.
+    /// The start of the next block cannot be determined.
     Lead,
 }
 
@@ -154,12 +155,12 @@ impl Run {
         Self { file, end, at: 0, seqno, block: Vec::new(), next: None, has_gap: false }
     }
 
-    /// Whether all that the run has of this key is known; the key is not before what was read.
+    /// Whether all of the run's entries for `key` are known. `key` must not precede the keys already read.
     fn is_sure_of(&self, key: &[u8]) -> bool {
         !self.has_gap || self.next.as_ref().is_some_and(|next| &*next.key <= key)
     }
 
-    /// Goes on to the next entry.
+    /// Advances to the next entry.
     fn advance(&mut self) {
         self.next = self.block.pop();
         if self.next.is_some() {
@@ -197,7 +198,7 @@ impl Run {
         if file.seek(SeekFrom::Start(self.at)).and_then(|_| file.read_exact(&mut head)).is_err() {
             return Found::Lead;
         }
-        // A header has a checksum of its own.
+        // The block header has a separate checksum.
         let Ok(header) = Header::decode_from(&mut &*head) else { return Found::Lead };
         if header.block_type != BlockType::Data {
             return if self.end.is_none() { Found::End } else { Found::Lead };

@@ -1,4 +1,4 @@
-//! Walks over the files of a tree that show tombstones. The library's own does not, however many it passes.
+//! Tree scans that include tombstones. The library's iterator skips any number of them silently.
 
 use std::ops::Bound;
 
@@ -16,7 +16,7 @@ pub(super) fn merged(
     for run in version.iter_levels().flat_map(|level| level.iter()) {
         let Some((first, last)) = run.range_overlap_indexes(&bounds) else { continue };
         let (run, bounds) = (run.clone(), bounds.clone());
-        // A run is a list of files, which are opened when the walk comes to them.
+        // A run is a list of files, which are opened lazily as the scan reaches them.
         let files =
             (first..=last).filter_map(move |place| run.get(place).map(|file| file.range(bounds.clone())));
         runs.push(Box::new(files.flatten()));

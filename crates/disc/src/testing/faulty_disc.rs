@@ -1,4 +1,4 @@
-//! The faulty disc: files in memory, a count of steps, and a fault at one of them.
+//! The faulty disk: in-memory files, a step counter, and faults injected at chosen steps.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,28 +9,28 @@ use parking_lot::Mutex;
 use super::faulty_file::{Change, Content};
 use crate::disc::{Disc, DiscFile};
 
-/// What becomes of changes that were not synced when the power goes.
+/// The effect of a power failure on unsynced changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// None of them is there.
+    /// All of them are lost.
     Lost,
-    /// All of them are there.
+    /// All of them survive.
     Kept,
-    /// Some sectors of some of them are there, chosen by this seed.
+    /// Some sectors of some changes survive, chosen by this seed.
     Torn(u64),
 }
 
-/// What happens at a step.
+/// A fault to inject at a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The power goes; this and every later call fails until [`FaultyDisc::restart`].
+    /// A power failure. This call and all later calls fail until [`FaultyDisc::restart`].
     Stop,
-    /// The call fails with this kind of error, the next ones work again. A write has then been done in part, and a sync has
-    /// dropped what it should have written.
+    /// This call fails with the given error kind, and later calls succeed. A failed write is partly applied,
+    /// and a failed sync discards the data that it should have written.
     Error(io::ErrorKind),
 }
 
-/// A disc in memory with faults. Clones are the same disc.
+/// An in-memory disk with fault injection. Clones refer to the same disk.
 ///
 /// ```
 /// use mnemon_disc::testing::{Fate, Fault, FaultyDisc};
@@ -56,12 +56,12 @@ struct State {
     steps: u64,
     faults: BTreeMap<u64, Fault>,
     stopped: bool,
-    /// A change of names that was under way when the power went.
+    /// The directory change that was in progress when the power failed.
     halfway: Option<Naming>,
     capacity: Option<u64>,
 }
 
-/// A change of the directory. Files are created empty of surprises: before the call returns they are durable.
+/// A change to the directory. A new file is zero-filled and durable before the call returns.
 #[derive(Clone, Debug)]
 enum Naming {
     Create(String, usize),
@@ -69,42 +69,44 @@ enum Naming {
     Remove(String),
 }
 
-/// What a call may do.
+/// Whether a call proceeds or fails.
 enum StepOutcome {
     Go,
     Fail(io::Error),
 }
 
 impl FaultyDisc {
-    /// An empty disc without faults.
+    /// Creates an empty disk without faults.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// How many steps were taken. A step is a call that changes something.
+    /// Returns the number of steps so far. A step is a mutating call.
     #[must_use]
     pub fn steps(&self) -> u64 {
         self.0.lock().steps
     }
 
-    /// Lets the call fail that is step number `step`, counted from 0.
+    /// Injects `fault` at step number `step`, counted from 0.
     pub fn fail_at(&self, step: u64, fault: Fault) {
         self.0.lock().faults.insert(step, fault);
     }
 
-    /// Whether the power has gone.
+    /// Whether the power has failed.
     #[must_use]
     pub fn is_stopped(&self) -> bool {
         self.0.lock().stopped
     }
 
-    /// Bounds the bytes of all files together; what exceeds it fails with `StorageFull`. `None`: no bound.
+    /// Limits the total size of all files. A call that would exceed it fails with `StorageFull`. `None`
+    /// removes the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.0.lock().capacity = bytes;
     }
 
-    /// The disc as it is found after a power cut now: another one, without faults. This one stays as it is.
+    /// Returns a new disk, without faults, in the state that a power failure now would leave. `self` is
+    /// unchanged.
     #[must_use]
     pub fn restart(&self, fate: Fate) -> Self {
         let state = self.0.lock();
@@ -137,13 +139,13 @@ impl FaultyDisc {
         disc
     }
 
-    /// Puts a durable file there, whatever the faults.
+    /// Stores a durable file, bypassing fault injection.
     pub fn put(&self, name: &str, bytes: Vec<u8>) {
         let content = Arc::new(Mutex::new(Content::durable(bytes)));
         self.0.lock().files.insert(name.to_owned(), content);
     }
 
-    /// What readers see of a file.
+    /// Returns the contents of a file as readers see them.
     #[must_use]
     pub fn bytes(&self, name: &str) -> Option<Vec<u8>> {
         let content = self.0.lock().files.get(name)?.clone();
@@ -151,13 +153,13 @@ impl FaultyDisc {
         Some(seen)
     }
 
-    /// Names of all files in their order.
+    /// Returns the sorted names of all files.
     #[must_use]
     pub fn names(&self) -> Vec<String> {
         self.0.lock().files.keys().cloned().collect()
     }
 
-    /// Another disc with the same files, as readers see them, and without faults.
+    /// Returns a new disk, without faults, with the same files as readers see them.
     #[must_use]
     pub fn copy(&self) -> Self {
         let disc = Self::new();
@@ -167,7 +169,7 @@ impl FaultyDisc {
         disc
     }
 
-    /// Counts a step. `grows` is what the files grow by.
+    /// Counts a step. `grows` is the number of bytes that it adds to the files.
     fn step(&self, naming: Option<Naming>, grows: u64) -> StepOutcome {
         let mut state = self.0.lock();
         if state.stopped {
@@ -260,7 +262,7 @@ impl FaultyFile {
                 Ok(())
             }
             StepOutcome::Fail(cause) => {
-                // With the power gone, the change is under way: whether it gets there is the fate's to decide.
+                // On a power failure the change is in flight, and the `Fate` decides whether it survives.
                 if self.disc.is_stopped() {
                     self.content.lock().change(change);
                 } else if cause.kind() != io::ErrorKind::StorageFull {
@@ -328,7 +330,7 @@ impl DiscFile for FaultyFile {
     }
 }
 
-/// Decides what survives a power cut.
+/// Decides which changes survive a power failure.
 #[derive(Debug)]
 pub(super) struct Keep {
     fate: Fate,
@@ -342,14 +344,15 @@ impl Keep {
     }
 
     fn coin(&mut self) -> bool {
-        // xorshift64*: plenty for picking sectors, and a seed replays it.
+        // xorshift64*: good enough for picking sectors, and reproducible from a seed.
         self.random ^= self.random >> 12;
         self.random ^= self.random << 25;
         self.random ^= self.random >> 27;
         self.random.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 63 == 1
     }
 
-    /// Calls `keep` for a change that survives: with nothing when as a whole, with a coin when in part.
+    /// Calls `keep` if a change survives: with `None` if it survives in full, or with a coin-flip function if
+    /// only parts do.
     pub(super) fn decide(&mut self, keep: impl FnOnce(Option<&mut dyn FnMut() -> bool>)) {
         match self.fate {
             Fate::Lost => {}

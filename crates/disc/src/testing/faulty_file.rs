@@ -1,4 +1,4 @@
-//! One file of the faulty disc: what readers see, what is durable, and the changes in between.
+//! One file of the faulty disk: its visible contents, its durable contents, and the pending changes.
 
 use std::collections::BTreeSet;
 
@@ -25,8 +25,8 @@ impl Change {
         }
     }
 
-    /// Applies what a crash in the middle leaves of it: some sectors, whichever `coin` picks. A sector that missed a write misses
-    /// the later ones too: it reaches the disc as it was at some moment.
+    /// Applies the change as a torn write, keeping the sectors that `coin` picks. A sector that missed one
+    /// write also misses all later ones, because it reaches the disk in the state it had at a single moment.
     fn apply_torn(&self, to: &mut Vec<u8>, missed: &mut BTreeSet<usize>, coin: &mut dyn FnMut() -> bool) {
         match self {
             Self::Write { offset, bytes } => {
@@ -62,7 +62,7 @@ fn write(to: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
 /// A file's states.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Content {
-    /// What readers see.
+    /// The contents that readers see.
     pub(super) seen: Vec<u8>,
     durable: Vec<u8>,
     pending: Vec<Change>,
@@ -93,12 +93,13 @@ impl Content {
         }
     }
 
-    /// A failed sync: readers go on seeing what was written, but it will never reach the disc, as Linux has it.
+    /// Simulates a failed sync as on Linux: readers still see the written data, but it never reaches the
+    /// disk.
     pub(super) fn forget(&mut self) {
         self.pending.clear();
     }
 
-    /// What is there after a power cut, when `keep` says what happens to what was not synced.
+    /// Returns the contents after a power failure. `keep` decides which unsynced changes survive.
     pub(super) fn after_crash(&self, keep: &mut super::faulty_disc::Keep) -> Vec<u8> {
         let mut bytes = self.durable.clone();
         let mut missed = BTreeSet::new();

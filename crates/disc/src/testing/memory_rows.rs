@@ -1,4 +1,4 @@
-//! Trees of rows in memory that fail where a test tells them to.
+//! In-memory row trees with fault injection.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -14,14 +14,14 @@ use crate::rows::{Entries, RowChange, RowSpan, RowTree, RowTrees, VisitKey};
 /// Values and tombstones.
 type Rows = Arc<Mutex<BTreeMap<Vec<u8>, Option<Vec<u8>>>>>;
 
-/// Trees that are kept in memory; what was ingested counts as durable. Clones are the same trees.
+/// In-memory trees that treat ingested data as durable. Clones refer to the same trees.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryTrees(Arc<Mutex<State>>, Arc<Walks>);
 
-/// Walks that are held up.
+/// A gate for pausing scans.
 #[derive(Debug, Default)]
 struct Walks {
-    /// Whether they are, and how many wait.
+    /// Whether scans are paused, and how many are waiting.
     held: Mutex<(bool, usize)>,
     changed: Condvar,
 }
@@ -44,48 +44,48 @@ struct State {
     damaged: bool,
     ingested: u64,
     walked: u64,
-    /// Trees made, batches written and trees removed.
+    /// The number of trees created, batches written and trees removed.
     steps: u64,
-    /// From this step on nothing changes any more.
+    /// All changes fail from this step onward.
     stop_at: Option<u64>,
 }
 
 impl MemoryTrees {
-    /// Lets all reads fail like this from now on; `None`: they work.
+    /// Makes all later reads fail with `kind`. `None` clears the fault.
     pub fn fail_reads(&self, kind: Option<io::ErrorKind>) {
         self.0.lock().fail_reads = kind;
     }
 
-    /// Lets all writes fail like this from now on; `None`: they work.
+    /// Makes all later writes fail with `kind`. `None` clears the fault.
     pub fn fail_writes(&self, kind: Option<io::ErrorKind>) {
         self.0.lock().fail_writes = kind;
     }
 
-    /// Lets all reads find damage from now on.
+    /// Makes all later reads report corruption.
     pub fn damage(&self) {
         self.0.lock().damaged = true;
     }
 
-    /// Lets walks wait before they read anything, until they are let go.
+    /// Pauses or resumes scans. A paused scan waits before it reads anything.
     pub fn hold_walks(&self, held: bool) {
         self.1.held.lock().0 = held;
         self.1.changed.notify_all();
     }
 
-    /// Waits until a walk is held up; whether that was so in time.
+    /// Waits until a scan is paused. Returns `false` on timeout.
     #[must_use]
     pub fn wait_for_walk(&self, within: Duration) -> bool {
         let mut held = self.1.held.lock();
         !self.1.changed.wait_while_for(&mut held, |held| held.1 == 0, within).timed_out()
     }
 
-    /// Lets the power go before this step, counted by [`MemoryTrees::steps`]: from there on nothing changes, and what would
-    /// fails.
+    /// Simulates a power failure before this step, as counted by [`MemoryTrees::steps`]. From then on, every
+    /// change fails and has no effect.
     pub fn stop_at(&self, step: u64) {
         self.0.lock().stop_at = Some(step);
     }
 
-    /// Changes so far: trees made, batches written, trees removed.
+    /// Returns the number of changes so far: trees created, batches written and trees removed.
     #[must_use]
     pub fn steps(&self) -> u64 {
         self.0.lock().steps
@@ -97,13 +97,13 @@ impl MemoryTrees {
         self.0.lock().ingested
     }
 
-    /// Entries that walks have passed, tombstones included.
+    /// Returns the number of entries that scans have visited, including tombstones.
     #[must_use]
     pub fn walked(&self) -> u64 {
         self.0.lock().walked
     }
 
-    /// The trees as they are found after a power cut now.
+    /// Returns the trees in the state that a power failure now would leave.
     #[must_use]
     pub fn restart(&self) -> Self {
         let copy = |rows: &Rows| Arc::new(Mutex::new(rows.lock().clone()));
@@ -111,7 +111,7 @@ impl MemoryTrees {
         Self(Arc::new(Mutex::new(State { trees, ..State::default() })), Arc::default())
     }
 
-    /// The tables and generations that are there.
+    /// Returns the table and generation of each existing tree.
     #[must_use]
     pub fn names(&self) -> Vec<(u64, u64)> {
         let mut names: Vec<_> = self.0.lock().trees.keys().copied().collect();
@@ -191,7 +191,7 @@ impl RowTree for MemoryTree {
                 break;
             }
         }
-        // Who restarts takes the two locks in the other order.
+        // `restart` takes the two locks in the opposite order.
         drop(rows);
         self.trees.0.lock().walked += walked;
         Ok(())

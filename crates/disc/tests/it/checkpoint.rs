@@ -1,4 +1,4 @@
-//! Checkpoint files: what is written is read, whatever is damaged is found, whatever fails leaves nothing half.
+//! Checkpoint files round-trip, all damage is detected, and a failed write leaves no partial file.
 
 use std::io::ErrorKind;
 

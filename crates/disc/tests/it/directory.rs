@@ -1,4 +1,4 @@
-//! The data directory: whose it is, that it is used once at a time, and that every state of it is whole.
+//! The data directory: ownership, exclusive use, and consistency in every state.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use crate::script::small;
 
 const RANDOM: fn() -> [u8; 16] = || [0x5a; 16];
 
-/// Appends an entry for each number, tells which were acknowledged, and writes a checkpoint of all so far after every third.
+/// Appends one entry per number and records the last one acknowledged. After every third entry, writes a
+/// checkpoint of all entries so far.
 fn fill(disc: &FaultyDisc, numbers: u8, acknowledged: &mut u8) -> Result<(), DiscError> {
     let mut directory = DataDirectory::on(Arc::new(disc.clone()), RANDOM)?;
     let monotonic_clock = Box::new(ManualMonotonicClock::default());
@@ -46,7 +47,7 @@ fn checkpoint(directory: &mut DataDirectory, number: u8, from: u64) -> Result<()
     directory.publish(from, vec![of], b"schemas".to_vec())
 }
 
-/// What a node would come back with: the numbers of the checkpoint and of the log after it.
+/// Returns the numbers that a node would recover from the checkpoint and the log after it.
 fn recover(disc: &FaultyDisc) -> Result<Vec<u8>, DiscError> {
     let directory = DataDirectory::on(Arc::new(disc.clone()), RANDOM)?;
     let mut numbers = Vec::new();
@@ -105,7 +106,7 @@ fn every_flipped_byte_that_counts_is_named_or_harmless() {
             flipped[place] ^= 4;
             copy.put(&name, flipped);
             match recover(&copy) {
-                // Damage to the very last entry of a log that was not closed cannot be told from a torn write.
+                // Without a clean shutdown, damage to the last entry looks like a torn write.
                 Ok(numbers) if is_in_last_entry(&disc, &name, place) => assert_eq!(numbers, whole[..10]),
                 Ok(numbers) => assert_eq!(numbers, whole, "{name}:{place}"),
                 Err(cause) => {
@@ -186,7 +187,7 @@ fn an_older_manifest_serves_when_the_newest_is_damaged_and_the_log_reaches_back(
     opened.log.append(reservation, StreamId::LOCAL, &[2], Durability::Commit).unwrap();
     opened.committer.step().unwrap();
     checkpoint(&mut directory, 2, opened.log.next()).unwrap();
-    // As if the power had gone before the old files were removed.
+    // Simulate a power failure before the old files were removed.
     for (bytes, name) in old.into_iter().filter(|(_, name)| !name.starts_with("spare-")) {
         disc.put(&name, bytes);
     }

@@ -1,7 +1,7 @@
-//! Every fault at every step of a script, and random scripts.
+//! Injects every fault at every step of a fixed script, and also runs random scripts.
 //!
-//! The invariant: after whatever crash the log opens; every acknowledged entry is there, in order and unchanged; what is found
-//! beyond has no gap; nothing that was refused is there.
+//! Invariant: after any crash, the log opens and contains every acknowledged entry, in order and unchanged.
+//! Any further entries follow without a gap, and no rejected entry is present.
 
 use std::io::ErrorKind;
 

@@ -1,7 +1,7 @@
-//! A data directory of each format that was ever written is read as it was then.
+//! Checks that data directories in every past format can still be read.
 //!
-//! `MNEMON_WRITE_FIXTURES=1` writes the directory of the present format where it is absent; it is committed once, and never
-//! changed.
+//! `MNEMON_WRITE_FIXTURES=1` writes the fixture for the current format if it is missing. A fixture is
+//! committed once and never changed.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,7 +25,8 @@ fn config() -> LogConfig {
     LogConfig { segment_bytes: 1 << 10, spares: 2, ..LogConfig::default() }
 }
 
-/// What every fixture holds: two tables, a log with two streams, a split entry, marks, and an orderly end.
+/// Writes the contents of every fixture: two tables, and a log with two streams, a split entry, marks and a
+/// clean shutdown.
 fn write_sample(disc: &FaultyDisc) -> Result<(), DiscError> {
     let mut directory = DataDirectory::on(Arc::new(disc.clone()), || *b"sixteen bytes..!")?;
     let mut checkpoints = Vec::new();
@@ -143,7 +144,7 @@ fn the_present_format_is_the_one_of_the_newest_fixture() {
     write_sample(&disc).unwrap();
     check(&disc, "as written now");
     let fixture = load(&fixtures().join("format-1"));
-    // How well the compressed table shrinks is up to the compressor, not to the format.
+    // The compressed bytes depend on the compressor, not on the format.
     for name in fixture.names().into_iter().filter(|name| !name.starts_with("table-0000000000000001")) {
         assert_eq!(
             disc.bytes(&name),

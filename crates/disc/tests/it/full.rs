@@ -1,4 +1,4 @@
-//! A disc that has no room for what was promised it, as file systems have it that copy what is written to a place of its own.
+//! Tests with a disk that runs out of space despite preallocation, as copy-on-write file systems can.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ fn after_power_cut(disc: &FaultyDisc) -> Vec<Vec<u8>> {
 
 #[test]
 fn a_disc_that_is_full_at_any_step_of_a_commit_takes_all_of_it_when_there_is_room() {
-    // The entry goes into two segments, and one that was written before waits for the same sync.
+    // The entry spans two segments, and an earlier entry is waiting for the same sync.
     let (early, late) = (vec![1; 300], vec![2; 1500]);
     for step in 0.. {
         let disc = FaultyDisc::new();

@@ -1,4 +1,5 @@
-//! A process with 16 writers, killed again and again: what it said was durable is there, in order, on the real file system.
+//! Repeatedly kills a process with 16 writers on the real file system, and checks that all acknowledged
+//! entries survive in order.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -10,11 +11,11 @@ use mnemon_disc::log::{Content, Opened, Record};
 use mnemon_disc::time::{MonotonicClock, SystemMonotonicClock};
 use mnemon_disc::{DataDirectory, DiscError, Durability, Log, LogConfig, StreamId};
 
-/// Says to the child where to write.
+/// The environment variable that passes the data directory to the child.
 const DIRECTORY: &str = "MNEMON_DISC_TEST_KILLED_DIRECTORY";
 const WRITERS: u8 = 16;
 const ROUNDS: u64 = 8;
-/// Should the parent die, the child ends by itself.
+/// The child exits after this time in case the parent dies.
 const CHILD_LIMIT_US: u64 = 60_000_000;
 
 type Counts = BTreeMap<u8, u64>;
@@ -29,7 +30,7 @@ fn open(
     (directory, opened)
 }
 
-/// How many entries of each writer are in the log; they must count up without a gap, and be what was written.
+/// Counts each writer's entries in the log, checking that they are consecutive and unchanged.
 fn recovered(directory: &Path) -> (Counts, DataDirectory, Opened) {
     let mut counts = Counts::new();
     let (directory, opened) = open(directory, |record| {
@@ -76,13 +77,14 @@ fn write(log: &Log, writer: u8, mut number: u64) {
         let reservation = log.reserve(bytes.len(), wait).unwrap();
         let position = log.append(reservation, StreamId::LOCAL, &bytes, Durability::Commit).unwrap();
         log.synced(position).wait(wait).unwrap();
-        // In one write, so that lines of different writers do not mix and a half line is the last one.
+        // Use one write, so that lines from different writers do not interleave and only the last can be
+        // partial.
         let line = format!("ack {writer} {number}\n");
         std::io::stdout().lock().write_all(line.as_bytes()).unwrap();
     }
 }
 
-/// Runs the child, kills it after some acknowledgements, and gives the last one of each writer.
+/// Runs the child, kills it after `after` acknowledgements, and returns each writer's last one.
 fn run_and_kill(directory: &Path, after: u64) -> Counts {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["kill::child_that_writes_until_it_is_killed", "--exact", "--ignored", "--nocapture"])
@@ -118,7 +120,7 @@ fn what_was_acknowledged_survives_kill_9() {
         let (found, ..) = recovered(&directory);
         for (writer, number) in acknowledged {
             let found = found.get(&writer).copied().unwrap_or(0);
-            // Each writer has at most one entry under way.
+            // Each writer has at most one entry in flight.
             assert!(
                 found == number || found == number + 1,
                 "round {round}: {number} entries of writer {writer} were acknowledged, {found} found"

@@ -1,4 +1,5 @@
-//! The log without faults of the disc: streams, large entries, reading along, room, and damage.
+//! Log tests without injected disk faults: streams, large entries, concurrent reads, space limits and
+//! corruption.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ pub(crate) fn prepare(opened: &mut Opened) {
     while opened.preparer.step().expect("a disc without faults") {}
 }
 
-/// A log in which these entries are durable, and the disc it is on.
+/// Returns a log in which these entries are durable, and its disk.
 pub(crate) fn filled(payloads: &[Vec<u8>]) -> (FaultyDisc, Opened, Entries) {
     let disc = FaultyDisc::new();
     let (mut opened, _) = open_log(Arc::new(disc.clone()), 1).unwrap();
@@ -73,7 +74,7 @@ fn an_entry_longer_than_many_segments_is_taken_when_room_was_made_for_it() {
     let (disc, mut opened, mut entries) = filled(&[vec![1; 10]]);
     let large = vec![7; 50_000];
     assert!(matches!(append(&opened.log, &large, Durability::Commit), Err(DiscError::Busy { .. })));
-    // The refusal has told the preparer how much is wanted.
+    // The rejected reservation has recorded the demand for the preparer.
     prepare(&mut opened);
     let position = append(&opened.log, &large, Durability::Commit).unwrap();
     opened.committer.step().unwrap();
@@ -97,7 +98,7 @@ fn a_reservation_that_is_dropped_gives_its_room_back() {
     assert_eq!(opened.log.status().buffered_bytes, 0);
 }
 
-/// Appends entries of a purpose until there is no room. Gives how many there were.
+/// Appends entries with `purpose` until the log is full. Returns how many fit.
 fn use_up(log: &Log, purpose: Purpose) -> usize {
     let mut count = 0;
     loop {
@@ -116,7 +117,7 @@ fn on_a_full_disc_entries_that_free_room_still_find_some_and_so_they_do_after_a_
     prepare(&mut opened);
     disc.set_capacity(Some(0));
     let step = |opened: &mut Opened| while let Ok(true) = opened.preparer.step() {};
-    // The preparer learns of it when a segment is used up.
+    // The preparer notices the full disk once a segment is used up.
     while opened.log.try_reserve(10).is_ok() && opened.log.status().no_space.is_none() {
         append(&opened.log, &[7; 10], Durability::None).unwrap();
         step(&mut opened);
@@ -124,7 +125,7 @@ fn on_a_full_disc_entries_that_free_room_still_find_some_and_so_they_do_after_a_
     use_up(&opened.log, Purpose::Write);
     opened.committer.step().unwrap();
 
-    // The crash costs the segment that was written last.
+    // After the crash, the rest of the last segment cannot be used.
     let disc = disc.restart(Fate::Kept);
     disc.set_capacity(Some(0));
     let (mut opened, _) = open_log(Arc::new(disc.clone()), 1).unwrap();
@@ -134,7 +135,7 @@ fn on_a_full_disc_entries_that_free_room_still_find_some_and_so_they_do_after_a_
     assert!(use_up(&opened.log, Purpose::Clear) > 0);
     assert_eq!(use_up(&opened.log, Purpose::Delete), 0);
 
-    // What they free goes to those first that free more.
+    // Freed space goes first to the entries that free more space.
     disc.set_capacity(None);
     step(&mut opened);
     assert!(append(&opened.log, &[7; 10], Durability::None).is_ok());
@@ -347,7 +348,7 @@ fn every_flipped_byte_of_the_log_is_found_and_nothing_wrong_is_read() {
                     );
                 }
                 Err(other) => panic!("{name}:{place}: {other}"),
-                // Only the mark of an orderly end may look like a torn write.
+                // Only damage to the clean-shutdown mark may look like a torn write.
                 Ok(found) => assert!(found == entries && place + 36 > used, "{name}:{place} was not found"),
             }
         }
@@ -363,7 +364,7 @@ fn a_flip_in_the_last_group_is_damage_and_no_torn_write() {
     opened.committer.step().unwrap();
     let name = disc.names().into_iter().find(|name| name.starts_with("log-")).unwrap();
     let mut bytes = disc.bytes(&name).unwrap();
-    // In the second of the four entries that were synced together.
+    // Corrupt the second of the four entries that were synced together.
     bytes[64 + 40 + 88 + 50] ^= 1;
     disc.put(&name, bytes);
     let damaged = reopened(&disc, 1).unwrap_err();

@@ -1,4 +1,4 @@
-//! Tests of the disc crate from outside: every fault at every place, and real files.
+//! Integration tests of `mnemon-disc`: fault injection at every step, and real files.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 

@@ -1,4 +1,4 @@
-//! Trees of rows against a sorted map, over restarts, damage and failures.
+//! Tests row trees against a sorted map, across restarts, corruption and failures.
 
 mod removal;
 mod salvage;
@@ -19,7 +19,7 @@ use proptest::prelude::*;
 type Model = BTreeMap<Vec<u8>, Vec<u8>>;
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// A directory that goes with the test.
+/// A temporary directory that is removed on drop.
 struct Place(PathBuf);
 
 impl Place {
@@ -99,7 +99,7 @@ fn borrowed(bound: &Bound<Vec<u8>>) -> Bound<&[u8]> {
     bound.as_ref().map(Vec::as_slice)
 }
 
-/// The steps done to a tree and to a map, which show the same after each.
+/// Applies the steps to a tree and to a map, and compares them after each step.
 fn run(steps: &[Step], mut reopen: impl FnMut(Option<Arc<dyn RowTree>>) -> Arc<dyn RowTree>) {
     let mut tree = reopen(None);
     let mut model = Model::new();
@@ -172,7 +172,7 @@ proptest! {
     }
 }
 
-/// Keys that are many enough for several blocks and runs.
+/// Returns enough keys to fill several blocks and runs.
 fn many(from: u32, count: u32, value: &str) -> BTreeMap<Vec<u8>, Option<Vec<u8>>> {
     (from..from + count)
         .map(|number| (number.to_be_bytes().to_vec(), Some(format!("{value}{number}").into_bytes())))
@@ -265,7 +265,7 @@ fn a_new_tree_that_is_not_named_yet_outlives_its_reader() {
     for new in [(1, 2), (2, 1)] {
         let tree = trees.create(new.0, new.1).unwrap();
         ingest(&*tree, &many(0, 10, "new ")).unwrap();
-        // A checkpoint that began before the tree was made.
+        // Simulate a checkpoint that started before the tree was created.
         trees.retain(&[(1, 1)]).unwrap();
         drop(tree);
         assert_eq!(all(&*trees.open(new.0, new.1).unwrap(), false).unwrap().len(), 10);
@@ -293,7 +293,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// What a reader of a damaged tree sees: `Err` wherever it is refused.
+/// Reads a damaged tree in several ways. Returns `Err` if any read detects the damage.
 fn read_all(place: &Place, model: &Model) -> Result<(), DiscError> {
     let trees = place.trees();
     let tree = trees.open(1, 1)?;
@@ -333,7 +333,7 @@ fn a_flipped_byte_is_found_and_never_served() {
         }
     }
     let (found, harmless) = flip(&place, &model, |len| (0..40).map(|step| len * step / 40).collect());
-    // A filter's or an unused field's bits may be read by nobody.
+    // Some flips are harmless, because filter bits and unused fields may never be read.
     assert!(found > 10 * harmless.max(1), "{found} found, {harmless} not met");
 }
 
@@ -359,7 +359,7 @@ fn a_tree_that_is_being_made_is_not_taken_for_one_that_nobody_needs() {
     });
 }
 
-/// Every byte there is.
+/// Flips every byte of every file.
 #[test]
 #[ignore = "takes a minute"]
 fn every_flipped_byte_of_a_small_tree_is_found_or_harmless() {
@@ -379,8 +379,8 @@ fn every_flipped_byte_of_a_small_tree_is_found_or_harmless() {
     assert!(found > harmless, "{found} found, {harmless} not met");
 }
 
-/// Flips a bit of the bytes of each file that `chosen` names, one at a time, and reads all. How many flips were found, and how
-/// many nobody has met.
+/// For each offset that `chosen` picks in each file, flips one bit and reads the whole tree. Returns the
+/// number of flips that were detected and the number that were never read.
 fn flip(place: &Place, model: &Model, chosen: impl Fn(usize) -> Vec<usize>) -> (usize, usize) {
     assert!(read_all(place, model).is_ok());
     let (mut found, mut harmless) = (0, 0);

@@ -1,4 +1,4 @@
-//! A log under a script: what was appended, what was acknowledged, and what must be found again.
+//! Drives a log with a script, tracking appended and acknowledged entries to check recovery.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +15,10 @@ pub(crate) fn small() -> LogConfig {
     LogConfig { segment_bytes: 1 << 10, spares: 2, ..LogConfig::default() }
 }
 
-/// What was appended, in order: sequence number and bytes.
+/// Appended entries in order, as sequence number and payload.
 pub(crate) type Entries = Vec<(u64, Vec<u8>)>;
 
-/// Opens the log of a disc and collects its entries from a sequence number on.
+/// Opens the log on a disk and collects its entries from sequence number `from`.
 pub(crate) fn open_log(disc: Arc<dyn Disc>, from: u64) -> Result<(Opened, Entries), DiscError> {
     let mut entries = Vec::new();
     let monotonic_clock = Box::new(ManualMonotonicClock::default());
@@ -35,29 +35,29 @@ pub(crate) fn open_log(disc: Arc<dyn Disc>, from: u64) -> Result<(Opened, Entrie
 /// One step of a script.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Step {
-    /// Append an entry of so many bytes.
+    /// Append an entry of this many bytes.
     Append(usize, Durability),
-    /// Let the committer work.
+    /// Run one committer step.
     Commit,
-    /// Let the preparer work until it has nothing to do.
+    /// Run the preparer until it is idle.
     Prepare,
-    /// Release all but the last so many entries that are durable.
+    /// Purge all durable entries except the last this many.
     Purge(usize),
-    /// Open the log anew, as after a kill of the process.
+    /// Reopen the log, as after the process was killed.
     Reopen,
-    /// Close the log in order and open it anew.
+    /// Close the log cleanly and reopen it.
     Close,
 }
 
-/// A log that is taken through a script, and what is known of it.
+/// A log that runs a script, and its expected state.
 pub(crate) struct Run {
     disc: FaultyDisc,
     opened: Option<Opened>,
-    /// Every entry that was not refused, with the number after its last part.
+    /// Every accepted entry, with the sequence number after its last part.
     pub(crate) appended: Vec<(u64, u64, Vec<u8>)>,
-    /// Every entry below is durable.
+    /// All entries below this sequence number are durable.
     pub(crate) acknowledged: u64,
-    /// Entries from here on are needed.
+    /// The first sequence number that is still needed.
     pub(crate) needed: u64,
     number: u8,
 }
@@ -75,7 +75,7 @@ impl Run {
         self.opened = None;
         match open_log(Arc::new(self.disc.clone()), self.needed) {
             Ok((opened, entries)) => {
-                // What a killed process had not written yet is gone and was not acknowledged.
+                // Entries that the killed process had not written are lost, but were never acknowledged.
                 self.check(&entries, "after a kill");
                 self.appended.truncate(self.appended.len() - self.lost(&entries));
                 self.acknowledged = self.acknowledged.max(opened.log.durable());
@@ -116,7 +116,7 @@ impl Run {
             }
             Step::Commit => drop(committer.step()),
             Step::Prepare => {
-                // Errors are final for this round, as they are between two tries of the thread.
+                // An error ends this round, as it does between two retries of the preparer thread.
                 while let Ok(true) = preparer.step() {}
             }
             Step::Purge(keep) => {
@@ -136,7 +136,7 @@ impl Run {
         self.acknowledged = self.acknowledged.max(log.durable());
     }
 
-    /// What was found must be what was appended, without a gap, and reach at least as far as was acknowledged.
+    /// Checks that `found` is a prefix of the appended entries and includes all acknowledged ones.
     pub(crate) fn check(&self, found: &Entries, when: &str) {
         let needed = self.appended.iter().filter(|entry| entry.0 >= self.needed);
         for (place, (sequence, _, payload)) in needed.clone().enumerate() {
@@ -156,7 +156,7 @@ impl Run {
         assert!(found.len() <= needed.count(), "{when}: more entries than were appended");
     }
 
-    /// Opens the disc as it is after a crash, checks it, and goes on for a while.
+    /// Recovers the disk after a crash, checks it, and then appends more entries.
     pub(crate) fn check_after_crash(&self, disc: &FaultyDisc, when: &str) {
         let (mut opened, mut entries) = open_log(Arc::new(disc.clone()), self.needed)
             .unwrap_or_else(|cause| panic!("{when}: {cause}\n{:?}", disc.names()));

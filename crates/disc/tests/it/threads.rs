@@ -44,7 +44,7 @@ fn append(log: &Log, payload: &[u8], durability: Durability) -> mnemon_disc::Pos
     log.append(reservation, StreamId::LOCAL, payload, durability).unwrap()
 }
 
-/// Looks until it is so.
+/// Polls until the condition holds.
 fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let monotonic_clock = SystemMonotonicClock::new();
     while !is_so() {
@@ -113,7 +113,7 @@ fn a_future_is_woken_when_its_entry_is_durable() {
     let waker = Waker::from(count.clone());
     let mut context = Context::from_waker(&waker);
     let mut synced = pin!(log.synced(position));
-    // Awaiting it makes it urgent, whatever it was appended with; another waiter tells when it has come.
+    // Polling requests a sync regardless of the entry's durability. A second waiter detects completion.
     let first = synced.as_mut().poll(&mut context);
     log.synced(position).wait(WAIT).unwrap();
     assert!(matches!(synced.as_mut().poll(&mut context), Poll::Ready(Ok(()))));
@@ -124,7 +124,7 @@ fn a_future_is_woken_when_its_entry_is_durable() {
 #[test]
 fn an_entry_that_nobody_waits_for_is_synced_soon() {
     let (log, workers, _) = start(Arc::new(FaultyDisc::new()));
-    // Also while the next sync that is due is far away.
+    // This also holds while the next scheduled sync is far away.
     for far in [false, true].into_iter().flat_map(|far| [far; 25]) {
         if far {
             append(&log, b"in an hour", Durability::Interval(3_600_000));
@@ -146,7 +146,7 @@ fn a_wait_has_a_deadline_and_a_dropped_one_leaves_nothing() {
         monotonic_clock: Box::new(SystemMonotonicClock::new()),
         config: config(),
     };
-    // Without threads, nobody syncs.
+    // Without worker threads, nothing is synced.
     let mut opened = open(place, 1, |_| Ok::<(), DiscError>(())).unwrap();
     while opened.preparer.step().unwrap() {}
     let position = append(&opened.log, b"late", Durability::Commit);
@@ -197,7 +197,7 @@ fn writers_wait_for_room_and_go_on_by_themselves() {
     };
     assert!(matches!(refused, DiscError::Full { .. }), "{refused}");
     disc.set_capacity(None);
-    // The preparer tries again every few milliseconds; until then the answer is the same.
+    // The preparer retries every few milliseconds. Until it does, reservations keep failing.
     let monotonic_clock = SystemMonotonicClock::new();
     let position = loop {
         match log.reserve(5000, WAIT) {
@@ -284,16 +284,17 @@ fn writers_lose_nothing_while_the_committer_changes_its_thread() {
             let before = told.load(Ordering::Relaxed);
             let shift = workers.take_committer().unwrap();
             shifts += 1;
-            // Some are called off whatever they are at; on a busy machine that is before they have begun, so others may get on.
+            // Most runs are recalled at once, which on a busy machine is before they start, so let some make
+            // progress.
             while shifts % 4 == 0 && told.load(Ordering::Relaxed) == before && at_work() {
                 std::thread::yield_now();
             }
             drop(shift);
         }
-        // The last one was called off: the next one goes on.
+        // The last run was recalled, so start another.
         drop(workers.take_committer().unwrap());
     });
-    // Called off, and closed before anybody took the next shift.
+    // Close the log while the committer is recalled and not yet restarted.
     let position = append(&log, &[9, 9], Durability::None);
     workers.close().unwrap();
     assert!(log.is_durable(position));
@@ -333,7 +334,7 @@ fn a_shift_ends_with_the_log_and_says_why() {
     assert!(workers.close().is_err());
 }
 
-/// A disc whose next file panics the caller that makes it, once it is armed.
+/// A disk that, once armed, panics in the next `create` call.
 #[derive(Debug, Default)]
 struct Trap {
     disc: FaultyDisc,
@@ -363,7 +364,7 @@ impl Disc for Trap {
     }
 }
 
-/// Waits on this thread until the future is done.
+/// Blocks this thread until the future completes.
 fn block_on<F: Future + Unpin>(mut future: F) -> F::Output {
     struct Unpark(std::thread::Thread);
     impl Wake for Unpark {
@@ -389,7 +390,7 @@ fn a_preparer_that_panics_is_seen_and_replaced_and_the_log_goes_on() {
     log.synced(append(&log, b"first", Durability::Commit)).wait(WAIT).unwrap();
     disc.is_armed.store(true, Ordering::SeqCst);
     let shift = std::thread::scope(|scope| {
-        // More than all segments that were ready before take: it waits for the next preparer, if need be.
+        // Write more than the prepared segments hold, so that the writer needs the replacement preparer.
         let writer = scope.spawn(|| {
             for _ in 0..200 {
                 log.synced(append(&log, &[7; 5000], Durability::Commit)).wait(WAIT).unwrap();
@@ -423,7 +424,7 @@ fn the_log_goes_on_while_the_preparer_changes_its_thread() {
             shifts += 1;
         }
     });
-    // Called off: the writer finds no room once the segments that are ready are full, until there is a next shift.
+    // With the preparer recalled, the writer runs out of prepared segments until the next run starts.
     let refused = loop {
         match log.reserve(5000, Duration::from_millis(1)) {
             Ok(room) => drop(log.append(room, StreamId::LOCAL, &[2; 5000], Durability::Commit).unwrap()),

@@ -1,4 +1,4 @@
-//! What becomes of removed rows: trees shrink with them.
+//! Trees shrink when rows are deleted.
 
 use super::*;
 
@@ -10,7 +10,8 @@ fn bytes_on_disc(place: &Place) -> u64 {
     files(&place.0).iter().map(|file| fs::metadata(file).unwrap().len()).sum()
 }
 
-/// Tombstones waited for as many bytes as files of rows do, and with them all that they hid.
+/// Regression: tombstones, and the rows they shadowed, were only compacted at the size threshold for ordinary
+/// files.
 #[test]
 fn a_tree_whose_rows_are_removed_gives_their_room_back() {
     let place = Place::new();
@@ -51,7 +52,7 @@ fn a_compaction_that_is_ended_leaves_all_rows_and_no_file() {
     let ended = Arc::new(AtomicBool::new(false));
     std::thread::scope(|scope| {
         let compacting = scope.spawn(|| tree.compact(&ended));
-        // It has begun to write when there is one more.
+        // An extra file shows that the compaction has started writing.
         while runs() <= before && !compacting.is_finished() {
             std::thread::yield_now();
         }

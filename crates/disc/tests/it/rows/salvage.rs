@@ -1,8 +1,8 @@
-//! What is saved of trees that are damaged.
+//! Salvage of damaged trees.
 
 use super::*;
 
-/// Batches that overwrite and remove one another's rows, in several runs. Gives what is in the tree.
+/// Writes several runs whose batches overwrite and delete each other's rows. Returns the final contents.
 fn layered(tree: &dyn RowTree, mut compacts: impl FnMut(u32) -> bool) -> Model {
     let mut model = Model::new();
     for round in 0..6u32 {
@@ -65,7 +65,7 @@ fn of_a_damaged_tree_nothing_is_salvaged_but_what_is_in_it_and_most_of_that() {
     for file in files(&place.0.join("1.1")) {
         let bytes = fs::read(&file).unwrap();
         for flip in 0..60 {
-            // The last bytes lead to everything else.
+            // Also target the last bytes, which locate everything else in the file.
             let at =
                 if flip < 40 { below(bytes.len()) } else { bytes.len() - 1 - below(bytes.len().min(300)) };
             let damaged = Place::new();
@@ -119,7 +119,7 @@ fn what_a_cut_or_missing_run_had_is_not_made_up_for_by_older_ones() {
     }
 }
 
-/// Such a byte once made the library ask for 100 GB, and ended the process.
+/// Regression: such a byte made the library allocate 100 GB, which aborted the process.
 #[test]
 fn a_flipped_byte_in_the_table_of_contents_of_a_run_is_found_and_ends_nothing() {
     let place = Place::new();
