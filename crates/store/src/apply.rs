@@ -1,4 +1,5 @@
-//! Applying operations to rows. Deterministic: the same rows, operation, version and time give the same rows.
+//! Applies operations to rows deterministically: the same rows, operation, version and time always produce
+//! the same result.
 
 pub(crate) mod elements;
 mod record;
@@ -12,14 +13,14 @@ use crate::row_slot::RowSlot;
 
 /// Applies one operation on one key.
 pub(crate) fn apply(slot: &mut impl RowSlot, op: &Op<'_>) -> Result<Outcome, OpError> {
-    // A read must not clear away an expired row: whether it holds the lock to do so differs from copy to copy.
+    // A read must not delete an expired row, because only some replicas may hold the write lock.
     if op.is_read() {
         let live = slot.row().filter(|row| !row.is_expired(slot.now_ms()));
         live.iter().for_each(|row| slot.note_use(row));
         return Ok(Outcome::Row(live.cloned()));
     }
     slot.end_leases(op);
-    // What is done most often looks for itself, so that the row is not searched for once more.
+    // The most common operations check expiry themselves, which saves a lookup.
     if !matches!(op, Op::Put { .. } | Op::Increment { .. }) {
         slot.expire();
     }
@@ -54,7 +55,7 @@ pub(crate) fn apply(slot: &mut impl RowSlot, op: &Op<'_>) -> Result<Outcome, OpE
         Op::ChangeSet { step, .. } => set::apply::change(slot, step),
         Op::ChangeSortedSet { step, .. } => sorted_set::apply::change(slot, step),
         Op::ChangeStream { step, .. } => stream::apply::change(slot, step),
-        // Answered above, and by the commit itself.
+        // `Get` is handled above, and the others by the commit itself.
         Op::Get { .. } | Op::Clear | Op::Count | Op::Swap { .. } => Ok(Outcome::Int(0)),
     }
 }

@@ -1,45 +1,46 @@
-//! Bits of strings, as Redis's `SETBIT` and `BITFIELD` number them: bit 0 is the highest of the first byte.
+//! Bit fields in strings, numbered as in Redis's `SETBIT` and `BITFIELD`: bit 0 is the most significant bit
+//! of the first byte.
 //!
-//! A field has 1 to 64 bits (63 without a sign) at any offset; what lies behind a string's end reads as zeros. Which
-//! strings may grow, and how far, is decided by who applies a step.
+//! A field has 1 to 64 bits (at most 63 if unsigned) at any offset. Bits past the end of a string read as
+//! zero. The caller that applies a step decides whether a string may grow, and how far.
 
 use serde::{Deserialize, Serialize};
 
-/// The longest string in bytes, Redis's `proto-max-bulk-len`.
+/// Maximum string length in bytes, like Redis's `proto-max-bulk-len`.
 pub const STRING_MAX: usize = 512 * 1024 * 1024;
-/// Bits of the longest string.
+/// Maximum string length in bits.
 const BITS_MAX: u64 = STRING_MAX as u64 * 8;
 
-/// Some bits that are one number.
+/// A range of bits interpreted as an integer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BitField {
     /// Whether the highest bit is the sign.
     pub signed: bool,
-    /// How many bits: 1 to 64, to 63 without a sign.
+    /// The width: 1 to 64 bits, or at most 63 if unsigned.
     pub bits: u8,
     /// The first bit.
     pub offset: u64,
 }
 
-/// What is done when a number does not fit its field.
+/// The behavior when a number does not fit its field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Overflow {
-    /// Its low bits are taken.
+    /// Keep the low bits.
     Wrap,
-    /// The nearest number that fits is taken.
+    /// Use the nearest value that fits.
     Saturate,
-    /// Nothing is written.
+    /// Write nothing.
     Fail,
 }
 
-/// What is done to a field.
+/// An action on a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BitAction {
-    /// It is read.
+    /// Reads the field.
     Get,
-    /// It is set; the answer is what it was.
+    /// Sets the field and returns its old value.
     Set(i64),
-    /// A number is added; the answer is the sum.
+    /// Adds to the field and returns the sum.
     Add(i64),
 }
 
@@ -48,14 +49,14 @@ pub enum BitAction {
 pub struct BitStep {
     /// The field.
     pub field: BitField,
-    /// What is done to it.
+    /// The action.
     pub action: BitAction,
-    /// When the new number does not fit.
+    /// The behavior on overflow.
     pub overflow: Overflow,
 }
 
 impl BitField {
-    /// Whether this is a field of a string that can be.
+    /// Whether the width is allowed and the offset is within the maximum string length.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         let most = if self.signed { 64 } else { 63 };
@@ -67,7 +68,8 @@ impl BitField {
         self.offset.saturating_add(u64::from(self.bits)).div_ceil(8)
     }
 
-    /// Where the field lies: its first byte, and the bits behind it in the nine bytes from there.
+    /// Returns the field's first byte, and the number of bits that follow the field in the nine-byte window
+    /// starting there.
     fn place(&self) -> (usize, u32) {
         let first = usize::try_from(self.offset / 8).unwrap_or(usize::MAX);
         (first, 72 - (self.offset % 8) as u32 - u32::from(self.bits))
@@ -77,20 +79,20 @@ impl BitField {
         (1 << u32::from(self.bits)) - 1
     }
 
-    /// The least and the greatest number that fit.
+    /// The minimum and maximum values of the field.
     fn range(&self) -> (i128, i128) {
         let bits = u32::from(self.bits);
         if self.signed { (-(1 << (bits - 1)), (1 << (bits - 1)) - 1) } else { (0, (1 << bits) - 1) }
     }
 
-    /// The low bits of a number, as the field holds them.
+    /// Truncates `number` to the field's width, sign-extending if the field is signed.
     fn wrapped(&self, number: i128) -> i64 {
         let low = number.cast_unsigned() & self.mask();
         let negative = self.signed && low >> (self.bits - 1) & 1 == 1;
         (if negative { low | !self.mask() } else { low }) as i64
     }
 
-    /// The number in a string; 0 for a field that is not valid. O(1).
+    /// Reads the field from a string. Returns 0 for an invalid field. O(1).
     #[must_use]
     pub fn read(&self, body: &[u8]) -> i64 {
         if !self.is_valid() {
@@ -113,7 +115,7 @@ impl BitField {
     }
 }
 
-/// Nine bytes from `first` on; zeros behind the end.
+/// Returns nine bytes starting at `first`, zero-padded past the end.
 fn window(body: &[u8], first: usize) -> u128 {
     let bytes = body.get(first..).unwrap_or_default().iter().copied().chain(std::iter::repeat(0));
     bytes.take(9).fold(0, |window, byte| window << 8 | u128::from(byte))
@@ -126,12 +128,12 @@ impl BitStep {
         self.action != BitAction::Get
     }
 
-    /// What the field is to hold, unless it cannot.
+    /// Returns the field's new value, or `None` if the step fails on overflow.
     fn next(&self, old: i64) -> Option<i64> {
         let field = &self.field;
         let wanted = match self.action {
             BitAction::Get => i128::from(old),
-            // A field without a sign takes the bits of a negative number for a great one.
+            // An unsigned field interprets the bits of a negative number as a large positive one.
             BitAction::Set(value) if field.signed => i128::from(value),
             BitAction::Set(value) => i128::from(value.cast_unsigned()),
             BitAction::Add(by) => i128::from(old) + i128::from(by),
@@ -142,7 +144,8 @@ impl BitStep {
         }
         match self.overflow {
             Overflow::Wrap => Some(field.wrapped(wanted)),
-            // Redis subtracts in 64 bits here and takes what overflows for too great; clients see it, so it is kept.
+            // Redis subtracts in 64 bits here and treats an overflow as too large. Clients can observe this,
+            // so we match it.
             Overflow::Saturate
                 if matches!(self.action, BitAction::Set(_)) && greatest - wanted > i128::from(i64::MAX) =>
             {
@@ -153,8 +156,7 @@ impl BitStep {
         }
     }
 
-    /// Performs the step on a string that is long enough; the answer is `None` when the number did not fit and nothing
-    /// was to be done then.
+    /// Runs the step on a string that is long enough. Returns `None` on overflow with `Overflow::Fail`.
     pub(crate) fn run(&self, body: &mut [u8]) -> Option<i64> {
         let old = self.field.read(body);
         if !self.writes() {
@@ -166,8 +168,8 @@ impl BitStep {
     }
 }
 
-/// The length that a string of `len` bytes gets by these steps; `None` when one of them is not valid or the string
-/// would get too long.
+/// Returns the length of a string of `len` bytes after these steps, or `None` if a step is invalid or the
+/// string would be too long.
 #[must_use]
 pub fn grown_len(len: usize, steps: &[BitStep]) -> Option<usize> {
     if steps.iter().any(|step| !step.field.is_valid()) {

@@ -1,8 +1,9 @@
-//! Checkpoints: the rows of tables that are kept on disc, as of one commit, so that the log before it can go.
+//! Checkpoints save the rows of disk-backed tables as of one commit, so that the earlier log can be purged.
 //!
-//! What must stay true: writers go on; what is published holds all commits that stand in the log before `log_from`, because
-//! an entry is appended after its commit's tick and the snapshot's clock is read after `log_from`. Commits behind `log_from`
-//! may be in a checkpoint too; replaying skips them by their clocks.
+//! Invariants: writers are not blocked. A published checkpoint contains every commit logged before
+//! `log_from`, because an entry is appended after its commit advances the clock, and the snapshot's clock is
+//! read after `log_from`. A checkpoint may also contain commits after `log_from`; replay skips them by their
+//! clocks.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,17 +30,17 @@ use crate::store::Store;
 /// How long a checkpoint may take before its snapshot is closed, in milliseconds.
 const SNAPSHOT_TTL_MS: u64 = 3_600_000;
 pub(crate) const SYNC_WITHIN: Duration = Duration::from_secs(60);
-/// The stream of the log with entries of damaged tables that checkpoints have noted once more.
+/// The log stream for entries of damaged tables that checkpoints have carried forward.
 pub(crate) const CARRIED: StreamId = match StreamId::new(1) {
     Some(stream) => stream,
     None => StreamId::LOCAL,
 };
-/// The format of [`StoreImage`] where all tables are in memory.
+/// The format of [`StoreImage`] when all tables are in memory.
 const FORMAT: u8 = 1;
-/// The format where some are on disc only: before each table, the generation of its rows.
+/// The format used when some tables are disk-only: each table is preceded by the generation of its rows.
 const FORMAT_WITH_ROWS: u8 = 2;
 
-/// What tables there are; part of every manifest.
+/// The list of tables, stored in every manifest.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct StoreImage {
     pub(crate) clock: u64,
@@ -54,12 +55,12 @@ pub(crate) struct TableImage {
     pub(crate) indexes: Vec<u16>,
     pub(crate) schema_version: u64,
     pub(crate) definition: Vec<u8>,
-    /// Of a table on disc only: the generation of its rows, 0 when there are none yet.
+    /// For a disk-only table, the generation of its rows, or 0 if it has none yet.
     #[serde(skip)]
     pub(crate) rows: Option<u64>,
 }
 
-/// [`StoreImage`] in the format with rows on disc.
+/// [`StoreImage`] in the format that supports disk-only tables.
 #[derive(Serialize, Deserialize)]
 struct ImageWithRows<T> {
     clock: u64,
@@ -91,7 +92,7 @@ impl StoreImage {
     }
 
     /// # Errors
-    /// `Encoding`, also for a format that is not known.
+    /// `Encoding`, including for an unknown format.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, StoreError> {
         let broken = |cause: String| StoreError::Encoding(format!("the list of tables: {cause}"));
         match bytes.split_first() {
@@ -114,28 +115,29 @@ impl StoreImage {
     }
 }
 
-/// A checkpoint that counts.
+/// A published checkpoint.
 #[derive(Default)]
 pub(crate) struct Published {
     pub(crate) report: CheckpointReport,
     image: StoreImage,
-    /// Entries of the log before this one are not needed any more.
+    /// Log entries before this one are no longer needed.
     log_from: u64,
-    /// Tables that found no room for their rows. They are on disc as they were, with their part of the log.
+    /// Tables that could not be written because the disk is full. They keep their old files and their part of
+    /// the log.
     left: Vec<TableId>,
 }
 
-/// What a checkpoint has done.
+/// The result of a checkpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CheckpointReport {
     /// Tables that were written.
     pub tables: usize,
-    /// Their rows.
+    /// Rows that were written.
     pub rows: u64,
-    /// Bytes on disc.
+    /// Bytes on disk.
     pub bytes: u64,
-    /// Whether the log before had to stay, for a table that was damaged while it was used.
+    /// Whether the earlier log had to be kept for a table that became damaged while in use.
     pub holds_log: bool,
 }
 
@@ -149,14 +151,17 @@ impl CheckpointReport {
 }
 
 impl Store {
-    /// Writes the rows of all tables that are kept on disc into the directory and frees the log before. Tables without
-    /// commits since their last checkpoint, and damaged ones, are left alone. Blocks, for as long as the disc takes; writers go on.
+    /// Writes the rows of all disk-backed tables to the directory and purges the earlier log. Skips damaged
+    /// tables and tables with no commits since their last checkpoint. Blocks the caller on disk I/O, but does
+    /// not block writers.
     ///
-    /// On a full disc, tables that find no room are left as they are; once the others have freed some they are tried again.
+    /// If the disk is full, tables that do not fit are skipped, and retried after the others have freed
+    /// space.
     ///
     /// # Errors
-    /// `Disc`, `SnapshotExpired`, `Loading` while a table is still being loaded, `WriteLocked` while one is rewritten; then the checkpoints
-    /// and the log of before still count. `DiscFull`: some tables found no room, and what they need of the log is still there.
+    /// `Disc`, `SnapshotExpired`, `Loading` while a table is being loaded, or `WriteLocked` while one is
+    /// being rewritten. The previous checkpoints and log then remain current. `DiscFull` means that some
+    /// tables did not fit; the part of the log that they need is kept.
     pub fn checkpoint(&self, directory: &mut DataDirectory) -> Result<CheckpointReport, StoreError> {
         let made = self.checkpoint_in_parts(directory);
         if directory.lacks_reserve() {
@@ -185,7 +190,7 @@ impl Store {
         }
     }
 
-    /// That no table is being loaded or rewritten.
+    /// Checks that no table is being loaded or rewritten.
     fn check_settled(&self) -> Result<(), StoreError> {
         if let Some(loading) = self.copies().iter().find(|copy| copy.is_loading() && !copy.is_vacated()) {
             return Err(StoreError::Loading(loading.id()));
@@ -197,8 +202,8 @@ impl Store {
         }
     }
 
-    /// Writes and publishes a checkpoint, with one table as it will be from then on. The publishing is the last step that can fail; it
-    /// decides the course.
+    /// Writes and publishes a checkpoint, applying `change` to one table. Publishing is the last step that
+    /// can fail and is the commit point.
     pub(crate) fn publish_checkpoint(
         &self,
         directory: &mut DataDirectory,
@@ -219,7 +224,7 @@ impl Store {
         for copy in copies.iter().filter(|copy| kept(copy).is_some()) {
             let damage = damage_of(copy);
             if copy.is_disc_only() && damage.is_none() {
-                // Its tree is its checkpoint: it holds all that stands in the log before `log_from`.
+                // The tree serves as this table's checkpoint: it holds everything logged before `log_from`.
                 match with_reserve(directory, |_| self.flush_rows(copy)) {
                     Ok(flushed) => {
                         report.tables += usize::from(flushed.rows > 0);
@@ -237,7 +242,7 @@ impl Store {
             let of_copy = |of: &&CheckpointRef| of.table == u64::from(copy.id().0);
             let known = directory.manifest().checkpoints.iter().find(of_copy).copied();
             if let Some(damage) = damage {
-                // Its file stays for a repair, and so does what the log has of it.
+                // Keep the table's file and its log entries for repair.
                 let is_whole = known.is_some_and(|known| known.clock >= last_logged);
                 refs.extend(known);
                 match &damage.carried {
@@ -255,7 +260,7 @@ impl Store {
                 continue;
             }
             if last_logged == 0 && known.is_none() {
-                // Nothing was ever written to it.
+                // The table has never been written.
                 continue;
             }
             let is_changed = change.is_some_and(|change| change.table == copy.id());
@@ -263,7 +268,7 @@ impl Store {
             let written =
                 with_reserve(directory, |directory| self.write_rows(directory, copy, &snapshot, job));
             let written = match written {
-                // Tables that have exchanged their rows are written together, or none of them is.
+                // Tables that have swapped their rows must be written together or not at all.
                 Err(StoreError::DiscFull(_))
                     if change.is_none() && copy.swapped() <= known.map_or(0, |known| known.clock) =>
                 {
@@ -289,15 +294,15 @@ impl Store {
         Ok(Published { report, image, log_from, left })
     }
 
-    /// Frees what a published checkpoint has replaced: rows on disc, and the log before it.
+    /// Frees the on-disk rows and log entries that a published checkpoint has made obsolete.
     ///
     /// # Errors
-    /// `Disc`: the checkpoint counts all the same, and the next one frees the rest.
+    /// `Disc`. The checkpoint remains valid, and the next one frees the rest.
     pub(crate) fn free_before(&self, published: &Published) -> Result<(), StoreError> {
         let Some(journal) = self.journal() else { return Ok(()) };
         self.retain_rows(&published.image)?;
         for stream in [StreamId::LOCAL, CARRIED] {
-            // When there is no room for the note that it may go, it goes at the next checkpoint.
+            // If there is no space for the purge record, the next checkpoint purges the log.
             if let Err(cause @ (DiscError::Poisoned { .. } | DiscError::Closed)) =
                 journal.log.purge(stream, published.log_from)
             {
@@ -307,7 +312,8 @@ impl Store {
         Ok(())
     }
 
-    /// Notes entries of a damaged table once more, so that the log before can go. The caller that reads both knows them by their clocks.
+    /// Appends the entries of a damaged table again, so that the earlier log can be purged. A reader that
+    /// sees both copies identifies duplicates by their clocks.
     fn carry(&self, journal: &Journal, entries: &[Arc<[u8]>]) -> Result<(), StoreError> {
         for entry in entries {
             let room = journal.log.reserve(entry.len(), SYNC_WITHIN).map_err(failed)?;
@@ -325,7 +331,7 @@ impl Store {
     ) -> Result<CheckpointRef, StoreError> {
         let (table, clock) = (u64::from(copy.id().0), snapshot.clock());
         let options = CheckpointOptions::default();
-        // Should all manifests be damaged, this says what the rows are of.
+        // This identifies the table if all manifests are damaged.
         let meta = self.image_of(copy, clock).encode()?;
         let meta = if meta.len() <= MAX_META_BYTES { meta } else { Vec::new() };
         let mut writer = directory.write_checkpoint(table, clock, meta, options).map_err(failed)?;
@@ -345,8 +351,8 @@ impl Store {
         Ok(CheckpointRef { table, clock, entries: written.entries, bytes: written.bytes })
     }
 
-    /// Removes rows on disc that the published image does not name. While some cannot be read, everything stays: they may be under
-    /// another name.
+    /// Removes row trees that the published image does not list. Removes nothing while a disk-only table is
+    /// damaged, because its rows may be in a tree with another name.
     pub(crate) fn retain_rows(&self, image: &StoreImage) -> Result<(), StoreError> {
         let Some(space) = self.space.get() else { return Ok(()) };
         if self.copies().iter().any(|copy| copy.is_disc_only() && copy.damage().is_some()) {
@@ -358,7 +364,8 @@ impl Store {
         space.trees.retain(&named).map_err(failed)
     }
 
-    /// What tables there are now: at least those that the log knew when the checkpoint began.
+    /// Returns the current list of tables. It includes every table known to the log when the checkpoint
+    /// started.
     fn image(&self, snapshot: &Snapshot, change: Option<&StorageChange>) -> StoreImage {
         let image = |copy: &TableReplica| {
             let mut image = TableImage::of(copy);
@@ -373,20 +380,21 @@ impl Store {
         StoreImage { clock: snapshot.clock(), time_ms: self.now_ms(), tables }
     }
 
-    /// The same of one table alone.
+    /// Like `image`, for a single table.
     fn image_of(&self, copy: &TableReplica, clock: u64) -> StoreImage {
         StoreImage { clock, time_ms: self.now_ms(), tables: vec![TableImage::of(copy)] }
     }
 }
 
-/// Whether a copy is damaged, once the commits have ended that stand in the log: one that clears it opens it.
+/// Returns a replica's damage after waiting for logged commits to finish, because a commit that clears the
+/// table also repairs it.
 fn damage_of(copy: &TableReplica) -> Option<Arc<Damage>> {
     copy.damaged()?;
     copy.quiesce();
     copy.damaged()
 }
 
-/// Writes to the disc, and once more with the room that the directory keeps for checkpoints if there is none.
+/// Runs `write`. If the disk is full, releases the directory's checkpoint reserve and retries once.
 fn with_reserve<T>(
     directory: &mut DataDirectory,
     mut write: impl FnMut(&mut DataDirectory) -> Result<T, StoreError>,
@@ -397,7 +405,7 @@ fn with_reserve<T>(
     }
 }
 
-/// The disc's failure as the store's.
+/// Converts a disk error to a store error.
 pub(crate) fn failed(cause: DiscError) -> StoreError {
     if cause.is_full() || matches!(cause, DiscError::Busy { .. }) {
         StoreError::DiscFull(cause.to_string())
@@ -428,7 +436,7 @@ mod tests {
         StoreImage { clock: 9, time_ms: 5, tables: [(7, rows[0]), (8, rows[1])].map(table).into() }
     }
 
-    /// The bytes are what is on discs: they must be read forever.
+    /// These bytes exist in data directories, so they must always remain readable.
     #[test]
     fn lists_of_tables_are_read_in_both_formats() {
         let first =

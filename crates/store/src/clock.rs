@@ -1,6 +1,7 @@
-//! Time: where it comes from, and the time of a group, which follows that.
+//! Time sources, and the group time that follows them.
 //!
-//! It enters as a value, so that a test replays it. Nothing else in Mnemon asks the operating system for the time.
+//! The clock is injected so that tests can replay time. No other code in Mnemon reads the operating system's
+//! time.
 
 mod discipline;
 mod group_time;
@@ -10,14 +11,14 @@ use std::time::Instant;
 
 pub use group_time::{ClockEvent, ClockStatus, GroupTime};
 
-/// Milliseconds since the Unix epoch. Implementations need not be monotone; [`GroupTime`] sees to that.
+/// A source of milliseconds since the Unix epoch. It need not be monotonic; [`GroupTime`] handles that.
 pub trait Clock: Send + Sync + 'static {
-    /// The present time.
+    /// Returns the current time.
     fn now_ms(&self) -> u64;
 
-    /// The reading of a clock that goes on evenly and that nobody sets. With one, a group's time advances by it, and a jump of
-    /// `now_ms` counts once it has lasted 10 s. `None`, the default, where there is none: then the time goes forward with `now_ms`
-    /// at once.
+    /// Reads a monotonic clock. If there is one, group time advances with it and follows a jump in `now_ms`
+    /// only after the jump has lasted 10 s. The default is `None`, in which case group time follows forward
+    /// jumps of `now_ms` immediately.
     fn monotonic(&self) -> Option<Instant> {
         None
     }
@@ -41,12 +42,12 @@ impl Clock for SystemClock {
     }
 }
 
-/// A clock that stands still until it is told to move; for tests and replays.
+/// A clock that advances only on request, for tests and replays.
 #[derive(Debug, Default)]
 pub struct ManualClock(AtomicU64);
 
 impl ManualClock {
-    /// A clock that shows `now_ms`.
+    /// Creates a clock set to `now_ms`.
     #[must_use]
     pub fn at(now_ms: u64) -> Self {
         Self(AtomicU64::new(now_ms))

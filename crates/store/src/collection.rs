@@ -1,10 +1,11 @@
-//! Values that are addressed element by element: the hashes, lists, sets and sorted sets of `db0`…`db15` and the objects of a
-//! bag's key.
+//! Values that are accessed by element: the hashes, lists, sets and sorted sets of `db0`…`db15`, and the
+//! objects under a key of a bag.
 //!
-//! All are persistent structures: a clone shares every element, so a before-image under an open snapshot costs the
-//! changed path and not the value.
+//! All are persistent data structures. A clone shares every element, so a before-image for an open snapshot
+//! copies only the changed path, not the whole value.
 //!
-//! Each type has a module with its structure, and below it its operations (`step`), what they do (`apply`) and its `formats`.
+//! Each type has a module for its data structure, with submodules for its operations (`step`), their
+//! execution (`apply`) and its serialization (`formats`).
 
 pub mod bag;
 pub(crate) mod formats;
@@ -29,17 +30,17 @@ pub use set::Set;
 pub use sorted_set::{LexBound, ScoreBound, SortedSet, Span};
 pub use stream::{Claim, Group, Pending, Stream, StreamEntry, StreamId, StreamMetadata, StreamTrim};
 
-/// One of the types that a collection may have.
+/// A concrete collection type.
 pub trait CollectionType: Default + Sized {
-    /// The collection, if it is of this type.
+    /// Downcasts a collection to this type.
     fn of(collection: &Collection) -> Option<&Self>;
-    /// The same, to change it.
+    /// Downcasts a collection to this type, mutably.
     fn of_mut(collection: &mut Collection) -> Option<&mut Self>;
-    /// As a collection of any type.
+    /// Wraps `self` in a `Collection`.
     fn into_collection(self) -> Collection;
 }
 
-/// Defines [`Collection`] and all that only passes a call on to the type.
+/// Defines [`Collection`] and the methods that only delegate to the concrete type.
 macro_rules! collection_types {
     ($($(#[$doc:meta])* $name:ident,)*) => {
         /// A value made of elements.
@@ -55,7 +56,7 @@ macro_rules! collection_types {
         }
 
         impl Collection {
-            /// How many elements there are.
+            /// Returns the number of elements.
             #[must_use]
             pub fn len(&self) -> usize {
                 match self { $(Self::$name(own) => own.len(),)* }
@@ -67,13 +68,14 @@ macro_rules! collection_types {
                 match self { $(Self::$name(_) => $name::NAME,)* }
             }
 
-            /// The term that an export writes. O(elements).
+            /// Converts the collection to a term for export. O(elements).
             #[must_use]
             pub fn to_term(&self) -> Term {
                 match self { $(Self::$name(own) => own.to_term(),)* }
             }
 
-            /// The collection that a term of an import stands for, if any. It may be empty. O(elements).
+            /// Converts an imported term to a collection, if it represents one. The result may be empty.
+            /// O(elements).
             #[must_use]
             pub fn from_term(term: &Term) -> Option<Self> {
                 None$(.or_else(|| $name::from_term(term).map(Self::$name)))*
@@ -108,33 +110,34 @@ macro_rules! collection_types {
     };
 }
 
-// The position of a type is its tag in logs, checkpoints and backups, so new ones go last.
+// The position of a type is its tag in logs, checkpoints and backups, so add new types at the end.
 collection_types! {
     /// Fields and their values, Redis's hash.
     Hash,
     /// The objects under one key of a bag.
     Bag,
-    /// Elements in the order in which they were put, Redis's list.
+    /// Elements in insertion order, Redis's list.
     List,
-    /// Members without order, Redis's set.
+    /// Unordered members, Redis's set.
     Set,
-    /// Members in the order of their scores, Redis's sorted set.
+    /// Members ordered by score, Redis's sorted set.
     SortedSet,
-    /// Entries by time with groups of consumers, Redis's stream.
+    /// Time-ordered entries with consumer groups, Redis's stream.
     Stream,
 }
 
 impl Collection {
-    /// An estimate of the bytes that the collection takes: its own, which are most of those of a small one, and its elements'.
+    /// Estimates the memory used by the elements and by the collection itself, which dominates in a small
+    /// collection.
     #[must_use]
     pub fn memory(&self) -> usize {
-        /// Of a shared allocation: two counts of those who hold it.
+        /// The two reference counts of an `Arc`.
         const COUNTS: usize = 2 * size_of::<usize>();
         COUNTS + size_of::<Self>() + self.memory_of_elements()
     }
 
-    /// Whether there is nothing. A row never holds an empty collection: its last element takes the row along. A stream without entries
-    /// knows its last name, and its groups.
+    /// Whether the collection is empty. A row never holds an empty collection: removing the last element
+    /// deletes the row. A stream is never empty in this sense, because it keeps its last ID and its groups.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0 && !matches!(self, Self::Stream(_))

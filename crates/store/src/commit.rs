@@ -1,4 +1,5 @@
-//! A commit: what was read, what to do, and the time. Data, never a closure, so it can be logged and replicated.
+//! A commit consists of a read set, operations and a timestamp. It is data, never a closure, so it can be
+//! logged and replicated.
 
 use std::ops::Bound;
 
@@ -11,13 +12,13 @@ use crate::event::{Change, TableId};
 use crate::op::{Bytes, Op, OpError, Outcome};
 use crate::snapshot::Snapshot;
 
-/// A key that was seen, and the version it had.
+/// A key that was read, and its version at that time.
 pub type Seen = (Box<[u8]>, u64);
 
-/// Something read before the commit that must still be so when it is applied.
+/// An entry in a commit's read set: a condition that must still hold when the commit is applied.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Check<'a> {
-    /// The row has this version; 0: there is none.
+    /// The row has this version. Version 0 means that the row is absent.
     Key {
         /// The row's table.
         table: TableId,
@@ -27,17 +28,17 @@ pub enum Check<'a> {
         /// Its version.
         version: u64,
     },
-    /// A scan gives the same keys with the same versions.
+    /// A scan returns the same keys with the same versions.
     Scan {
         /// The table.
         table: TableId,
-        /// The index that was read, by attribute; `None`: the rows themselves.
+        /// The attribute of the index that was scanned, or `None` for a scan of the rows.
         index: Option<u16>,
         /// Where the scan began: a key, or an index's composite key.
         from: Bound<Box<[u8]>>,
         /// Where it ended.
         to: Bound<Box<[u8]>>,
-        /// What was seen.
+        /// The keys and versions that the scan returned.
         seen: Vec<Seen>,
     },
     /// The table's schema has this version.
@@ -47,19 +48,20 @@ pub enum Check<'a> {
         /// Its schema's version.
         version: u64,
     },
-    /// The table's rows were last exchanged with another's by this commit. For who also checks a key of it: rows keep their
-    /// versions when they move.
+    /// The table was last swapped with another by the commit with this clock. Needed alongside key checks,
+    /// because rows keep their versions in a swap.
     Swapped {
         /// The table.
         table: TableId,
-        /// What [`crate::TableReplica::swapped`] said.
+        /// The value of [`crate::TableReplica::swapped`].
         clock: u64,
     },
-    /// What was prepared for the table by its schema may still be written there; else the commit is refused with `WriteLocked`.
+    /// Records prepared under the table's schema are still valid for it. Otherwise the commit is rejected
+    /// with `WriteLocked`.
     SchemaEpoch {
         /// The table.
         table: TableId,
-        /// What [`crate::Store::schema_epoch`] said before the schema was looked at.
+        /// The value of [`crate::Store::schema_epoch`] before the schema was read.
         epoch: u64,
     },
 }
@@ -77,7 +79,7 @@ impl Check<'_> {
         }
     }
 
-    /// The key whose row was read, when it was one.
+    /// The key that was read, if this is a key check.
     #[must_use]
     pub fn key(&self) -> Option<&[u8]> {
         match self {
@@ -92,63 +94,64 @@ impl Check<'_> {
 pub struct TableOp<'a> {
     /// The table.
     pub table: TableId,
-    /// What to do there.
+    /// The operation.
     #[serde(borrow)]
     pub op: Op<'a>,
 }
 
-/// A unit that is applied as a whole or not at all.
+/// A set of operations that is applied atomically.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Commit<'a> {
     /// The group's time when the commit was made, in milliseconds since the epoch. Rows expired by then are absent.
     pub time_ms: u64,
-    /// What was read; any difference refuses the commit.
+    /// The read set. The commit is rejected if any check fails.
     #[serde(borrow)]
     pub checks: Vec<Check<'a>>,
-    /// What to do, in order.
+    /// The operations, in order.
     #[serde(borrow)]
     pub ops: Vec<TableOp<'a>>,
-    /// Whether the answer shall bring a snapshot of the state just before the commit, and what each operation
-    /// changed: what queries inside Redis's `EXEC` are answered from.
+    /// Whether to return a snapshot of the state just before the commit, along with each operation's changes.
+    /// Queries inside Redis's `EXEC` are evaluated against these.
     pub with_before: bool,
 }
 
 impl<'a> Commit<'a> {
-    /// The commit as bytes, for a log or another copy.
+    /// Encodes the commit for a log or another replica.
     ///
     /// # Errors
-    /// None in practice; the encoder's are passed on.
+    /// Encoder errors, which do not occur in practice.
     pub fn encode(&self) -> Result<Vec<u8>, StoreError> {
         encoding::append(self, Vec::new())
     }
 
-    /// A commit from its bytes, borrowing from them.
+    /// Decodes a commit, borrowing from `bytes`.
     ///
     /// # Errors
-    /// `Encoding` when the bytes are no commit.
+    /// `Encoding` if the bytes are not a valid commit.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, StoreError> {
         postcard::from_bytes(bytes).map_err(|cause| StoreError::Encoding(cause.to_string()))
     }
 }
 
-/// The state around a commit, for queries that belong to it.
+/// The state before a commit and the commit's changes, for queries that are part of it.
 #[derive(Debug)]
 pub struct Before {
     /// The state just before the commit.
     pub snapshot: Snapshot,
-    /// What the operations changed, each with the operation's place in the commit, in order.
+    /// The changes in order, each with the index of the operation that made it.
     pub changes: Vec<(usize, Change)>,
 }
 
-/// What a commit did.
+/// The result of a commit.
 #[derive(Debug, Default)]
 pub struct Applied {
-    /// The commit's clock, which is the version of all rows it wrote. A commit that only reads has that of the last
-    /// commit it may have seen.
+    /// The commit's clock, which is the version of all rows it wrote. For a read-only commit, this is the
+    /// clock of the last commit that it may have seen.
     pub clock: u64,
-    /// One a operation, in order. A refused operation leaves the others standing, as in Redis's `EXEC`.
+    /// One outcome per operation, in order. A failed operation does not undo the others, as in Redis's
+    /// `EXEC`.
     pub outcomes: SmallVec<[Result<Outcome, OpError>; 1]>,
-    /// When the commit asked for it.
+    /// Present if the commit set `with_before`.
     pub before: Option<Box<Before>>,
 }
 

@@ -1,4 +1,5 @@
-//! The way of a commit with several rows, checks or tables: lock, validate, tick, apply, publish, unlock.
+//! The commit path for several rows, checks or tables: lock, validate, advance the clock, apply, publish,
+//! unlock.
 
 mod long;
 mod row;
@@ -31,20 +32,21 @@ use crate::rows::{HashedKey, Rows};
 use crate::shard::ClearedShard;
 use crate::store::{Store, Tables};
 
-/// The copies of a commit, in the order of their numbers, which is the order of locking.
+/// The replicas that a commit touches, sorted by table ID, which is the lock order.
 type Copies<'c> = SmallVec<[&'c TableReplica; 2]>;
 
-/// Where an operation or a check of a commit has its row. Found once: hashing a key costs as much as comparing one.
+/// The location of the row for an operation or check. It is computed once, because hashing a key costs as
+/// much as comparing one.
 #[derive(Clone, Copy)]
 struct RowLocation {
-    /// The place of the copy among the commit's.
+    /// The index of the replica in the commit's list.
     copy: usize,
     /// The key's hash and shard; 0 where there is no key.
     hash: u64,
     shard: usize,
 }
 
-/// What a commit concerns.
+/// The replicas and rows that a commit touches.
 struct RowLocations<'c> {
     copies: Copies<'c>,
     checks: SmallVec<[RowLocation; 2]>,
@@ -55,32 +57,34 @@ struct RowLocations<'c> {
 struct LockSet<'g, 'i> {
     copies: &'g [&'g TableReplica],
     shards: ShardLocks<'g>,
-    /// By the place of the copy; empty when no table of the commit has an index.
+    /// Indexed like `copies`. Empty if none of the commit's tables has an index.
     indexes: Vec<LockedIndexes<'i>>,
 }
 
 impl Store {
-    /// Validates and applies a commit, as a whole or not at all. O(operations + rows checked).
+    /// Validates a commit and applies it atomically. O(operations + rows checked).
     ///
     /// # Errors
-    /// `Conflict` when something read has changed, `NoTable`, `NoIndex`, `Loading`, `Damaged`. Then nothing was applied.
+    /// `Conflict` if the read set has changed, `NoTable`, `NoIndex`, `Loading`, `Damaged`. Nothing is applied
+    /// after an error.
     pub fn commit(&self, commit: &Commit<'_>) -> Result<Applied, StoreError> {
         self.commit_logged(commit, Precondition::NONE).map(|(applied, _)| applied)
     }
 
-    /// `given` is of all operations; a lease comes with one operation alone.
+    /// `given` applies to all operations. A lease is only used with a single operation.
     pub(crate) fn commit_logged(
         &self,
         commit: &Commit<'_>,
         given: Precondition<'_>,
     ) -> Result<(Applied, Appended), StoreError> {
-        // Borrowed, not counted: all commits on a table would count on the same cache line.
+        // Borrow the replicas: reference counting would make all commits on a table contend for one cache
+        // line.
         let tables = self.tables();
         if let Some(answer) = self.commit_on_row(commit, &tables, given) {
             return answer;
         }
         let locations = RowLocations::find(commit, &tables)?;
-        // Rows on disc are looked for before the locks are taken, and brought in before anything is noted.
+        // Disk-only rows are read before the locks are taken, and pinned before anything is logged.
         let any_disc_only = locations.any_disc_only();
         let loaded_keys = if any_disc_only { self.load_row(commit, &locations)? } else { Vec::new() };
         let kinds = locations.ops.iter().map(|location| locations.copies[location.copy].spec().kind);
@@ -127,7 +131,7 @@ impl Store {
             Ok(logged) => logged.flatten(),
             Err(error) => {
                 if commit.with_before {
-                    // It was announced, so somebody has to open and close it.
+                    // The snapshot was announced, so it must be opened and closed.
                     drop(self.before(context.version, Vec::new()));
                 }
                 return Err(error);
@@ -153,12 +157,12 @@ impl Store {
         if any_disc_only {
             self.make_rows_room();
         }
-        // No lock is held any more; what large rows the commit has replaced goes at its end.
+        // All locks are released. Large rows that the commit replaced are freed when this function returns.
         ClearedShard::free(cleared);
         Ok((Applied { clock: context.version, outcomes, before }, logged))
     }
 
-    /// Looks for the rows of a commit that are on disc, when there is room for what it changes.
+    /// Reads the commit's disk-only rows and waits for write buffer space for its changes.
     fn load_row<'k>(
         &self,
         commit: &'k Commit<'_>,
@@ -190,7 +194,7 @@ impl Store {
     }
 }
 
-/// The indexes of each copy, to be locked when the shards are; nothing when there is none at all.
+/// Returns each replica's indexes, to be locked after the shards. Empty if no replica has an index.
 fn index_lists(copies: &[&TableReplica]) -> Vec<Option<Arc<Vec<Arc<Index>>>>> {
     if copies.iter().all(|copy| !copy.has_indexes()) {
         return Vec::new();
@@ -215,7 +219,7 @@ impl<'c> RowLocations<'c> {
             checks.push(location(check.table(), check.key()));
         }
         let mut ops = SmallVec::with_capacity(commit.ops.len());
-        // What is written was mostly read just before.
+        // The written key is usually the one that was just read, so reuse its location.
         let read = commit.checks.last().zip(checks.last()).filter(|(check, _)| check.key().is_some());
         for op in &commit.ops {
             let key = op.op.key();
@@ -225,13 +229,13 @@ impl<'c> RowLocations<'c> {
         Ok(Self { copies, checks, ops })
     }
 
-    /// Whether rows of the commit are on disc.
+    /// Whether the commit touches a disk-only table.
     fn any_disc_only(&self) -> bool {
         self.copies.iter().any(|copy| copy.is_disc_only())
     }
 
-    /// Whether the entry holds all that must be noted. A table may have moved to the disc since it was written, so this is
-    /// asked under the locks.
+    /// Whether the pending entry covers every write that must be logged. This is checked under the locks,
+    /// because a table may have become disk-backed since the entry was encoded.
     fn are_logged(&self, commit: &Commit<'_>, pending_entry: Option<&PendingEntry<'_>>) -> bool {
         let writes = commit.ops.iter().zip(&self.ops).filter(|(op, _)| !op.op.is_read());
         let swapped = self.swaps(commit).map(|(_, other)| other);
@@ -246,7 +250,7 @@ impl<'c> RowLocations<'c> {
         let mut needs: SmallVec<[LockRequest; 4]> = SmallVec::new();
         let mut add = |location: &RowLocation, has_key: bool, write: bool| {
             let RowLocation { copy, shard, .. } = *location;
-            // Rows that are only read are brought in too.
+            // Disk-only rows are pinned even for reads, which needs the write lock.
             let write = write || self.copies[copy].is_disc_only();
             if !has_key {
                 let all = 0..self.copies[copy].shard_count();
@@ -268,7 +272,8 @@ impl<'c> RowLocations<'c> {
         for (check, location) in commit.checks.iter().zip(&self.checks) {
             match check {
                 Check::Key { .. } => add(location, true, false),
-                // An index's lock alone is enough for a scan of the index: rows change under both.
+                // An index scan needs only the index lock, because writers hold both the shard and index
+                // locks.
                 Check::Scan { index: None, .. } => add(location, false, false),
                 Check::Scan { .. }
                 | Check::Schema { .. }
@@ -285,7 +290,7 @@ fn copies_of<'c>(commit: &Commit<'_>, tables: &'c Tables) -> Result<Copies<'c>, 
     let swapped = commit.ops.iter().filter_map(|op| op.op.other_table());
     let ids = commit.ops.iter().map(|op| op.table).chain(commit.checks.iter().map(Check::table));
     for id in ids.chain(swapped) {
-        // Most commits are on one table, and those on many name each a few times in a row.
+        // Most commits touch one table, and the others tend to name each table several times in a row.
         if copies.iter().rev().any(|copy| copy.id() == id) {
             continue;
         }
@@ -296,7 +301,8 @@ fn copies_of<'c>(commit: &Commit<'_>, tables: &'c Tables) -> Result<Copies<'c>, 
 }
 
 impl LockSet<'_, '_> {
-    /// Of a copy that is being loaded or damaged nothing is there to be checked or read. One that is damaged can be cleared.
+    /// Rejects checks and reads on a replica that is loading or damaged. A damaged replica can still be
+    /// cleared.
     fn check_open(&self, commit: &Commit<'_>, locations: &RowLocations<'_>) -> Result<(), StoreError> {
         for (place, copy) in self.copies.iter().enumerate() {
             let Err(refusal) = copy.check_open() else { continue };
@@ -313,7 +319,8 @@ impl LockSet<'_, '_> {
         Ok(())
     }
 
-    /// Brings in the rows on disc that the commit reads or changes: from here on it cannot fail for them.
+    /// Pins the disk-only rows that the commit reads or changes in memory, so that accessing them cannot fail
+    /// later.
     fn pin(&mut self, loaded_keys: &[LoadedKey<'_>]) -> Result<(), StoreError> {
         self.release(loaded_keys);
         for LoadedKey { copy, key, found_row } in loaded_keys {
@@ -340,7 +347,7 @@ impl LockSet<'_, '_> {
         }
     }
 
-    /// A sealed copy is written only by who knows the version of its sealing.
+    /// A write-locked replica accepts writes only from a commit that checks the schema version of the lock.
     fn check_write_locks(&self, commit: &Commit<'_>, locations: &[RowLocation]) -> Result<(), StoreError> {
         if self.copies.iter().all(|copy| !copy.is_write_locked()) {
             return Ok(());
@@ -355,7 +362,7 @@ impl LockSet<'_, '_> {
             .map_or(Ok(()), |(op, _)| Err(StoreError::WriteLocked(op.table)))
     }
 
-    /// Refuses what was prepared by a schema that is not in force any more, and what comes too late to fill an absent row.
+    /// Rejects writes prepared under an outdated schema, and cache fills whose lease is no longer valid.
     fn check_prepared(
         &self,
         commit: &Commit<'_>,
@@ -410,7 +417,7 @@ impl LockSet<'_, '_> {
         }
     }
 
-    /// The rows of a copy whose shards are all locked.
+    /// Counts the rows of a replica whose shards are all locked.
     fn count(&self, place: usize) -> i64 {
         let shards = 0..self.copies[place].shard_count();
         shards.filter_map(|shard| self.shards.get(place, shard)).map(|shard| shard.len() as i64).sum()
@@ -438,7 +445,7 @@ impl LockSet<'_, '_> {
         let indexes = self.indexes.get_mut(location.copy).map(|all| &mut **all).unwrap_or_default();
         match self.shards.get_mut(location.copy, location.shard) {
             Some(shard) => apply(&mut RowGuard { copy, shard, indexes, at, context, subscribed }, &op.op),
-            // Locked for reading only, so the operation reads.
+            // The shard is only read-locked, so the operation is a read.
             None => Ok(self.read(op, location, context.now_ms)),
         }
     }

@@ -1,4 +1,4 @@
-//! How a store is set up, and what those of one catalog have in common.
+//! Store configuration, and the state shared by the stores of one catalog.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -7,35 +7,36 @@ use crate::clock::Clock;
 use crate::event::Sink;
 use crate::store::Store;
 
-/// How a store is set up.
+/// Store configuration.
 pub struct StoreConfig {
-    /// Where the time comes from.
+    /// The time source.
     pub clock: Box<dyn Clock>,
-    /// Who is told of changes to watched tables.
+    /// The receiver of changes to watched tables.
     pub sink: Option<Arc<dyn Sink>>,
-    /// Shards of a `set` or `bag`, rounded up to a power of two. More shards let more threads write at once and cost
-    /// about 300 bytes each a table. Default: 32 a core.
+    /// Shards per `set` or `bag` table, rounded up to a power of two. More shards allow more concurrent
+    /// writers and cost about 300 bytes each per table. Default: 32 per core.
     pub shards: usize,
     /// Keys of the hash function. Unpredictable ones keep clients from choosing keys that collide.
     pub hash_seed: [u64; 4],
-    /// Bytes that before-images of open snapshots may take; beyond, the oldest snapshot is closed.
+    /// Memory limit for the before-images of open snapshots. When it is exceeded, the oldest snapshot is
+    /// closed.
     pub snapshot_bytes_max: usize,
-    /// What the stores of one catalog count together; see [`StoreConfig::beside`].
+    /// Counters shared by the stores of one catalog; see [`StoreConfig::beside`].
     pub counters: Arc<Counters>,
 }
 
-/// Counted for all stores of a catalog at once, so that who asks looks at one place.
+/// Counters shared by all stores of a catalog, so that one read covers them all.
 #[derive(Default)]
 pub struct Counters {
-    /// How often the records of a table may have got another shape.
+    /// Incremented whenever the record layout of a table may have changed.
     pub(crate) schema_epoch: AtomicU64,
-    /// A table was written since somebody has asked.
+    /// Whether a table was written since the last check.
     pub(crate) written: AtomicBool,
-    /// Copies whose changes are reported, those included that were dropped meanwhile.
+    /// The number of replicas whose changes are reported, including those dropped since.
     pub(crate) subscribed: AtomicUsize,
-    /// Commits of thousands of operations that are under way.
+    /// The number of commits in progress that have thousands of operations.
     pub(crate) long_commits: AtomicUsize,
-    /// Copies that nobody may use.
+    /// The number of replicas that are closed to all access.
     pub(crate) closed: Arc<AtomicUsize>,
 }
 
@@ -55,7 +56,8 @@ impl StoreConfig {
         }
     }
 
-    /// For a store of another group in the same catalog: their schema epochs can be compared.
+    /// Shares the counters of `other`, a store of another group in the same catalog, so that their schema
+    /// epochs are comparable.
     #[must_use]
     pub fn beside(self, other: &Store) -> Self {
         Self { counters: other.counters.clone(), ..self }

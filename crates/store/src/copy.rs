@@ -1,4 +1,4 @@
-//! One copy of a table: its shards and indexes.
+//! One replica of a table: its shards and indexes.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -29,19 +29,20 @@ use crate::shard::Shard;
 use crate::snapshot::Retention;
 use crate::table_totals::CachedTotals;
 
-/// What the store must know of a table.
+/// The table options that the store needs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TableOptions {
     /// The kind of its rows.
     pub kind: Kind,
-    /// Most rows it holds; beyond, the eviction policy takes some out.
+    /// Maximum number of rows. Beyond it, rows are evicted.
     pub max_entries: Option<u64>,
-    /// Most bytes its rows take, counted as [`Row::memory`] does.
+    /// Maximum size of the rows, as counted by [`Row::memory`].
     pub max_bytes: Option<u64>,
-    /// Kept on disc as well as in RAM, and how safely; `None`: in RAM alone.
+    /// The durability of a disk-backed table, or `None` for a RAM-only table.
     pub disc: Option<Durability>,
-    /// The rows are on disc and may exceed the memory; of those in RAM there are a few. Goes with `disc`, and without bounds.
-    // Told apart elsewhere, so that what was written before there were such tables is read as it was.
+    /// Whether the rows are stored on disk, with only a few in RAM, so that they may exceed memory. Requires `disc` and
+    /// excludes bounds.
+    // Serialized separately, so that data written before disk-only tables existed stays readable.
     #[serde(skip)]
     pub disc_only: bool,
 }
@@ -53,21 +54,22 @@ impl TableOptions {
         Self { kind, max_entries: None, max_bytes: None, disc: None, disc_only: false }
     }
 
-    /// A small cache has few shards: each evicts by itself, and one that holds two or three rows gives up what is in use.
+    /// Limits the shards of a small cache. Each shard evicts independently, and one with only two or three rows would
+    /// evict rows in use.
     fn shard_bits_max(&self) -> u8 {
         const ROWS_A_SHARD: u64 = 128;
         let shards = self.max_entries.map_or(u64::MAX, |entries| entries / ROWS_A_SHARD);
         shards.checked_ilog2().unwrap_or(0) as u8
     }
 
-    /// Whether rows make room for others.
+    /// Whether rows are evicted to make room for new ones.
     #[must_use]
     pub fn is_bounded(&self) -> bool {
         self.max_entries.is_some() || self.max_bytes.is_some()
     }
 }
 
-/// One copy of a table's rows. Found through [`crate::Store::copy`].
+/// One replica of a table's rows, obtained from [`crate::Store::copy`].
 pub struct TableReplica {
     id: TableId,
     spec: TableOptions,
@@ -75,38 +77,38 @@ pub struct TableReplica {
     shard_bits: u8,
     hasher: Hasher,
     indexes: ArcSwap<Vec<Arc<Index>>>,
-    /// Whether there is any index: most tables have none, and asking this is cheaper than loading the list.
+    /// Whether any index exists. Most tables have none, and this flag is cheaper to read than the list.
     has_indexes: AtomicBool,
     /// Whether commits must report their changes.
     pub(crate) subscribed: AtomicBool,
     pub(crate) schema_version: AtomicU64,
-    /// The clock when it was made by a change of schema, 0 if it was loaded.
+    /// The clock at which a schema change created the replica, or 0 if it was loaded.
     pub(crate) made_at: AtomicU64,
-    /// Who may use it.
+    /// Controls access to the replica.
     pub(crate) gate: Gate,
-    /// Counted for bounded tables only; others sum their shards when asked.
+    /// Maintained for bounded tables only. Other tables sum their shards on demand.
     entries: AtomicI64,
     bytes: AtomicI64,
-    /// What the shards hold together.
+    /// Cached totals over all shards.
     pub(crate) totals: CachedTotals,
-    /// What those above the store know of the table.
+    /// The table definition, which only the layers above the store interpret.
     pub(crate) definition: ArcSwap<Vec<u8>>,
-    /// The clock of the last commit that was noted in the log; checkpoints at least as young need not be made again.
+    /// The clock of the last logged commit. A checkpoint at or after this clock is up to date.
     pub(crate) last_logged: AtomicU64,
-    /// How it is kept on disc now; changes under the directory's lock only.
+    /// The current durability. Changed only under the directory's lock.
     kept: AtomicDurability,
-    /// Commits are not noted although the table is kept on disc: it is being rewritten, and what a crash finds is the state
-    /// before. Such a copy is sealed too.
+    /// Suspends logging while a disk-backed table is rewritten, so a crash recovers the old state. The replica is also
+    /// write-locked.
     pub(crate) unlogged: AtomicBool,
-    /// Commits of thousands of operations that hold its locks, or are about to.
+    /// The number of commits with thousands of operations that hold or are about to take its locks.
     pub(crate) long_commits: AtomicUsize,
-    /// With the rows of other tables.
+    /// The history of swaps with other tables.
     pub(crate) swaps: Swaps,
-    /// Numbers the leases of keys.
+    /// The counter that numbers key leases.
     pub(crate) leases_taken: AtomicU64,
     /// Clients that wait for elements.
     pub(crate) arrivals: Arc<KeyWaiters>,
-    /// Where the rows are on disc.
+    /// The on-disk rows of a disk-only table.
     pub(crate) disc_table: Option<Box<DiscOnlyTable>>,
 }
 
@@ -160,19 +162,20 @@ impl TableReplica {
         }
     }
 
-    /// The table's number.
+    /// Returns the table ID.
     #[must_use]
     pub fn id(&self) -> TableId {
         self.id
     }
 
-    /// What the copy was made for. Whether it is kept on disc may have changed since: see [`Self::disc`].
+    /// Returns the options that the replica was created with. Its durability may have changed since; see
+    /// [`Self::disc`].
     #[must_use]
     pub fn spec(&self) -> &TableOptions {
         &self.spec
     }
 
-    /// How the rows are kept on disc at present; `None`: in RAM alone.
+    /// Returns the current durability, or `None` for a RAM-only table.
     #[must_use]
     pub fn disc(&self) -> Option<Durability> {
         self.kept.get()
@@ -182,18 +185,18 @@ impl TableReplica {
         self.kept.set(disc);
     }
 
-    /// How commits on the copy are to be noted in the log. To be asked again under the locks of a commit.
+    /// Returns the durability with which commits must be logged. Check it again under the commit's locks.
     pub(crate) fn noting(&self) -> Option<Durability> {
         self.disc().filter(|_| !self.unlogged.load(Ordering::SeqCst))
     }
 
-    /// What those above the store know of the table: see [`crate::SchemaChange::Define`].
+    /// Returns the table definition; see [`crate::SchemaChange::Define`].
     #[must_use]
     pub fn definition(&self) -> Arc<Vec<u8>> {
         self.definition.load_full()
     }
 
-    /// The version of the schema in force; transactions have it in their read set.
+    /// Returns the current schema version, which transactions include in their read set.
     #[must_use]
     pub fn schema_version(&self) -> u64 {
         self.schema_version.load(Ordering::SeqCst)
@@ -211,7 +214,7 @@ impl TableReplica {
         if self.shard_bits == 0 { 0 } else { (at.hash >> (64 - self.shard_bits)) as usize }
     }
 
-    /// Where a key stands in the order of scans.
+    /// Returns a key's position in scan order.
     #[must_use]
     pub fn position(&self, key: &[u8]) -> Vec<u8> {
         let at = self.at(key);
@@ -228,20 +231,20 @@ impl TableReplica {
         }
     }
 
-    /// The position before all rows of a shard and behind those of the shards before it.
+    /// Returns the position between a shard's rows and the rows of the preceding shards.
     pub(crate) fn before_shard(&self, shard: usize) -> Position {
         let first_hash = (shard as u64).checked_shl(64 - u32::from(self.shard_bits)).unwrap_or(0);
         Position::from_slice(&first_hash.to_be_bytes())
     }
 
-    /// Whether rows are evicted to keep the copy within its bounds.
+    /// Whether rows are evicted to keep the replica within its bounds.
     #[must_use]
     pub fn is_bounded(&self) -> bool {
         self.spec.is_bounded()
     }
 
-    /// Tells the eviction policy that a row was read by its key or through an index. Scans tell it of none: they would make
-    /// every row a hot one.
+    /// Records a read by key or index for the eviction policy. Scans do not call this, because they would mark every
+    /// row as hot.
     #[inline]
     pub fn note_use(&self, row: &Row) {
         if self.spec.is_bounded() {
@@ -258,7 +261,7 @@ impl TableReplica {
         self.indexes.load()
     }
 
-    /// The indexes that a commit has to keep up to date. To be called with the shards of its rows locked.
+    /// Returns the indexes that a commit must update. The commit's shards must be locked.
     pub(crate) fn indexes_to_keep(&self) -> Option<Arc<Vec<Arc<Index>>>> {
         self.has_indexes.load(Ordering::SeqCst).then(|| self.indexes.load_full())
     }
@@ -289,17 +292,17 @@ impl TableReplica {
         self.indexes.load().iter().filter(|index| index.is_complete()).map(|index| index.attribute).collect()
     }
 
-    /// Waits until every commit that began before has ended: whatever was set before is seen by all that follow.
+    /// Waits for all running commits to finish. All later commits see any state that was set before this call.
     pub(crate) fn quiesce(&self) {
         for shard in &self.shards {
             drop(shard.write());
         }
     }
 
-    /// The present row; one whose time has passed is returned too, the caller knows the time. One short lock.
+    /// Returns the current row, even if it has expired; the caller checks expiry. Takes one short lock.
     ///
     /// # Errors
-    /// Of rows on disc.
+    /// Errors from reading disk-only rows.
     #[inline]
     pub(crate) fn get(&self, key: &[u8]) -> Result<(Option<Row>, u64), StoreError> {
         if self.disc_table.is_some() {
@@ -316,22 +319,22 @@ impl TableReplica {
         Ok((row, last_removal))
     }
 
-    /// The present row as it stands, also when its time has passed and nobody has deleted it yet. For tables in memory.
+    /// Returns the current row of an in-memory table, even if it has expired and awaits deletion.
     #[must_use]
     pub fn standing(&self, key: &[u8]) -> Option<Row> {
         self.get(key).ok()?.0
     }
 
-    /// Whether a commit after `clock` may have written or removed the row under a key, also when it is now as it was
-    /// then. Never `false` when one has; `true` without cause only when many rows were removed near by. One short lock.
+    /// Whether a commit after `clock` may have written or deleted this key, even if its value is now the same. There
+    /// are no false negatives, and false positives occur only if many nearby rows were deleted. Takes one short lock.
     #[must_use]
     pub fn may_have_changed(&self, key: &[u8], clock: u64) -> bool {
         let at = self.at(key);
-        // Who cannot see the row cannot say that it is as it was.
+        // If the row cannot be read, assume that it changed.
         self.shard(at).read().rows.may_have_changed(at, clock).unwrap_or(true)
     }
 
-    /// How many rows there are, expired ones that are not yet deleted included. O(shards) after a write, else O(1).
+    /// Returns the row count, including expired rows not yet deleted. O(shards) after a write, else O(1).
     #[must_use]
     pub fn len(&self) -> usize {
         self.sums().rows
@@ -364,7 +367,7 @@ impl TableReplica {
         self.sums().expiring
     }
 
-    /// Counts what has changed in a shard, which is locked.
+    /// Updates the totals after a change to a shard, which must be locked.
     pub(crate) fn count(&self, entries: i64, bytes: i64) {
         self.stir();
         if self.spec.is_bounded() {
@@ -373,14 +376,14 @@ impl TableReplica {
         }
     }
 
-    /// Whether the copy holds more than its bounds allow.
+    /// Whether the replica exceeds its bounds.
     #[must_use]
     #[inline]
     pub fn is_over_bounds(&self) -> bool {
         self.is_over_bounds_without(0, 0)
     }
 
-    /// The same once so many rows have gone, which take so many bytes.
+    /// Whether the replica would still exceed its bounds after removing `rows` rows of `bytes` bytes in total.
     #[must_use]
     #[inline]
     pub fn is_over_bounds_without(&self, rows: u64, bytes: u64) -> bool {
@@ -393,8 +396,8 @@ impl TableReplica {
         over(&self.entries, self.spec.max_entries, rows) || over(&self.bytes, self.spec.max_bytes, bytes)
     }
 
-    /// The row that the policy gives up to make room for `near`, from that key's shard or the next one that has any;
-    /// `near` itself only when there is no other. Who then does not remove the row must call [`TableReplica::keep`].
+    /// Picks a row to evict for `near`, from that key's shard or the next non-empty one. Picks `near` itself only if
+    /// there is no other row. A caller that does not remove the row must call [`TableReplica::keep`].
     #[must_use]
     pub fn victim(&self, near: &[u8]) -> Option<Row> {
         let near = self.at(near);
@@ -405,23 +408,23 @@ impl TableReplica {
             .or_else(|| self.shards[first].write().victim(None))
     }
 
-    /// Tells the policy that a row which it gave up has stayed.
+    /// Notifies the eviction policy that a victim was not removed.
     pub fn keep(&self, key: &[u8]) {
         let at = self.at(key);
         self.shard(at).write().keep(at);
     }
 
-    /// Rows of one shard whose time had passed at `now_ms`, the earliest first.
+    /// Returns the rows of one shard that have expired at `now_ms`, earliest first.
     #[must_use]
     pub fn due(&self, shard: usize, now_ms: u64, limit: usize) -> Vec<Row> {
         if self.disc_table.is_some() {
-            // Rows on disc that cannot be read cannot be deleted either; the caller that reads them is told.
+            // Unreadable disk rows cannot be deleted either. Their readers get the error.
             return self.due_disc_only(now_ms, limit).unwrap_or_default();
         }
         self.shards.get(shard).map(|shard| shard.read().due(now_ms, limit)).unwrap_or_default()
     }
 
-    /// How many shards there are.
+    /// Returns the number of shards.
     #[must_use]
     pub fn shard_count(&self) -> usize {
         self.shards.len()
@@ -434,7 +437,7 @@ impl TableReplica {
         rows + indexes.iter().map(|index| index.entries.read().old_versions.bytes()).sum::<usize>()
     }
 
-    /// Drops the before-images that nobody needs, a page a lock hold.
+    /// Drops before-images that no snapshot needs, one page per lock acquisition.
     pub(crate) fn purge_old_versions(&self, retention: &Retention) {
         self.swaps.purge(retention);
         for shard in &self.shards {
@@ -473,7 +476,7 @@ fn purge(mut page: impl FnMut(Option<&Position>) -> (Option<Position>, Dropped))
 }
 
 impl TableReplica {
-    /// The store's clock when the table was made, 0 if its rows were loaded. All its rows are younger.
+    /// Returns the store's clock at table creation, or 0 if the table was loaded. All its rows are newer.
     #[must_use]
     pub fn made_at(&self) -> u64 {
         self.made_at.load(Ordering::SeqCst)
@@ -486,7 +489,7 @@ impl std::fmt::Debug for TableReplica {
     }
 }
 
-/// A bound that owns its bytes, as a borrowed one.
+/// Borrows an owned bound.
 pub(crate) fn borrowed<T: AsRef<[u8]>>(bound: &Bound<T>) -> Bound<&[u8]> {
     match bound {
         Bound::Included(bytes) => Bound::Included(bytes.as_ref()),

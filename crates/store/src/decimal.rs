@@ -1,20 +1,20 @@
 //! Numbers kept as decimal text, as Redis keeps counters.
 //!
-//! Sums of numbers with a fraction are exact, and rounded to 17 digits behind the point; Redis computes them in
-//! 80-bit floats and prints 17 digits, which is the same for what people count.
+//! Fractional sums are computed exactly and then rounded to 17 decimal places. Redis uses 80-bit floats and
+//! prints 17 digits, which gives the same result for typical values.
 
 mod exact;
 
 use crate::op::OpError;
 use exact::Exact;
 
-/// Digits behind the point that are kept.
+/// The number of decimal places kept.
 const SCALE: u32 = 17;
-/// Texts from here on are no numbers; so is it with Redis.
+/// Text of this length or more is rejected as a number, as in Redis.
 const TEXT_MAX: usize = 5 << 10;
 const ONE: i128 = 10i128.pow(SCALE);
 
-/// An integer, written as Redis writes them: no sign but `-`, no leading zeros, no spaces.
+/// Parses an integer in Redis's canonical form: no sign other than `-`, no leading zeros, no spaces.
 #[must_use]
 pub fn parse_integer(text: &[u8]) -> Option<i64> {
     let (negative, digits) = match text {
@@ -26,7 +26,7 @@ pub fn parse_integer(text: &[u8]) -> Option<i64> {
         [b'1'..=b'9', ..] if digits.len() <= 19 => {}
         _ => return None,
     }
-    // Nineteen digits fit.
+    // Nineteen digits always fit in a `u64`.
     let mut magnitude = 0_u64;
     for digit in digits {
         if !digit.is_ascii_digit() {
@@ -74,7 +74,7 @@ impl IntegerText {
 /// The sum of two decimal numbers, as text without trailing zeros. O(digits).
 ///
 /// # Errors
-/// `NotANumber` when one is none, `NotFinite` when one is an infinity or the sum is too large.
+/// `NotANumber` if an operand is not a number, or `NotFinite` if one is infinite or the sum is too large.
 pub fn add(one: &[u8], other: &[u8]) -> Result<String, OpError> {
     if one.len().max(other.len()) >= TEXT_MAX {
         return Err(OpError::NotANumber);
@@ -86,13 +86,13 @@ pub fn add(one: &[u8], other: &[u8]) -> Result<String, OpError> {
     }
     match (Exact::parse(one), Exact::parse(other)) {
         (Ok(one), Ok(other)) => Ok(one.add(other).rounded(SCALE as usize).checked()?.text()),
-        // That one is no number weighs more than that the other is an infinity.
+        // `NotANumber` takes precedence over `NotFinite`.
         (Err(OpError::NotANumber), _) | (_, Err(OpError::NotANumber)) => Err(OpError::NotANumber),
         (Err(cause), _) | (_, Err(cause)) => Err(cause),
     }
 }
 
-/// Refuses text that is no number that [`add`] takes.
+/// Checks that `text` is a number that [`add`] accepts.
 ///
 /// # Errors
 /// `NotANumber`, `NotFinite`.
@@ -100,7 +100,7 @@ pub fn check_number(text: &[u8]) -> Result<(), OpError> {
     if text.len() >= TEXT_MAX { Err(OpError::NotANumber) } else { Exact::parse(text).map(drop) }
 }
 
-/// Whether a number begins with a minus, and what comes after its sign.
+/// Strips the sign. Returns whether it was a minus, and the remaining text.
 fn signed(text: &[u8]) -> (bool, &[u8]) {
     match text {
         [b'-', rest @ ..] => (true, rest),

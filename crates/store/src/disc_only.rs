@@ -1,9 +1,11 @@
-//! Rows that stand on disc and may exceed the memory: those of a `disc_only` table, of its indexes and of its expiry queue.
+//! Disk-resident maps that may exceed memory: the rows of a `disc_only` table, its indexes and its expiry
+//! queue.
 //!
-//! What is here is what has changed since the last flush (`dirty`), over what a flush is writing (`flushing`), over the tree. A
-//! writer has the rows of its keys brought in before it changes anything (`residents`), so that from then on nothing can fail.
-//! What must stay true: all maps of a table are frozen under the same locks and written as one batch with the clock of that
-//! moment, so that a tree is always the table's state after some commit. Positions are key bytes whatever the table's kind.
+//! A map has three layers: changes since the last flush (`dirty`), changes being flushed (`flushing`), and
+//! the tree. A writer pins the rows of its keys in memory (`residents`) before it changes anything, so no
+//! later step can fail. Invariant: all maps of a table are frozen under the same locks and written as one
+//! batch with the clock of that moment, so the tree always holds the table's state after some commit.
+//! Positions are key bytes for every table kind.
 
 mod empty_ranges;
 mod flush;
@@ -33,31 +35,31 @@ pub(crate) use write_buffer::WriteBuffer;
 
 /// Changes by position.
 pub(crate) type Changes = BTreeMap<Box<[u8]>, Change>;
-/// A key as it stands in the tree.
+/// A key as stored in the tree.
 pub(crate) type TreeKey = SmallVec<[u8; 64]>;
 
-/// What a change costs in memory beside its key and row.
+/// Memory overhead of a change, excluding its key and row.
 const CHANGE_OVERHEAD: usize = 80;
-/// Bytes of the longest key of a row on disc only, and of the longest entry of an index there ([`entry_keys`](crate::entry_keys)).
-/// Leaves room for what tells them apart in the tree.
+/// Maximum length of a row key or index entry ([`entry_keys`](crate::entry_keys)) in a disk-only table. It
+/// leaves room for the prefix that distinguishes them in the tree.
 pub const MAX_KEY_BYTES: usize = MAX_ROW_KEY_BYTES - 16;
-/// Bytes of a record, up to which neither its key nor an entry of an index is longer than that: key bytes are less than four times as
-/// many as those of the terms that they stand for.
+/// A record of up to this size cannot have a key or index entry that exceeds `MAX_KEY_BYTES`, because encoded
+/// keys are less than four times as long as their terms.
 pub const SHORT_RECORD_BYTES: usize = MAX_KEY_BYTES / 4;
 
-/// What a map holds, which is also where in the table's tree it stands.
+/// The contents of a map, which determine its key prefix in the table's tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Holds {
     Rows,
-    /// Keys of rows after the time they expire.
+    /// Row keys, each prefixed with its expiry time.
     Expiry,
-    /// Entries of an index, by the index's number in this table: never used again, so that what a dropped index has left in
-    /// the tree is none of the next one's.
+    /// The entries of an index, identified by its number within the table. Numbers are never reused, so a new
+    /// index does not inherit the entries of a dropped one.
     Entries(u32),
 }
 
 impl Holds {
-    /// What all keys of the map begin with.
+    /// The common prefix of all keys in the map.
     pub(crate) fn prefix(self) -> TreeKey {
         let mut prefix = TreeKey::new();
         match self {
@@ -71,7 +73,7 @@ impl Holds {
         prefix
     }
 
-    /// The first key behind all of the map's.
+    /// The first key after all keys in the map.
     fn end(self) -> TreeKey {
         let mut end = self.prefix();
         for place in (0..end.len()).rev() {
@@ -85,11 +87,11 @@ impl Holds {
     }
 }
 
-/// What has become of a row since the last flush.
+/// The change to a row since the last flush.
 pub(crate) struct Change {
-    /// `None`: it is gone, and a tombstone tells the tree.
+    /// `None` if the row was deleted, in which case the flush writes a tombstone.
     pub(crate) row: Option<Row>,
-    /// Nothing was there before, so that no tombstone is needed when the row goes again.
+    /// The key did not exist before, so deleting the row needs no tombstone.
     is_new: bool,
 }
 
@@ -105,40 +107,43 @@ pub(crate) struct Frozen {
     bytes: usize,
 }
 
-/// One map of rows that may exceed the memory.
+/// One map of rows that may exceed memory.
 pub(crate) struct DiscOnlyRows {
     holds: Holds,
-    /// Whether bounds of a check are positions: the keys of a `set` have no order that anybody may rely on.
+    /// Whether the bounds of a scan check are positions. This is false for a `set`, whose key order is
+    /// unspecified.
     pub(crate) is_ordered: bool,
     tree: Option<Arc<dyn RowTree>>,
     dirty: Changes,
     dirty_bytes: usize,
-    /// Tombstones among them.
+    /// The number of tombstones in `dirty`.
     tombstones: usize,
     flushing: Option<Frozen>,
     residents: BTreeMap<Box<[u8]>, Row>,
     len: usize,
-    /// Whether a row that is found nowhere is not there. Of an index that is being built it may be: nobody has looked in the tree.
+    /// Whether a row that was not found is known to be absent. This is false while an index is being built,
+    /// because the tree has not been checked.
     is_complete: bool,
-    /// Where walks need not look.
+    /// Ranges that scans can skip.
     gaps: Arc<EmptyRanges>,
-    /// Counts what may make a row that was read from the tree an old one.
+    /// Incremented by every event that may make a row read from the tree stale.
     turns: u64,
     pending: Arc<Pending>,
 }
 
-/// A row that was looked for without its lock.
+/// The result of looking up a row without holding its lock.
 pub(crate) struct LoadedRow {
     turns: u64,
-    /// From the tree; `None` in a `Some`: it is not there. Outer `None`: the change was in memory.
+    /// The row from the tree. `Some(None)` means that it is absent, and `None` that memory held a change for
+    /// it.
     found: Option<Option<Row>>,
 }
 
-/// What memory knows of a row.
+/// The in-memory state of a row.
 pub(crate) enum Known<'r> {
     Row(&'r Row),
     Gone,
-    /// The tree has to be asked.
+    /// Unknown; the tree must be read.
     Nothing,
 }
 
@@ -166,7 +171,7 @@ impl DiscOnlyRows {
         }
     }
 
-    /// A map of the same place without rows, over no tree.
+    /// Returns an empty map of the same kind, with no tree.
     pub(crate) fn emptied(&self) -> Self {
         let mut empty = Self::new(self.holds, self.is_ordered, None, self.pending.clone());
         empty.turns = self.turns + 1;
@@ -174,7 +179,7 @@ impl DiscOnlyRows {
         empty
     }
 
-    /// Rows of the table. Of an index it is not counted.
+    /// Returns the number of table rows. Not maintained for an index.
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -201,12 +206,12 @@ impl DiscOnlyRows {
         self.tombstones
     }
 
-    /// Whether all that is to be in the map is in it from now on.
+    /// Sets whether the map now contains all of its entries.
     pub(crate) fn set_complete(&mut self, is_complete: bool) {
         self.is_complete = is_complete;
     }
 
-    /// What is in memory of a row, rows that were brought in left out.
+    /// Looks up a row among the in-memory changes, ignoring pinned rows.
     fn changed(&self, key: &[u8]) -> Known<'_> {
         let flushing = || self.flushing.as_ref().and_then(|frozen| frozen.changes.get(key));
         match self.dirty.get(key).or_else(flushing) {
@@ -216,7 +221,7 @@ impl DiscOnlyRows {
         }
     }
 
-    /// The row as a commit that has brought it in sees it.
+    /// Returns the row as seen by a commit that has pinned it.
     pub(crate) fn here(&self, key: &[u8]) -> Option<&Row> {
         match self.changed(key) {
             Known::Row(row) => Some(row),
@@ -225,7 +230,7 @@ impl DiscOnlyRows {
         }
     }
 
-    /// The row, wherever it is. Reads the disc under the caller's lock.
+    /// Looks up the row in all layers. May read the disk while the caller holds the lock.
     pub(crate) fn find(&self, key: &[u8]) -> Result<Option<Row>, DiscError> {
         match self.changed(key) {
             Known::Row(row) => Ok(Some(row.clone())),
@@ -234,7 +239,8 @@ impl DiscOnlyRows {
         }
     }
 
-    /// What has to be known to look for a row without the lock: the row itself when memory has it.
+    /// Returns the state needed to look up a row without the lock: the row itself if it is in memory, or else
+    /// the tree.
     pub(crate) fn place(&self, key: &[u8]) -> Place {
         let turns = self.turns;
         match self.changed(key) {
@@ -244,7 +250,7 @@ impl DiscOnlyRows {
         }
     }
 
-    /// Whether what was peeked is still so.
+    /// Revalidates an unlocked lookup. Returns the current row, or `None` if the lookup is stale.
     pub(crate) fn confirm(&self, key: &[u8], found_row: &LoadedRow) -> Option<Option<Row>> {
         match self.changed(key) {
             Known::Row(row) => Some(Some(row.clone())),
@@ -254,10 +260,10 @@ impl DiscOnlyRows {
         }
     }
 
-    /// Brings a row in for the commit that holds the lock.
+    /// Pins a row in memory for the commit that holds the lock.
     ///
     /// # Errors
-    /// Of the tree, which is asked again if it was written since.
+    /// Errors from the tree, which is read again if it was written since the lookup.
     pub(crate) fn pin(&mut self, key: &[u8], found_row: &LoadedRow) -> Result<(), DiscError> {
         if !matches!(self.changed(key), Known::Nothing) {
             return Ok(());
@@ -272,14 +278,14 @@ impl DiscOnlyRows {
         Ok(())
     }
 
-    /// Notes that this row stands at a key, for an index whose row is known.
+    /// Pins `row` at `key` without reading the tree, for an index entry whose row is known.
     pub(crate) fn hold(&mut self, key: &[u8], row: &Row) {
         if matches!(self.changed(key), Known::Nothing) {
             self.residents.insert(key.into(), row.clone());
         }
     }
 
-    /// Forgets rows that were brought in.
+    /// Unpins all rows.
     pub(crate) fn release(&mut self) {
         self.residents.clear();
     }
@@ -299,13 +305,13 @@ impl DiscOnlyRows {
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Row> {
         let old = self.here(key).cloned()?;
         self.len = self.len.saturating_sub(1);
-        // A row that comes and goes between two flushes leaves nothing behind.
+        // A row that is inserted and deleted between two flushes needs no tombstone.
         let is_new = self.dirty.get(key).is_some_and(|change| change.is_new);
         self.change(key, (!is_new).then_some(Change::GONE));
         Some(old)
     }
 
-    /// Notes a change in place of the one that was noted of the same row; `None`: nothing has changed.
+    /// Records a change, replacing any earlier one for this key. `None` marks the row as unchanged.
     fn change(&mut self, key: &[u8], change: Option<Change>) {
         self.residents.remove(key);
         let cost = |change: &Change| {
@@ -325,7 +331,7 @@ impl DiscOnlyRows {
         self.pending.sub(less);
     }
 
-    /// Sets the changes aside for a flush. `None` when there are none. Nothing is set aside at present.
+    /// Freezes the current changes for a flush and returns them. No other changes may be frozen.
     pub(crate) fn freeze(&mut self) -> Arc<Changes> {
         let bytes = std::mem::take(&mut self.dirty_bytes);
         self.tombstones = 0;
@@ -334,12 +340,12 @@ impl DiscOnlyRows {
         changes
     }
 
-    /// Whether these are the changes that are set aside.
+    /// Whether `changes` is the currently frozen set.
     pub(crate) fn is_flushing(&self, changes: &Arc<Changes>) -> bool {
         self.flushing.as_ref().is_some_and(|frozen| Arc::ptr_eq(&frozen.changes, changes))
     }
 
-    /// What was set aside is in this tree now.
+    /// Releases the frozen changes after they have been written to `tree`.
     pub(crate) fn thaw(&mut self, tree: &Arc<dyn RowTree>) -> Option<Frozen> {
         self.turns += 1;
         self.tree = Some(tree.clone());
@@ -355,14 +361,14 @@ impl Drop for DiscOnlyRows {
     }
 }
 
-/// Where a row is.
+/// The location of a row.
 pub(crate) enum Place {
     Here(Option<Row>, u64),
     Tree(Option<Arc<dyn RowTree>>, u64),
 }
 
 impl Place {
-    /// Looks for the row, on disc if need be.
+    /// Looks up the row, on disk if necessary.
     pub(crate) fn look(self, holds: Holds, key: &[u8]) -> Result<LoadedRow, DiscError> {
         Ok(match self {
             Self::Here(_, turns) => LoadedRow { turns, found: None },
@@ -372,7 +378,7 @@ impl Place {
     }
 }
 
-/// A key of a map as it stands in the tree.
+/// Returns the tree key for a key of a map.
 pub(crate) fn tree_key(holds: Holds, key: &[u8]) -> TreeKey {
     let mut full = holds.prefix();
     full.extend_from_slice(key);
@@ -383,7 +389,7 @@ fn read(tree: &dyn RowTree, holds: Holds, key: &[u8]) -> Result<Option<Row>, Dis
     tree.get(&tree_key(holds, key))?.map(|bytes| decode(&bytes)).transpose()
 }
 
-/// A row of the tree. Its checksum was right, so anything else is a mistake of who wrote it.
+/// Decodes a row from the tree. Its checksum was valid, so a decoding failure is a bug in the writer.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Row, DiscError> {
     row_image::decode(bytes).map_err(|cause| DiscError::Corrupt {
         file: "rows".to_owned(),

@@ -1,20 +1,21 @@
-//! How safe the rows of a table are.
+//! Durability levels of tables.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::{Deserialize, Serialize};
 
-/// When a commit on a table that is kept on disc is synced.
+/// When a commit on a disk-backed table is synced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Durability {
-    /// Before it is acknowledged; commits that wait together share a sync. It survives whatever the disc survives.
+    /// Before the commit is acknowledged; concurrent commits share a sync. The commit survives any failure
+    /// that the disk survives.
     #[default]
     Commit,
-    /// This many milliseconds later at the latest, Redis's `everysec` with 1,000. It survives the end of the process as soon
-    /// as it has been handed to the operating system, a few milliseconds later.
+    /// Within this many milliseconds; 1,000 matches Redis's `everysec`. The commit survives a process crash
+    /// once it has been written to the operating system, which takes a few milliseconds.
     Interval(u32),
-    /// With somebody else's sync, or when the operating system sees fit.
+    /// With the sync of another commit, or when the operating system writes it back.
     None,
 }
 
@@ -28,14 +29,14 @@ impl From<Durability> for mnemon_disc::Durability {
     }
 }
 
-/// How a table is kept on disc at present, as one number that commits can look at under their locks.
+/// A table's current durability, packed into one atomic that commits can read under their locks.
 pub(crate) struct AtomicDurability(AtomicU64);
 
 impl AtomicDurability {
     const RAM: u64 = 0;
     const COMMIT: u64 = 1;
     const NONE: u64 = 2;
-    /// This and more: so many milliseconds.
+    /// Values from here on encode an interval in milliseconds, offset by this constant.
     const INTERVAL: u64 = 3;
 
     pub(crate) fn new(disc: Option<Durability>) -> Self {

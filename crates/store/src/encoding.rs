@@ -1,5 +1,5 @@
-//! Postcard's form with byte strings taken as whole pieces. Serde's own way, and postcard's into a `Vec`, go byte by byte, which
-//! cost more than the rest of an entry of the log; the bytes that come out are the same.
+//! Postcard encoding that copies byte strings in bulk. Serde's default and postcard's `Vec` output work byte
+//! by byte, which costs more than the rest of a log entry. The output is identical.
 
 use postcard::ser_flavors::Flavor;
 use serde::{Serialize, Serializer};
@@ -11,7 +11,7 @@ use crate::op::Bytes;
 /// Appends a value's bytes to a buffer.
 ///
 /// # Errors
-/// `Encoding`: none in practice; the encoder's are passed on.
+/// `Encoding` for encoder errors, which do not occur in practice.
 pub(crate) fn append(value: &impl Serialize, bytes: Vec<u8>) -> Result<Vec<u8>, StoreError> {
     let written = postcard::serialize_with_flavor(value, Pieces(bytes));
     written.map_err(|cause| StoreError::Encoding(cause.to_string()))

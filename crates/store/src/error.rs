@@ -1,9 +1,9 @@
-//! What can go wrong in the store.
+//! Store errors.
 
 use crate::event::TableId;
 use crate::group::Occupied;
 
-/// Why the store refused. Nothing was applied, except with `OutcomeUnknown`.
+/// An error from the store. Nothing was applied, except possibly with `OutcomeUnknown`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StoreError {
@@ -12,24 +12,24 @@ pub enum StoreError {
     Conflict {
         /// The table.
         table: TableId,
-        /// The key, when one row was meant.
+        /// The key, if the conflict is on a single row.
         key: Option<Box<[u8]>>,
     },
-    /// There is no such table (any more).
+    /// The table does not exist or was dropped.
     #[error("there is no table {0:?}; it was dropped")]
     NoTable(TableId),
-    /// The table takes no writes while its records are given a new shape.
+    /// The table rejects writes while its records are being transformed.
     #[error("table {0:?} is being transformed; try again when it is done")]
     WriteLocked(TableId),
-    /// The table's rows are still being read from the disc.
+    /// The table's rows are still being loaded from disk.
     #[error("table {0:?} is being loaded from the disc; wait for it, or try again when it is done")]
     Loading(TableId),
-    /// The table's rows cannot be read from the disc. It can be cleared or dropped.
+    /// The table's rows cannot be read from disk. The table can be cleared or dropped.
     #[error("table {table:?} is damaged: {cause}; restore it from a backup, or clear or drop it")]
     Damaged {
         /// The table.
         table: TableId,
-        /// Why, with the file.
+        /// The cause, including the file name.
         cause: String,
     },
     /// The change of a table was cancelled before it took effect; the table is as it was.
@@ -40,87 +40,90 @@ pub enum StoreError {
     NoIndex {
         /// The table.
         table: TableId,
-        /// The attribute's place.
+        /// The attribute's position.
         attribute: u16,
     },
-    /// The table or index is there already.
+    /// The table or index already exists.
     #[error("{0} exists already")]
     Exists(String),
-    /// Another node has something of its own under the name of a table that all are to have.
+    /// Another node has local data under the name of a table that is to be replicated to all nodes.
     #[error("node {node:?} has its own {occupied:?} under the name")]
     Occupied {
         /// The node.
         node: String,
-        /// What it has.
+        /// The conflicting local data.
         occupied: Occupied,
     },
-    /// A key is longer than rows on disc can have.
+    /// A key is too long for a disk-only table.
     #[error("a key of {bytes} bytes in table {table:?}; rows on disc and their indexes have at most {limit}")]
     KeyTooLong {
         /// The table.
         table: TableId,
-        /// The key's length, or that of an entry of an index: the attribute and the key.
+        /// The length of the key, or of an index entry (attribute plus key).
         bytes: usize,
-        /// The most.
+        /// The maximum length.
         limit: usize,
     },
-    /// A commit is larger than what nodes send each other.
+    /// A commit exceeds the size limit for messages between nodes.
     #[error(
         "a commit of {bytes} bytes; on tables that several nodes have it may have {limit}: write less at once"
     )]
     TooLarge {
         /// Its length.
         bytes: usize,
-        /// The most.
+        /// The maximum length.
         limit: usize,
     },
-    /// The rows of two tables cannot change places.
+    /// The two tables cannot be swapped.
     #[error("tables {0:?} and {1:?} cannot be exchanged: they are not kept in the same way")]
     Unlike(TableId, TableId),
     /// A snapshot was closed by its deadline or because its before-images had grown too large.
     #[error("the snapshot is too old: {0}; open a new one, read faster or raise the limit")]
     SnapshotExpired(&'static str),
-    /// The log has no room: the disc is full. Reads go on, and writes do when there is room.
+    /// The log cannot grow because the disk is full. Reads continue, and writes resume when space is
+    /// available.
     #[error("the disc takes no more: {0}; free space or write less")]
     DiscFull(String),
-    /// More waits to be written to the log than it may hold back: the disc is slower than the writers, but not full. Nothing was applied.
+    /// The log's write backlog is at its limit: the disk is slower than the writers, but not full. Nothing
+    /// was applied.
     #[error("the disc is still busy with earlier writes: {0}; try again")]
     DiscBusy(String),
-    /// The log takes nothing any more.
+    /// The log has failed and accepts no more writes.
     #[error("the disc failed: {0}; reads go on, restart the node when it is mended")]
     Disc(String),
-    /// The commit was applied and the disc then failed, or it was proposed and its outcome did not come back: whether it will be there is
-    /// not known.
+    /// The commit may or may not take effect: either the disk failed after it was applied, or it was proposed
+    /// and no result was received.
     #[error("outcome unknown: {0}")]
     OutcomeUnknown(String),
-    /// A commit on tables that different nodes have.
+    /// The commit touches tables in different replication groups.
     #[error("table {0:?} is of another group than the others of the commit; use one commit a group")]
     CrossGroup(TableId),
-    /// The table is written by each node at any time, so nothing that was read or found absent can be relied on, nor its schema be changed.
+    /// The table is eventually consistent, so a commit cannot rely on rows being unchanged or absent, and the
+    /// schema cannot be changed.
     #[error("table {0:?} is written by all nodes at once, so a commit cannot rely on what it has read")]
     Eventual(TableId),
-    /// The table is written by each node at any time, and there is no rule by which such values would merge.
+    /// The table is eventually consistent, and values of this type have no merge rule.
     #[error(
         "table {0:?} is written by all nodes at once, which lists, sorted sets and streams cannot be; keep them in a database whose \
          copies agree"
     )]
     Unmergeable(TableId),
-    /// There is no group of nodes with this number.
+    /// No replication group has this number.
     #[error("the cluster has no group number {0}")]
     NoGroup(u32),
-    /// Too few of the nodes that have copies of the table can be reached to agree on anything. Nothing was proposed.
+    /// A quorum of the table's replicas is unreachable. Nothing was proposed.
     #[error("{0}")]
     NoQuorum(String),
-    /// This copy of a group has closed.
+    /// This node's replica of the group has been closed.
     #[error("this node's copy has closed; ask another node")]
     Closed,
-    /// Bytes that should be a commit are none.
+    /// The bytes are not a valid commit.
     #[error("bytes are not a commit: {0}")]
     Encoding(String),
 }
 
 impl StoreError {
-    /// The disc has failed after a commit was applied and before it was synced.
+    /// The error for a disk failure after a commit was applied and before it was synced.
     pub(crate) fn unsynced(cause: &impl std::fmt::Display) -> Self {
         Self::OutcomeUnknown(format!("the disc failed before the commit was synced: {cause}"))
     }

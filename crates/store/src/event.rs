@@ -1,10 +1,10 @@
-//! What a commit changed, as subscribers and logs see it.
+//! The changes made by a commit, as reported to subscribers and logs.
 
 use serde::{Deserialize, Serialize};
 
 use crate::row::Row;
 
-/// A table's number, unique on its node and never used again.
+/// A table's ID, which is unique on its node and never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct TableId(pub u32);
 
@@ -15,30 +15,30 @@ pub enum Cause {
     Write,
     /// It was deleted.
     Delete,
-    /// Its time to live had passed.
+    /// It expired.
     Expired,
-    /// The table was full.
+    /// It was evicted because the table was full.
     Evicted,
     /// The whole table was cleared.
     Clear,
 }
 
-/// A field of a hash and its new value; `None`: it was removed.
+/// A field of a hash and its new value, or `None` if it was removed.
 pub type FieldChange = (Box<[u8]>, Option<Box<[u8]>>);
 
-/// What one operation changed.
+/// A change made by one operation.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Change {
-    /// A row as a whole.
+    /// A whole row changed.
     Row {
         /// Its table.
         table: TableId,
-        /// Why.
+        /// The reason for the change.
         cause: Cause,
-        /// What stood there before.
+        /// The previous row.
         old: Option<Row>,
-        /// What stands there now.
+        /// The new row.
         new: Option<Row>,
     },
     /// Some fields of a hash.
@@ -50,14 +50,14 @@ pub enum Change {
         /// The fields.
         fields: Vec<FieldChange>,
     },
-    /// The rows of two tables have changed places.
+    /// The rows of two tables were swapped.
     Swapped {
-        /// The one table.
+        /// The first table.
         table: TableId,
-        /// The other one.
+        /// The second table.
         with: TableId,
     },
-    /// All rows of a table are gone.
+    /// All rows of a table were deleted.
     Cleared {
         /// The table.
         table: TableId,
@@ -65,13 +65,13 @@ pub enum Change {
 }
 
 impl Change {
-    /// Whether the change concerns a table.
+    /// Whether the change affects `table`.
     #[must_use]
     pub fn concerns(&self, table: TableId) -> bool {
         self.table() == table || matches!(self, Self::Swapped { with, .. } if *with == table)
     }
 
-    /// The table that changed; of two, the one that is named first.
+    /// The table that changed, or the first table of a swap.
     #[must_use]
     pub fn table(&self) -> TableId {
         match self {
@@ -92,10 +92,10 @@ pub struct Batch {
     pub changes: Vec<Change>,
 }
 
-/// Takes the batches of a store, in the order of their clocks.
+/// Receives a store's batches in clock order.
 ///
-/// Called with the locks of the changed rows held, so it must not block and must not come back to the store.
+/// It is called while the changed rows are locked, so it must not block or call back into the store.
 pub trait Sink: Send + Sync + 'static {
-    /// Takes one commit's changes to tables that are watched.
+    /// Receives one commit's changes to watched tables.
     fn publish(&self, batch: Batch);
 }

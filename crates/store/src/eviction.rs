@@ -1,4 +1,4 @@
-//! Which row a full table gives up. One policy: [`S3Fifo`], in each shard of a bounded table.
+//! Eviction from full tables. The only policy is [`S3Fifo`], which runs per shard of a bounded table.
 
 mod s3fifo;
 
@@ -6,11 +6,11 @@ pub(crate) use s3fifo::{Probe, S3Fifo};
 
 use crate::rows::HashedKey;
 
-/// The policy of one shard, by how its rows are named in the queues.
+/// The policy of one shard. The variants differ in how the queues identify rows.
 pub(crate) enum Policy {
-    /// A hashed row is named by its hash: eight bytes. When two keys share a hash, either may go.
+    /// A hashed row is identified by its eight-byte hash. If two keys share a hash, either may be evicted.
     Hashed(S3Fifo<u64>),
-    /// An ordered row is named by its key.
+    /// An ordered row is identified by its key.
     Ordered(S3Fifo<Box<[u8]>>),
 }
 

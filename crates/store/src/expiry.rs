@@ -1,4 +1,4 @@
-//! Rows that have a time to live, in the order they expire. One queue a shard; rows without an expiry are not in it.
+//! Rows with a time to live, ordered by expiry time. There is one queue per shard.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -35,7 +35,7 @@ impl Eq for Due {}
 /// The rows of a shard that will expire.
 pub(crate) enum ExpiryQueue {
     Here(BTreeSet<Due>),
-    /// On disc: the time and the key of each row.
+    /// For a disk-only table: the expiry time and key of each row.
     DiscOnly(Box<DiscOnlyRows>),
 }
 
@@ -66,7 +66,7 @@ impl ExpiryQueue {
         }
     }
 
-    /// Rows whose time has passed, the earliest first. None of rows on disc: see [`ExpiryQueue::due_keys`].
+    /// Returns expired rows, earliest first. Empty for a disk-only table; see [`ExpiryQueue::due_keys`].
     pub(crate) fn due(&self, now_ms: u64, limit: usize) -> Vec<Row> {
         match self {
             Self::Here(queue) => {
@@ -77,10 +77,10 @@ impl ExpiryQueue {
         }
     }
 
-    /// The keys of rows on disc whose time has passed, the earliest first.
+    /// Returns the keys of expired disk-only rows, earliest first.
     ///
     /// # Errors
-    /// Of the disc.
+    /// Errors from the disk.
     pub(crate) fn due_keys(&self, now_ms: u64, limit: usize) -> Result<Vec<Box<[u8]>>, DiscError> {
         let Self::DiscOnly(queue) = self else { return Ok(Vec::new()) };
         if queue.len() == 0 {
@@ -92,7 +92,8 @@ impl ExpiryQueue {
         Ok(keys.iter().filter_map(|key| key.get(size_of::<u64>()..).map(Box::from)).collect())
     }
 
-    /// When the first row expires. Of rows on disc only whether there are any is known: 0 then.
+    /// Returns the earliest expiry time. For a disk-only table the time is unknown, so this returns 0 if any
+    /// row has one.
     pub(crate) fn next_due_ms(&self) -> Option<u64> {
         match self {
             Self::Here(queue) => queue.first().map(|due| due.at_ms),
@@ -107,7 +108,7 @@ impl ExpiryQueue {
         }
     }
 
-    /// Empties the queue; what was in it is freed by the caller, after its lock is gone.
+    /// Empties the queue and returns its contents, for the caller to free after releasing its lock.
     pub(crate) fn take(&mut self) -> Self {
         let empty = match self {
             Self::Here(_) => Self::default(),

@@ -1,41 +1,41 @@
-//! Frees what is large on a thread of its own, so that neither the client whose command has removed it waits for that, nor the others of its
-//! I/O thread.
+//! Frees large values on a background thread, so that deallocation delays neither the client that deleted
+//! them nor other clients on its I/O thread.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
 
-/// So many rows or elements take about a millisecond to be freed.
+/// Freeing this many rows or elements takes about a millisecond.
 const MANY: usize = 10_000;
 
 thread_local! {
-    /// This thread frees: what it finds in there is freed with the rest.
+    /// Set while this thread frees queued values, so that nested large values are freed inline.
     static IS_FREEING: Cell<bool> = const { Cell::new(false) };
 }
 
 #[cfg(test)]
 thread_local! {
-    /// How often this thread has left something to others.
+    /// The number of values that this thread has handed off.
     static LEFT: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Whether something of so many parts is better freed by [`free`] than where it is.
+/// Whether a value with this many parts should be passed to [`free`] instead of dropped inline.
 #[inline]
 pub(crate) fn is_large(parts: usize) -> bool {
     parts >= MANY && !IS_FREEING.get()
 }
 
-/// What waits to be freed. One queue for the process, like the allocator that takes it back.
+/// Values waiting to be freed. Like the allocator, the queue is process-wide.
 static WAITING: Mutex<Waiting> = Mutex::new(Waiting { garbage: VecDeque::new(), has_thread: false });
 
 struct Waiting {
     garbage: VecDeque<Box<dyn Send>>,
-    /// A thread works on it, and ends when nothing is left.
+    /// Whether a thread is draining the queue. It exits when the queue is empty.
     has_thread: bool,
 }
 
-/// Frees something large. Without a thread to be had it is freed here.
+/// Frees a large value in the background, or inline if no thread can be spawned.
 #[cold]
 pub(crate) fn free(garbage: impl Send + 'static) {
     #[cfg(test)]
@@ -75,7 +75,7 @@ mod tests {
     use crate::kind::Kind;
     use crate::{ManualClock, Op, Row, Store, StoreConfig, TableId};
 
-    /// How often this thread leaves something to others meanwhile.
+    /// Counts the values that this thread hands off while `during` runs.
     fn left(during: impl FnOnce()) -> usize {
         let before = LEFT.get();
         during();

@@ -1,7 +1,7 @@
-//! Whether a copy takes readers and writers: it may be loading, damaged, or sealed for writers.
+//! Access control for a replica, which may be loading, damaged or write-locked (sealed).
 //!
-//! What must stay true: a reader and a plain writer ask one word of memory and no more; a damaged copy answers nobody until
-//! its rows are cleared as a whole or it is dropped; what stands in the log for it is kept until then.
+//! Invariants: a reader or plain writer checks only one atomic word. A damaged replica rejects all access
+//! until it is cleared or dropped, and its log entries are kept until then.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
@@ -12,36 +12,37 @@ use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::recovery::LoadProgress;
 
-/// Takes only commits that have the present schema version in their checks.
+/// Only commits that check the current schema version may write.
 const SEALED: u8 = 1;
-/// Rows are being read from the disc.
+/// Rows are being loaded from disk.
 const LOADING: u8 = 2;
-/// Rows cannot be read from the disc.
+/// Rows cannot be read from disk.
 const DAMAGED: u8 = 4;
-/// The rows were moved elsewhere, and what is here was freed.
+/// The rows were moved elsewhere and freed here.
 const GONE: u8 = 8;
-/// Other nodes have the rows, and this one does not know them yet.
+/// The rows are on other nodes, and this node has not received them yet.
 const AWAITED: u8 = 16;
-/// Nobody may read or write.
+/// The states in which all reads and writes are rejected.
 const CLOSED: u8 = LOADING | DAMAGED | AWAITED;
 
-/// Who may use a copy. Looked at under a shard's lock by those who write.
+/// A replica's access state. Writers check it under a shard lock.
 pub(crate) struct Gate {
     bits: AtomicU8,
-    /// Takes operations that were prepared in this schema epoch or later.
+    /// The oldest schema epoch from which prepared operations are accepted.
     pub(crate) prepared_since: AtomicU64,
-    /// Held while the bit is changed that says so.
+    /// Locked while the `DAMAGED` bit is changed.
     damage: Mutex<Option<Arc<Damage>>>,
     load_done: AtomicU64,
     load_total: AtomicU64,
-    /// How many copies of the store nobody may use.
+    /// The number of closed replicas in the store.
     closed: Arc<AtomicUsize>,
 }
 
-/// Why a copy is damaged.
+/// Why a replica is damaged.
 pub(crate) struct Damage {
     cause: String,
-    /// What stands in the log for it and is in no checkpoint; `None`: nobody has read that, so the log has to stay.
+    /// The table's log entries that are in no checkpoint. `None` if they have not been read, in which case
+    /// the log must be kept.
     pub(crate) carried: Option<Vec<Arc<[u8]>>>,
 }
 
@@ -83,7 +84,7 @@ impl Drop for Gate {
 }
 
 impl TableReplica {
-    /// Whether the copy takes only commits that know its schema version.
+    /// Whether the replica accepts only commits that check its schema version.
     #[must_use]
     pub fn is_write_locked(&self) -> bool {
         self.gate.has(SEALED)
@@ -93,14 +94,15 @@ impl TableReplica {
         if sealed { self.gate.set(SEALED) } else { self.gate.unset(SEALED) }
     }
 
-    /// Whether the rows can be read: they are neither being loaded nor damaged. Reads that cannot fail would show a part of
-    /// them, so the caller that reads by [`crate::Store::get`] asks this first; scans and commits refuse by themselves.
+    /// Whether the rows are readable, that is, neither loading nor damaged. Infallible reads would return
+    /// partial data, so call this before [`crate::Store::get`]. Scans and commits check it themselves.
     #[must_use]
     pub fn is_open(&self) -> bool {
         !self.gate.has(CLOSED | GONE)
     }
 
-    /// Whether the rows were moved elsewhere and freed here. To be asked by the caller that has found none, under the lock or after it.
+    /// Whether the rows were moved elsewhere and freed here. Call this after a lookup finds no row, either
+    /// under the lock or after releasing it.
     #[must_use]
     pub fn is_gone(&self) -> bool {
         self.gate.has(GONE)
@@ -111,12 +113,12 @@ impl TableReplica {
     }
 
     /// # Errors
-    /// `Loading`, `Damaged`, `NoTable` when the rows are gone.
+    /// `Loading`, `Damaged`, or `NoTable` if the rows were moved.
     pub fn check_open(&self) -> Result<(), StoreError> {
         if self.is_open() { Ok(()) } else { Err(self.refusal()) }
     }
 
-    /// For a writer that knows no schema version.
+    /// Checks that a writer without a schema version check may write.
     ///
     /// # Errors
     /// `Loading`, `Damaged`, `WriteLocked`.
@@ -124,7 +126,7 @@ impl TableReplica {
         if self.gate.has(SEALED | CLOSED | GONE) { Err(self.refusal()) } else { Ok(()) }
     }
 
-    /// Why a copy that is not open, or sealed, refuses.
+    /// Returns the error for a replica that is closed or sealed.
     #[cold]
     fn refusal(&self) -> StoreError {
         match self.damaged() {
@@ -135,29 +137,30 @@ impl TableReplica {
         }
     }
 
-    /// Whether the rows are still on their way, from the disc or other nodes.
+    /// Whether the rows are still being loaded, from disk or from other nodes.
     #[must_use]
     pub fn is_loading(&self) -> bool {
         self.gate.has(LOADING | AWAITED)
     }
 
-    /// Whether the rows are still to be read from this node's disc.
+    /// Whether the rows must still be read from this node's disk.
     #[must_use]
     pub fn is_to_be_read(&self) -> bool {
         self.gate.has(LOADING)
     }
 
-    /// Whether this is an empty table whose rows are on other nodes or in partitions. It may stay closed for good.
+    /// Whether this is an empty table whose rows are on other nodes or in partitions. It may stay closed
+    /// permanently.
     pub(crate) fn is_vacated(&self) -> bool {
         self.gate.has(AWAITED) && !self.is_to_be_read() && self.is_empty()
     }
 
-    /// Readers and writers are told to wait, or not any more, as the table's rows come from other nodes.
+    /// Closes the replica to readers and writers while its rows are expected from other nodes, or reopens it.
     pub fn await_rows(&self, awaited: bool) {
         if awaited { self.gate.set(AWAITED) } else { self.gate.unset(AWAITED) }
     }
 
-    /// Why the rows cannot be read from the disc, with the file, if that is so.
+    /// If the replica is damaged, returns the cause, including the file name.
     #[must_use]
     pub fn damage(&self) -> Option<String> {
         self.damaged().map(|damage| damage.cause.clone())
@@ -167,8 +170,9 @@ impl TableReplica {
         if self.gate.has(DAMAGED) { self.gate.damage.lock().clone() } else { None }
     }
 
-    /// Closes a copy of which a read of the disc has failed: from here on readers and writers are refused with `Damaged`,
-    /// and the log keeps what no checkpoint of it has. A second cause is not noted. Clearing the table opens it again.
+    /// Closes a replica after a failed disk read. Readers and writers then get `Damaged`, and the log keeps
+    /// the entries that are not in the table's checkpoint. Only the first cause is recorded. Clearing the
+    /// table reopens it.
     pub fn mark_damaged(&self, cause: impl Into<String>) {
         self.close_for(Damage { cause: cause.into(), carried: None });
     }
@@ -181,7 +185,7 @@ impl TableReplica {
         }
     }
 
-    /// Opens a damaged copy whose rows were given up, with its shards locked.
+    /// Reopens a damaged replica whose rows were discarded. Its shards must be locked.
     pub(crate) fn heal(&self) {
         if self.gate.has(DAMAGED) {
             let mut known = self.gate.damage.lock();
@@ -190,7 +194,7 @@ impl TableReplica {
         }
     }
 
-    /// How far the loading is, while it lasts.
+    /// Returns the progress while the replica is loading.
     #[must_use]
     pub fn load_progress(&self) -> Option<LoadProgress> {
         self.is_loading().then(|| LoadProgress {
@@ -243,7 +247,7 @@ mod tests {
         let put = Op::Increment { key: b"k"[..].into(), by: 1 };
         assert_eq!(store.commit_one(&copy, 1, &put).err(), Some(error.clone()));
         assert_eq!((copy.damage().is_some(), store.closed_copies()), (true, 1));
-        // The end of a change of schema opens nothing.
+        // Finishing a schema change does not reopen a damaged replica.
         store.set_schema_version(&copy, 2, false);
         assert_eq!(store.commit_one(&copy, 1, &put).err(), Some(error));
         store.commit_one(&copy, 1, &Op::Clear).unwrap().1.unwrap();

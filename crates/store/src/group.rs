@@ -1,7 +1,7 @@
-//! What a group offers whose copies are on several nodes, beside ordering commits.
+//! The interface of a replicated group, beyond ordering commits.
 //!
-//! Its tables are made and dropped for all nodes at once. So the catalog of a node follows what its copy has applied, no matter who asked for
-//! it; see [`SchemaWatcher`].
+//! A group's tables are created and dropped on all nodes at once. A node's catalog therefore follows the
+//! changes that its replica has applied, regardless of which node requested them; see [`SchemaWatcher`].
 
 use std::future::Future;
 use std::pin::Pin;
@@ -15,42 +15,42 @@ use crate::event::TableId;
 use crate::replica::{CommitResult, Replica};
 use crate::store::Store;
 
-/// The first number of tables that several nodes have; those below are a node's own.
+/// The first ID of replicated tables. Lower IDs belong to local tables.
 pub const FIRST_SHARED_TABLE: u32 = 1 << 31;
 
-/// Of the numbers that a group gives its tables, the first that is given in the order in which they are made.
+/// Within a group, the first table number that is assigned in creation order.
 pub const FIRST_UNNUMBERED: u32 = 1 << 8;
 
-/// How many numbers a group has for its tables.
+/// The number of table IDs per group.
 const TABLES_OF_GROUP: u32 = 1 << 19;
 
-/// How many groups a cluster may have made.
+/// The maximum number of groups that a cluster can create.
 pub const GROUPS_MAX: u32 = FIRST_SHARED_TABLE / TABLES_OF_GROUP;
 
-/// The number that tables have for their group which every node writes by itself. No other group gets it.
+/// The group number reserved for eventually consistent tables, which every node writes independently.
 pub const EVENTUAL_GROUP: u32 = GROUPS_MAX - 1;
 
 impl TableId {
-    /// The table that a group of the cluster numbers so. The numbers of a group come round again.
+    /// Returns the ID of a group's table with this number. Table numbers wrap around within a group.
     #[must_use]
     pub const fn of_group(group: u32, number: u32) -> Self {
         Self(FIRST_SHARED_TABLE + group % GROUPS_MAX * TABLES_OF_GROUP + number % TABLES_OF_GROUP)
     }
 
-    /// Whether several nodes may have copies of the table.
+    /// Whether the table may be replicated.
     #[must_use]
     #[inline]
     pub fn is_shared(self) -> bool {
         self.0 >= FIRST_SHARED_TABLE
     }
 
-    /// The group of the cluster that has the table; `None`: it is a node's own.
+    /// Returns the table's replication group, or `None` for a local table.
     #[must_use]
     pub fn group(self) -> Option<u32> {
         self.is_shared().then(|| (self.0 - FIRST_SHARED_TABLE) / TABLES_OF_GROUP)
     }
 
-    /// The table's number among those of its node or group.
+    /// Returns the table's number within its node or group.
     #[must_use]
     #[inline]
     pub fn number(self) -> u32 {
@@ -58,116 +58,120 @@ impl TableId {
     }
 }
 
-/// A table that is to be made on all copies of a group.
+/// A table to be created on all replicas of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewTable {
     /// Its name, which no other table of the group may have.
     pub name: String,
-    /// Its number among those that all nodes number alike, if it has one: below [`FIRST_UNNUMBERED`].
+    /// Its fixed number, if it has one that is the same on all nodes. Must be below [`FIRST_UNNUMBERED`].
     pub number: Option<u32>,
-    /// The version of its schema until it is opened.
+    /// Its schema version until it is opened.
     pub version: u64,
-    /// What the store must know of it.
+    /// Its storage options.
     pub spec: TableOptions,
-    /// Attributes to index, by their places.
+    /// The positions of the attributes to index.
     pub indexes: Vec<u16>,
-    /// What those above the store know of it.
+    /// Its definition, which only the layers above the store interpret.
     pub definition: Vec<u8>,
 }
 
-/// What a node has of its own under the name of a table that its group is to have.
+/// Local data that conflicts with the name of a table that the node's group is creating.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Occupied {
     /// A table.
     Table,
-    /// A numbered database with so many keys.
+    /// A numbered database with this many keys.
     Keys(u64),
 }
 
-/// The nodes that have copies of a group, by their names.
+/// The names of the nodes that hold replicas of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Holders {
-    /// The one that leads; `None`: there is none now, or it is not known here.
+    /// The leader, or `None` if there is none or this node does not know it.
     pub leader: Option<String>,
-    /// Those that vote, the leader among them.
+    /// The voters, including the leader.
     pub voters: Vec<String>,
-    /// Those that have copies and do not vote.
+    /// The non-voting replicas.
     pub followers: Vec<String>,
 }
 
-/// A write that was lost: another node has written the same without knowing of it, and later.
+/// A write that was lost to a later, concurrent write on another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conflict {
     /// The row's key.
     pub key: Box<[u8]>,
-    /// The field of a hash or the object of a bag, if it was one.
+    /// The hash field or bag object, if the write affected one.
     pub element: Option<Box<[u8]>>,
-    /// What was written; `None`: it was a deletion, or is too long to be kept.
+    /// The value written, or `None` if the write was a deletion or the value is too long to keep.
     pub value: Option<Box<[u8]>>,
-    /// The node that had written it.
+    /// The node that made the write.
     pub node: String,
-    /// When, in milliseconds since the epoch.
+    /// The time of the write, in milliseconds since the epoch.
     pub time_ms: u64,
 }
 
-/// The writes that were lost to those of this node.
+/// The writes that lost a conflict with this node's writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Conflicts {
-    /// How many there were since the start.
+    /// The number of such writes since startup.
     pub count: u64,
-    /// The last ones, the latest first.
+    /// The most recent ones, newest first.
     pub latest: Vec<Conflict>,
 }
 
-/// A group whose copies are on several nodes.
+/// A group that is replicated across nodes.
 pub trait Group: Replica {
-    /// Who has copies now, as far as this one knows.
+    /// Returns the current members, as known to this replica.
     fn holders(&self) -> Holders;
 
-    /// Reserves the name of a new table on all nodes. Nobody sees the table and only commits that check its schema's version write to it,
-    /// until a [`SchemaChange::Version`](crate::SchemaChange::Version) opens it. It goes when the node that has asked for it ends before that. Gives its number.
+    /// Reserves the name of a new table on all nodes and returns its ID. Until a
+    /// [`SchemaChange::Version`](crate::SchemaChange::Version) opens the table, it is invisible and accepts
+    /// only commits that check its schema version. It is dropped if the requesting node stops before then.
     fn reserve_table(&self, table: NewTable) -> CommitResult<Result<TableId, StoreError>>;
 
-    /// Waits until the other nodes have made room for a reserved table; `by_all`: those that cannot be reached, too.
+    /// Waits until the other nodes have freed the name of a reserved table. With `by_all`, unreachable nodes
+    /// must do so too.
     ///
     /// # Errors
-    /// `Occupied`, naming the node; `NoQuorum` when one has not answered; `NoTable`.
+    /// `Occupied` with the name of the node, `NoQuorum` if a node did not reply, `NoTable`.
     fn vacated(
         &self,
         table: TableId,
         by_all: bool,
     ) -> Pin<Box<dyn Future<Output = Result<(), StoreError>> + Send>>;
 
-    /// Waits until `wanted` other nodes (`None`: all that can be reached) have on disc what was agreed on before the call, and says how many
-    /// have; `within` at most, without it until it is so.
+    /// Waits until `wanted` other nodes (or all reachable ones, if `None`) have persisted everything
+    /// committed before this call, and returns how many have. `within` is an optional timeout.
     fn copied(
         &self,
         wanted: Option<usize>,
         within: Option<Duration>,
     ) -> Pin<Box<dyn Future<Output = usize> + Send>>;
 
-    /// The writes that were lost to those of this node; `None` where nodes agree on each write.
+    /// Returns the writes that lost a conflict with this node's writes, or `None` for a strongly consistent
+    /// group.
     fn conflicts(&self, _table: TableId) -> Option<Conflicts> {
         None
     }
 
-    /// Says that this node has made room for a reserved table, or what is in the way. Does not wait.
+    /// Reports that this node has freed the name of a reserved table, or what occupies it. Does not wait.
     fn answer_reservation(&self, table: TableId, occupied: Option<Occupied>);
 }
 
-/// Hears which tables of a group have been made, changed or dropped on this node's copy.
+/// Is notified when a group's tables are created, changed or dropped on this node's replica.
 ///
-/// Called by the thread that applies the group's commits, after the change and before its answer.
+/// It is called by the thread that applies the group's commits, after the change and before the reply.
 pub trait SchemaWatcher: Send + Sync + 'static {
-    /// The store has this table anew, has another definition of it, or has it no longer.
+    /// The table was created, redefined or dropped.
     fn table_changed(&self, store: &Store, table: TableId);
 
-    /// The rows of a table are in another one from now on, in another shape; the first is gone.
+    /// The rows of `old` were transformed into `new`, and `old` was dropped.
     fn table_replaced(&self, store: &Store, old: TableId, new: TableId);
 
-    /// A table of this name is to come. [`Group::answer_reservation`] is expected, unless this node has asked for it.
+    /// A table with this name was reserved. The watcher must call [`Group::answer_reservation`], unless this
+    /// node made the reservation.
     fn table_reserved(&self, store: &Store, table: TableId, name: &str);
 
-    /// It does not come.
+    /// The reservation ended without the table being created.
     fn reservation_ended(&self, store: &Store, name: &str);
 }

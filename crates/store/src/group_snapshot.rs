@@ -1,7 +1,9 @@
-//! All tables of a group as of one entry of its log: written beside its writers, and taken over by another copy or after a restart.
+//! Snapshots of all tables of a group as of one log entry. They are written concurrently with commits, and
+//! installed on another replica or after a restart.
 //!
-//! What must stay true: a snapshot is of one moment between two commits, so it is opened by the thread that commits to the store. What is
-//! installed equals what was written: rows with their versions, indexes, schemas, the commit clock.
+//! Invariants: a snapshot represents a moment between two commits, so it is opened by the thread that commits
+//! to the store. Installing it restores exactly what was written: rows with their versions, indexes, schemas
+//! and the commit clock.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -31,7 +33,7 @@ pub struct GroupSnapshot {
 }
 
 impl GroupSnapshot {
-    /// What tables there are, for [`Store::install_snapshot`].
+    /// Returns the encoded list of tables, for [`Store::install_snapshot`].
     #[must_use]
     pub fn tables(&self) -> &[u8] {
         &self.tables
@@ -39,10 +41,11 @@ impl GroupSnapshot {
 }
 
 impl Store {
-    /// As [`Store::commit`], for a commit that the copies of a group have agreed on: the next snapshot contains its tables.
+    /// Like [`Store::commit`], for a commit that the group's replicas have agreed on. Marks its tables for
+    /// inclusion in the next snapshot.
     ///
     /// # Errors
-    /// As [`Store::commit`], alike on all copies.
+    /// Same as [`Store::commit`], and identical on all replicas.
     pub fn commit_agreed(&self, commit: &Commit<'_>) -> Result<Applied, StoreError> {
         let applied = self.commit(commit)?;
         for op in commit.ops.iter().filter(|op| !op.op.is_read()) {
@@ -53,10 +56,10 @@ impl Store {
         Ok(applied)
     }
 
-    /// Opens a snapshot. To be called by who commits to the store.
+    /// Opens a snapshot. Must be called by the thread that commits to the store.
     ///
     /// # Errors
-    /// None in practice; the encoder's are passed on.
+    /// Encoder errors, which do not occur in practice.
     pub fn group_snapshot(&self) -> Result<GroupSnapshot, StoreError> {
         let mut copies = self.copies();
         copies.sort_unstable_by_key(|copy| copy.id());
@@ -65,8 +68,8 @@ impl Store {
         Ok(GroupSnapshot { snapshot: self.snapshot(SNAPSHOT_TTL_MS), copies, tables: image.encode()? })
     }
 
-    /// Writes the rows of the tables that have changed since `known` was written, and says where all of them are. Blocks for as long as
-    /// the disc takes; the group goes on.
+    /// Writes the tables that have changed since `known` was written, and returns the checkpoints of all
+    /// tables. Blocks the caller on disk I/O, but does not block the group.
     ///
     /// # Errors
     /// `Disc`, `DiscFull`, `SnapshotExpired`.
@@ -111,8 +114,9 @@ impl Store {
         Ok(CheckpointRef { table, clock, entries: written.entries, bytes: written.bytes })
     }
 
-    /// Replaces all tables by those of a snapshot whose rows are in the directory. Tables that stay keep their copies, so handles of them
-    /// go on; until their rows are [loaded](Loading::run) they answer `Loading`. To be called by who commits to the store.
+    /// Replaces all tables with the tables of a snapshot whose rows are in the directory. Tables that remain
+    /// keep their replicas, so existing handles stay valid; they return `Loading` until their rows are
+    /// [loaded](Loading::run). Must be called by the thread that commits to the store.
     ///
     /// # Errors
     /// `Encoding`.
@@ -152,7 +156,7 @@ impl Store {
         Ok(Loading::new(directory, loads))
     }
 
-    /// Subscribers are told that they have missed something, as when tables are exchanged.
+    /// Notifies subscribers that they have missed changes, with the same event as for a swap.
     fn tell_of_new_rows(&self, copy: &TableReplica, clock: u64) {
         let table: TableId = copy.id();
         if copy.is_subscribed() {

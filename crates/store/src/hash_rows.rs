@@ -1,14 +1,14 @@
 //! Rows of one shard of a `set` or `bag`, found by the hash of their key: extendible hashing over small tables.
 //!
-//! A segment holds the rows whose hashes share a prefix and splits in two when it is full. So growth costs one
-//! segment at a time (at most [`SEGMENT_ROWS`] rows moved, some tens of microseconds, however large the table is),
-//! and a scan that remembers the hash where it stopped meets every row that stays exactly once, splits or not.
+//! A segment holds the rows whose hashes share a prefix, and splits in two when it is full. Growth therefore
+//! rehashes one segment at a time: at most [`SEGMENT_ROWS`] rows in some tens of microseconds, regardless of
+//! table size. A scan that resumes from a hash returns every unchanged row exactly once, even across splits.
 
 use crate::row::Row;
 use crate::segment::{Run, SEGMENT_ROWS, Segment};
 
-/// The directory holds at most this many entries a segment; beyond, a full segment grows in place. Only keys whose
-/// hashes collide on purpose get there, and they must not buy memory with it.
+/// Maximum directory entries per segment. Beyond this, a full segment grows instead of splitting. Only
+/// deliberately colliding keys reach the limit, which keeps them from inflating the directory.
 const DIRECTORY_SPARSENESS: usize = 8;
 const DEPTH_MAX: u8 = 32;
 
@@ -27,19 +27,19 @@ pub(crate) struct HashRows {
     directory: Vec<u32>,
     leaves: Vec<Leaf>,
     depth: u8,
-    /// Leading bits of the hash that chose the shard.
+    /// The number of leading hash bits that select the shard.
     shard_bits: u8,
     first_hash: u64,
     len: usize,
     hasher: Hasher,
 }
 
-/// Rows of one segment from a scan position on, a few of them or none, and where to go on.
+/// Zero or more rows of one segment, starting at a scan position, and the position at which to continue.
 pub(crate) struct Page<'a> {
     run: Run<'a>,
     hasher: &'a Hasher,
     from: u64,
-    /// The first hash behind this page; `None` at the end of the shard.
+    /// The first hash after this page, or `None` at the end of the shard.
     pub(crate) next: Option<u64>,
 }
 
@@ -50,7 +50,7 @@ impl<'a> Page<'a> {
         hashed.filter(|(hash, _)| *hash >= self.from && self.run.end.is_none_or(|end| *hash < end))
     }
 
-    /// Whether the next page is of another segment.
+    /// Whether the next page is in another segment.
     pub(crate) fn ends_segment(&self) -> bool {
         self.run.end.is_none()
     }
@@ -64,7 +64,7 @@ impl HashRows {
         Self { directory: vec![0], leaves, depth: 0, shard_bits, first_hash, len: 0, hasher }
     }
 
-    /// The same shard without rows.
+    /// Returns an empty map for the same shard.
     pub(crate) fn emptied(&self) -> Self {
         let shard = self.first_hash.checked_shr(64 - u32::from(self.shard_bits)).unwrap_or(0);
         Self::new(shard, self.shard_bits, self.hasher.clone())
@@ -95,12 +95,12 @@ impl HashRows {
         self.leaves[at].segment.find_mut(hash, |row| row.is_of(key))
     }
 
-    /// As [`Segment::chunk_address`].
+    /// See [`Segment::chunk_address`].
     pub(crate) fn chunk_address(&self, hash: u64) -> *const u8 {
         self.segment_at(hash).chunk_address(hash)
     }
 
-    /// As [`Segment::row_address`].
+    /// See [`Segment::row_address`].
     pub(crate) fn row_address(&self, hash: u64) -> *const u8 {
         self.segment_at(hash).row_address(hash)
     }
@@ -110,7 +110,7 @@ impl HashRows {
         self.segment_at(hash).find(hash, |row| self.hasher.hash_one(row.key()) == hash)
     }
 
-    /// Puts the row in the place of its key's; returns the row that was there.
+    /// Inserts the row and returns the previous row for its key.
     pub(crate) fn insert(&mut self, hash: u64, row: Row) -> Option<Row> {
         let mut at = self.leaf_at(hash);
         if let Some(place) = self.leaves[at].segment.find_mut(hash, |old| old.is_of(row.key())) {
@@ -148,8 +148,8 @@ impl HashRows {
         }
         let bit = 1u64 << (64 - u32::from(self.shard_bits) - u32::from(depth));
         let hasher = &self.hasher;
-        // Both halves have the full size from the start: segments that grew on the way would leave holes in the
-        // heap, all of one size and at the same time, because segments fill at the same pace.
+        // Allocate both halves at full size. Segments fill at the same pace, so growing them gradually would
+        // fragment the heap with many holes of one size at once.
         let prefix_bits = self.shard_bits + depth;
         let (mut lower, mut upper) = (Segment::full_size(prefix_bits), Segment::full_size(prefix_bits));
         let full = std::mem::replace(&mut self.leaves[at].segment, Segment::new(prefix_bits));
@@ -162,13 +162,13 @@ impl HashRows {
         let new =
             u32::try_from(self.leaves.len()).expect("a directory of at most 2^32 entries names fewer leaves");
         self.leaves.push(Leaf { segment: upper, depth });
-        // The directory's entries for this leaf are neighbours; the upper half of them moves to the new one.
+        // This leaf's directory entries are contiguous. Point the upper half at the new leaf.
         let span = 1usize << (self.depth - depth);
         let first = self.slot(hash) / (2 * span) * (2 * span);
         self.directory[first + span..first + 2 * span].fill(new);
     }
 
-    /// The least hash that falls into this shard.
+    /// The smallest hash in this shard.
     pub(crate) fn first_hash(&self) -> u64 {
         self.first_hash
     }
@@ -253,7 +253,7 @@ mod tests {
             let page = rows.page(position);
             seen.extend(page.rows().map(|(_, row)| u32::from_be_bytes(row.key().try_into().unwrap())));
             from = page.next;
-            // Not so many that the scan never gets to the end: a page has some ten rows.
+            // Insert few enough rows for the scan to finish: a page has about ten rows.
             for _ in 0..30 {
                 let row = Row::bytes(1, None, &extra.to_be_bytes(), b"v");
                 rows.insert(rows.hasher.hash_one(row.key()), row);

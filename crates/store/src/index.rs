@@ -1,7 +1,7 @@
 //! A secondary index: attribute value → rows, changed under the same locks as the rows themselves.
 //!
-//! An entry's key is the attribute's key bytes followed by the primary key's, and it holds the row, so that
-//! an index read takes one lock and gives rows of one state, each with its version.
+//! An entry's key is the encoded attribute followed by the primary key, and its value is the row. An index
+//! read therefore takes one lock and returns a consistent set of rows, each with its version.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -23,7 +23,7 @@ const BUILDING: u64 = u64::MAX;
 pub(crate) struct Index {
     pub(crate) attribute: u16,
     pub(crate) entries: RwLock<Versioned>,
-    /// The clock from which on the index is complete.
+    /// The clock from which the index is complete.
     since: AtomicU64,
 }
 
@@ -32,7 +32,7 @@ impl Index {
         Self::of(attribute, Rows::Index(std::collections::BTreeMap::new()))
     }
 
-    /// An index whose entries are on disc.
+    /// Creates an index whose entries are on disk.
     pub(crate) fn disc_table(attribute: u16, entries: DiscOnlyRows) -> Self {
         Self::of(attribute, Rows::DiscOnly(Box::new(entries)))
     }
@@ -56,7 +56,7 @@ impl Index {
     }
 }
 
-/// The index keys under which a row is found: one, or for a bag one a distinct value among its objects.
+/// Returns a row's index keys: one key, or for a bag one per distinct value among its objects.
 #[must_use]
 pub fn entry_keys(row: &Row, attribute: u16) -> SmallVec<[SmallVec<[u8; 40]>; 1]> {
     let mut keys = SmallVec::new();
@@ -80,7 +80,7 @@ fn entry_key(body: &[u8], attribute: u16, primary: &[u8]) -> Option<Position> {
     Some(Position::from_vec(bytes))
 }
 
-/// Puts the entries of a changed row in the place of those it had.
+/// Replaces the index entries of a changed row.
 pub(crate) fn replace(
     index: &Index,
     entries: &mut Versioned,

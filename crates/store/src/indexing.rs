@@ -1,4 +1,4 @@
-//! Adding indexes to a table that goes on being read and written, and dropping them.
+//! Online creation and removal of indexes.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -13,18 +13,18 @@ use crate::schema_job::SchemaJob;
 use crate::store::Store;
 
 impl Store {
-    /// Builds an index while the table goes on being read and written. Returns when it serves.
+    /// Builds an index without blocking readers or writers. Returns when the index is usable.
     ///
     /// # Errors
-    /// `Exists`; of rows on disc `Disc`, `DiscFull`, `KeyTooLong`, then there is no index.
+    /// `Exists`, or for a disk-only table `Disc`, `DiscFull` or `KeyTooLong`. The index is not created.
     pub fn add_index(&self, copy: &TableReplica, attribute: u16) -> Result<(), StoreError> {
         self.build_index(copy, attribute, &SchemaJob::default())
     }
 
-    /// The same, watched. An index that is cancelled is gone.
+    /// Like `add_index`, with progress reporting and cancellation. A cancelled index is removed.
     ///
     /// # Errors
-    /// As [`Store::add_index`], `Cancelled`.
+    /// Same as [`Store::add_index`], and `Cancelled`.
     pub(crate) fn build_index(
         &self,
         copy: &TableReplica,
@@ -38,7 +38,7 @@ impl Store {
             }
             copy.attach_index(attribute)
         };
-        // From here on every commit keeps the index up to date; what was there before is added page by page.
+        // From here on every commit maintains the index. Existing rows are backfilled page by page.
         copy.quiesce();
         if let Err(cause) = copy.fill_index(self, &index, job) {
             self.del_index(copy, attribute)?;
@@ -71,11 +71,12 @@ impl Store {
 }
 
 impl TableReplica {
-    /// Adds an index without entries, which commits keep up to date from here on.
+    /// Adds an empty index, which commits maintain from now on.
     pub(crate) fn attach_index(&self, attribute: u16) -> Arc<Index> {
         let shard = self.shards.first().filter(|_| self.disc_table.is_some()).map(|shard| shard.write());
         let index = Arc::new(match (&self.disc_table, shard.as_ref().map(|shard| &shard.rows.rows)) {
-            // Under the lock, so that a flush in between cannot leave it over another tree than the rows.
+            // Do this under the lock, or a concurrent flush could leave the index and the rows on different
+            // trees.
             (Some(disc_table), Some(Rows::DiscOnly(rows))) => {
                 Index::disc_table(attribute, disc_table.entries(rows))
             }
@@ -87,10 +88,11 @@ impl TableReplica {
         index
     }
 
-    /// Adds the entries of all rows to an index that commits keep up to date already. A page a lock hold.
+    /// Backfills all rows into an index that commits already maintain, one page per lock acquisition.
     ///
     /// # Errors
-    /// `Cancelled`; of rows on disc: of reading them, of writing the entries, `KeyTooLong`.
+    /// `Cancelled`. For a disk-only table, also errors from reading rows or writing entries, and
+    /// `KeyTooLong`.
     pub(crate) fn fill_index(&self, store: &Store, index: &Index, job: &SchemaJob) -> Result<(), StoreError> {
         for shard in &self.shards {
             let mut from = Bound::Unbounded;

@@ -1,8 +1,9 @@
-//! The journal: commits on tables that are kept on disc, noted in the node's log before they are applied.
+//! The journal, which writes commits on disk-backed tables to the node's log before they are applied.
 //!
-//! What must stay true: an entry is appended under the locks of its rows, so entries on one row stand in the order of their
-//! clocks; what could not be appended is not applied; what was appended is applied. Encoding and reserving room happen before
-//! the locks are taken, syncing after they are gone. What frees room may use more of the log than what takes some.
+//! Invariants: an entry is appended under the locks of its rows, so the entries for one row are in clock
+//! order. A commit is applied if and only if its entry was appended. Encoding and space reservation happen
+//! before the locks are taken, and syncing after they are released. Commits that free space may use more of
+//! the log than commits that add data.
 
 pub(crate) mod entry;
 
@@ -23,22 +24,23 @@ use crate::replica::SchemaChange;
 use crate::store::Store;
 use entry::{EntryRef, OpRef};
 
-/// How long a commit waits for room in the log while the disc catches up.
+/// How long a commit waits for log space while the disk catches up.
 const ROOM_WITHIN: Duration = Duration::from_secs(2);
 
-/// The log of a store whose tables may be kept on disc.
+/// The log of a store that may have disk-backed tables.
 pub(crate) struct Journal {
     pub(crate) log: Log,
-    /// The sequence number after the last entry that somebody must wait for; 0: there was none.
+    /// The sequence number after the last entry that must be synced before it is acknowledged, or 0 if there
+    /// was none.
     awaited: AtomicU64,
-    /// Commits that delete, and changes of tables.
+    /// Counts deleting commits and schema changes.
     deletions: AtomicU64,
 }
 
-/// An entry for which room is reserved.
+/// An encoded entry with reserved log space.
 pub(crate) struct PendingEntry<'j> {
     journal: &'j Journal,
-    /// The tables that it is of.
+    /// The tables that the entry covers.
     copies: SmallVec<[&'j TableReplica; 2]>,
     reservation: Reservation<'j>,
     bytes: Vec<u8>,
@@ -46,7 +48,7 @@ pub(crate) struct PendingEntry<'j> {
     purpose: Purpose,
 }
 
-/// What was appended, for those who must wait until it is durable.
+/// The position of an appended entry, if the caller must wait for it to be durable.
 pub(crate) type Appended = Option<Position>;
 
 impl Journal {
@@ -54,8 +56,8 @@ impl Journal {
         Self { log, awaited: AtomicU64::new(0), deletions: AtomicU64::new(0) }
     }
 
-    /// The entry of a commit; `None` when nothing it writes is kept on disc. `copies` gives the copy of each operation, and `all`
-    /// has those besides that it names.
+    /// Prepares the log entry for a commit. Returns `None` if it writes no disk-backed table. `copies` yields
+    /// the replica of each operation, and `all` also includes the other replicas that the commit refers to.
     ///
     /// # Errors
     /// `DiscFull`, `Disc`.
@@ -84,7 +86,7 @@ impl Journal {
         self.reserve(kept, &EntryRef::Commit { time_ms: commit.time_ms, ops }, durability, purpose).map(Some)
     }
 
-    /// The entry of a commit of one operation.
+    /// Prepares the log entry for a single-operation commit.
     ///
     /// # Errors
     /// `DiscFull`, `Disc`.
@@ -100,7 +102,7 @@ impl Journal {
         self.reserve(smallvec![copy], &EntryRef::Commit { time_ms, ops }, durability, purpose).map(Some)
     }
 
-    /// The entry of a change of schema. It is always awaited.
+    /// Prepares the log entry for a schema change, which is always synced before it is acknowledged.
     ///
     /// # Errors
     /// `DiscFull`, `Disc`.
@@ -128,12 +130,12 @@ impl Journal {
         Ok(PendingEntry { journal: self, copies, reservation, bytes, durability, purpose })
     }
 
-    /// Notes that a checkpoint made from here on may free room on the disc.
+    /// Records that a later checkpoint may free disk space.
     pub(crate) fn count_deletion(&self) {
         self.deletions.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Waits for what was appended up to here and must be waited for: `None` when all of it is durable.
+    /// Returns the sync to await for all entries so far that require one, or `None` if they are all durable.
     pub(crate) fn unsynced(&self) -> Option<Synced> {
         let awaited = self.awaited.load(Ordering::SeqCst);
         (awaited > self.log.durable()).then(|| self.log.synced_before(awaited))
@@ -141,36 +143,37 @@ impl Journal {
 }
 
 impl Store {
-    /// Whether a commit of so many bytes on a table that is kept on disc would have to wait for room in the log. Mostly one read of memory.
+    /// Whether a commit of `bytes` bytes on a disk-backed table would have to wait for log space. Usually
+    /// costs one atomic load.
     #[must_use]
     pub fn is_log_crowded(&self, bytes: usize) -> bool {
         self.journal().is_some_and(|journal| journal.log.is_crowded(bytes))
     }
 
-    /// Whether the log takes commits: it has room, and has not failed. True where there is none.
+    /// Whether the log accepts commits, that is, has space and has not failed. True if there is no log.
     #[must_use]
     pub fn is_log_well(&self) -> bool {
         let status = self.journal().map(|journal| journal.log.status());
         status.is_none_or(|status| status.failure.is_none() && status.no_space.is_none())
     }
 
-    /// Makes all commits up to now durable, also those whose tables do not ask for it. Blocks.
+    /// Blocks until all commits so far are durable, regardless of their tables' durability.
     ///
     /// # Errors
-    /// `Disc`: what of them is there after a restart is not known.
+    /// `Disc`. It is then unknown which of the commits survive a restart.
     pub fn sync_log(&self, within: Duration) -> Result<(), StoreError> {
         let Some(journal) = self.journal() else { return Ok(()) };
         journal.log.sync(within).map_err(|cause| StoreError::Disc(cause.to_string()))
     }
 
-    /// Counts what was deleted by somebody's wish since the log was opened, and changes of tables: after each, a checkpoint may free
-    /// room on the disc.
+    /// Returns the number of explicit deletions and schema changes since the log was opened. After each of
+    /// them, a checkpoint may free disk space.
     #[must_use]
     pub fn deletions(&self) -> u64 {
         self.journal().map_or(0, |journal| journal.deletions.load(Ordering::SeqCst))
     }
 
-    /// As [`Store::sync_log`], for who may not block.
+    /// The asynchronous version of [`Store::sync_log`].
     ///
     /// # Errors
     /// `OutcomeUnknown`.
@@ -182,19 +185,19 @@ impl Store {
 }
 
 impl PendingEntry<'_> {
-    /// Whether the entry holds what the commit does to this copy.
+    /// Whether the entry covers the commit's writes to this replica.
     pub(crate) fn is_of(&self, copy: &TableReplica) -> bool {
         self.copies.iter().any(|own| own.id() == copy.id())
     }
 
-    /// Appends the entry; to be called with the locks of its rows held, right after the clock has ticked.
+    /// Appends the entry. Call this with its rows locked, right after advancing the clock.
     ///
     /// # Errors
-    /// `Disc`: then nothing may be applied.
+    /// `Disc`. The commit must then not be applied.
     pub(crate) fn note(mut self, clock: u64) -> Result<Appended, StoreError> {
         entry::set_clock(&mut self.bytes, clock);
         for copy in &self.copies {
-            // Before the entry is there: a checkpoint may be made once too often, never once too seldom.
+            // Update this before appending: a redundant checkpoint is harmless, but a skipped one is not.
             copy.last_logged.fetch_max(clock, Ordering::SeqCst);
         }
         let journal = self.journal;
@@ -202,7 +205,7 @@ impl PendingEntry<'_> {
         let appended = journal.log.append(self.reservation, StreamId::LOCAL, &self.bytes, durability.into());
         let position = appended.map_err(failed)?;
         if self.purpose != Purpose::Write && !self.copies.is_empty() {
-            // A checkpoint from here on waits for the rows' locks, and finds them deleted.
+            // A checkpoint that starts now waits for the row locks, so it sees the rows as deleted.
             journal.count_deletion();
         }
         if durability != Durability::Commit {
@@ -224,8 +227,8 @@ fn strictest(known: Option<Durability>, own: Durability) -> Durability {
     }
 }
 
-/// What operations are for, all together. Expired and evicted rows are deleted in any number by the node itself: they leave the
-/// room to those that somebody asks for.
+/// Returns the combined purpose of the operations. The node deletes expired and evicted rows in unbounded
+/// numbers, so those deletions count as writes and leave the reserved space to explicit deletions.
 pub(crate) fn purpose_of<'o, 'a: 'o>(ops: impl IntoIterator<Item = &'o Op<'a>>) -> Purpose {
     let purpose = |op: &Op<'_>| match op {
         Op::Clear => Purpose::Clear,

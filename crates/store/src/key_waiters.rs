@@ -1,8 +1,9 @@
-//! Clients that wait until something arrives under a key: an element in a list, a member in a sorted set.
+//! Clients that block until an element arrives under a key, such as a list element or a sorted set member.
 //!
-//! The client that has waited longest is told first, and the next one when that has taken its element and left: so elements are
-//! given out in the order of waiting however many arrive at once. Being told is no promise: another client may have taken the
-//! element. So a client asks for it again, and waits on in its place if there is none.
+//! The longest-waiting client is notified first, and the next one after it has taken its element and left.
+//! Elements are therefore handed out in FIFO order, however many arrive at once. A notification is not a
+//! guarantee, because another client may have taken the element. The client retries and, if it finds nothing,
+//! keeps its place in the queue.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::future::poll_fn;
@@ -14,10 +15,10 @@ use parking_lot::Mutex;
 
 use crate::copy::TableReplica;
 
-/// Those who wait for keys of one copy.
+/// The clients waiting for keys of one replica.
 #[derive(Default)]
 pub(crate) struct KeyWaiters {
-    /// How many: commits look at this alone where nobody waits.
+    /// The number of waiters. If it is zero, commits check nothing else.
     count: AtomicUsize,
     queue: Mutex<Queue>,
 }
@@ -31,7 +32,7 @@ struct Queue {
 
 struct Waiter {
     keys: Vec<Box<[u8]>>,
-    /// It was told, and has not looked yet.
+    /// Whether the waiter has a notification that it has not consumed yet.
     is_told: bool,
     waker: Option<Waker>,
 }
@@ -44,7 +45,8 @@ impl Waiter {
 }
 
 impl Queue {
-    /// Tells the first of those who wait for a key, from a ticket on. One that was told and has not looked yet will find this, too.
+    /// Notifies the first waiter for `key` whose ticket is at least `from`. A waiter with an unconsumed
+    /// notification will see this element too.
     fn tell(&mut self, key: &[u8], from: u64) {
         let first = self.by_key.get(key).and_then(|tickets| tickets.range(from..).next());
         first.and_then(|ticket| self.waiters.get_mut(ticket)).into_iter().for_each(Waiter::tell);
@@ -52,7 +54,8 @@ impl Queue {
 }
 
 impl KeyWaiters {
-    /// Something to take has arrived under a key. To be called with the lock of its row held, after the change.
+    /// Notifies the first waiter that an element has arrived. Call this after the change, with the row
+    /// locked.
     #[inline]
     pub(crate) fn arrived(&self, key: &[u8]) {
         if self.count.load(Ordering::SeqCst) > 0 {
@@ -60,7 +63,7 @@ impl KeyWaiters {
         }
     }
 
-    /// The same for what is there for every client, as an entry of a stream is.
+    /// Notifies all waiters, for data that every client can read, such as a stream entry.
     #[inline]
     pub(crate) fn arrived_for_all(&self, key: &[u8]) {
         if self.count.load(Ordering::SeqCst) > 0 {
@@ -71,7 +74,7 @@ impl KeyWaiters {
         }
     }
 
-    /// Anything may have arrived anywhere.
+    /// Notifies all waiters on all keys.
     pub(crate) fn all_arrived(&self) {
         if self.count.load(Ordering::SeqCst) > 0 {
             self.queue.lock().waiters.values_mut().for_each(Waiter::tell);
@@ -94,14 +97,14 @@ impl KeyWaiters {
 }
 
 impl TableReplica {
-    /// Takes a place among the clients that wait for elements under these keys.
+    /// Joins the queue of clients that wait for elements under these keys.
     #[must_use]
     pub fn expect(&self, keys: Vec<Box<[u8]>>) -> KeyWaiter {
         self.arrivals.expect(keys)
     }
 }
 
-/// A place among those who wait for keys. What arrives after it was taken is told.
+/// A place in the queue of waiters. It is notified of elements that arrive after it was created.
 pub struct KeyWaiter {
     arrivals: Arc<KeyWaiters>,
     ticket: u64,
@@ -114,20 +117,20 @@ impl std::fmt::Debug for KeyWaiter {
 }
 
 impl KeyWaiter {
-    /// Whether both are places in the same queue: a table that was moved or restored has another one.
+    /// Whether both waiters are in the same queue. A table gets a new queue when it is moved or restored.
     #[must_use]
     pub fn is_beside(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.arrivals, &other.arrivals)
     }
 
-    /// Tells the next one behind this place: what has arrived is nothing for this one.
+    /// Passes the notification to the next waiter, because this one cannot use what has arrived.
     pub fn pass_on(&self) {
         let mut queue = self.arrivals.queue.lock();
         let keys = queue.waiters.get(&self.ticket).map(|waiter| waiter.keys.clone()).unwrap_or_default();
         keys.iter().for_each(|key| queue.tell(key, self.ticket + 1));
     }
 
-    /// Waits until something has arrived since the last call. Loses nothing when it is dropped half-way.
+    /// Waits until something has arrived since the last call. This method is cancel safe.
     pub async fn arrived(&mut self) {
         poll_fn(|context| {
             let mut queue = self.arrivals.queue.lock();
@@ -154,7 +157,7 @@ impl Drop for KeyWaiter {
                     queue.by_key.remove(key);
                 }
             }
-            // It may have left something, or not even have looked.
+            // This waiter may have left elements behind or never checked, so notify the next one.
             queue.tell(key, 0);
         }
     }

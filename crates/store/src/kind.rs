@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// One row a key, in no order.
+    /// One row per key, unordered.
     Set,
-    /// One row a key, in the order of the keys; 1 and 1.0 are one key.
+    /// One row per key, in key order. 1 and 1.0 are the same key.
     OrderedSet,
-    /// Any number of different objects a key.
+    /// Any number of distinct objects per key.
     Bag,
 }
 
@@ -19,7 +19,7 @@ impl Kind {
     /// All kinds.
     pub const ALL: [Self; 3] = [Self::Set, Self::OrderedSet, Self::Bag];
 
-    /// The name that Mnesia has for it.
+    /// Returns Mnesia's name for the kind.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -1,20 +1,23 @@
-//! Large values that a commit puts into tables in RAM: their rows are built before its locks are taken, and what they replace is
-//! freed when the locks are gone, so that nobody who reads another row of the shard waits for megabytes to be copied.
-//! Values that are computed from what stands there (`APPEND`, a field of a hash) are still copied under the lock.
+//! Keeps the copying of large values outside the locks of in-memory tables. Their rows are built before a
+//! commit takes its locks, and the replaced rows are freed after it releases them, so readers of other rows
+//! in the shard do not wait for megabytes to be copied. Values computed from the current row (`APPEND`, a
+//! hash field) are still copied under the lock.
 
 use crate::kind::Kind;
 use crate::op::{Expiry, Op, When};
 use crate::row::Row;
 
-/// Values from here on, in bytes; to copy or free less takes some microseconds.
+/// The size in bytes from which a value is large. Copying or freeing a smaller one takes a few microseconds.
 const LARGE: usize = 64 << 10;
-/// Bytes that are built ahead, and bytes that are kept to be freed later, at most. It is memory that nobody counts.
+/// The limit on prebuilt bytes and, separately, on bytes held for deferred freeing. This memory is not
+/// accounted for.
 const AHEAD_MAX: usize = 64 << 20;
 
 /// Rows that a commit has built and not yet written, and rows it has replaced.
 #[derive(Debug, Default)]
 pub(crate) struct Large {
-    /// With the address of the bytes that each was built from: an operation that is refused leaves its row to nobody else.
+    /// Each row is stored with the address of its source bytes, so the row of a failed operation is not used
+    /// by another.
     built: Vec<(usize, Row)>,
     replaced: Vec<Row>,
     built_bytes: usize,
@@ -22,7 +25,8 @@ pub(crate) struct Large {
 }
 
 impl Large {
-    /// Builds the rows of the large values that are sure to be put as they are. `None`: there are none.
+    /// Prebuilds rows for the large values that are written unconditionally and unchanged. Returns `None` if
+    /// there are none.
     #[inline]
     pub(crate) fn build<'o>(ops: impl Iterator<Item = (Kind, &'o Op<'o>)>) -> Option<Box<Self>> {
         let mut large = None;
@@ -42,7 +46,7 @@ impl Large {
         let expires_at = match expiry {
             Expiry::Never => None,
             Expiry::At(at_ms) => Some(at_ms),
-            // Only the row that stands there knows.
+            // The expiry depends on the current row.
             Expiry::Keep => return,
         };
         if self.built_bytes + body.len() > AHEAD_MAX && !self.built.is_empty() {
@@ -52,7 +56,7 @@ impl Large {
         self.built.push((address(body), Row::bytes(0, expires_at, key, body)));
     }
 
-    /// The row that was built of these bytes for this key, with its version.
+    /// Takes the row that was prebuilt from these bytes for this key, and sets its version.
     fn take(&mut self, version: u64, expires_at: Option<u64>, key: &[u8], body: &[u8]) -> Option<Row> {
         let place = self.built.iter().position(|(from, row)| {
             *from == address(body)
@@ -65,7 +69,7 @@ impl Large {
     }
 }
 
-/// The row that was built before of a value, if one was.
+/// Takes the prebuilt row for a value, if there is one.
 pub(crate) fn built(
     large: &mut Option<Box<Large>>,
     version: u64,
@@ -76,7 +80,7 @@ pub(crate) fn built(
     large.as_mut()?.take(version, expires_at, key, body)
 }
 
-/// Frees a row that was replaced, at once or when the commit's locks are gone.
+/// Frees a replaced row, either now or after the commit's locks are released.
 pub(crate) fn free(large: &mut Option<Box<Large>>, row: Row) {
     let bytes = row.memory();
     if bytes >= LARGE {

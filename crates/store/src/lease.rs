@@ -1,9 +1,11 @@
-//! Leases: the right to fill a row that was absent with a record that comes from elsewhere, and may be old when it is there.
+//! Leases prevent stale cache fills. A lease is the right to fill an absent row with a record from an
+//! external source, which may be outdated by the time it arrives.
 //!
-//! A reader takes a lease, looks once more, and loads the record. Whatever is written, deleted or cleared under the key
-//! meanwhile, also when nothing was there to be deleted, ends the lease, and then the record is refused. The removal of an
-//! expired or evicted row ends none: it was absent already when the lease was taken, or its writing has ended the lease.
-//! A lease is a matter of one copy; it is in no commit and no log.
+//! A reader takes a lease, checks the row again, and loads the record. Any write, delete or clear of the key
+//! in between invalidates the lease, even a delete of an absent row, and the record is then rejected.
+//! Removing an expired or evicted row does not: that row was already absent when the lease was taken, or
+//! writing it has already invalidated the lease. A lease is local to one replica and is not part of any
+//! commit or log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +15,7 @@ use crate::copy::TableReplica;
 use crate::event::Cause;
 use crate::op::Op;
 
-/// The right to fill an absent row. Given up when it is dropped.
+/// The right to fill an absent row. It is released on drop.
 #[derive(Debug)]
 pub struct Lease {
     copy: Arc<TableReplica>,
@@ -31,7 +33,7 @@ impl Leases {
         self.0.get(&lease.key) == Some(&lease.number)
     }
 
-    /// Ends the lease of a key that an operation writes.
+    /// Invalidates the lease of a key that an operation writes.
     #[inline]
     pub(crate) fn end(&mut self, key: &[u8], op: &Op<'_>) {
         if !self.0.is_empty() && !matches!(op, Op::Delete { cause: Cause::Expired | Cause::Evicted, .. }) {
@@ -45,7 +47,8 @@ impl Leases {
 }
 
 impl TableReplica {
-    /// Takes the lease of a key, and ends the one that another reader has. Look at the row after this, not before.
+    /// Takes the lease of a key, invalidating any lease held by another reader. Read the row after this call,
+    /// not before.
     #[must_use]
     pub fn lease(self: &Arc<Self>, key: &[u8]) -> Lease {
         let number = self.leases_taken.fetch_add(1, Ordering::Relaxed);
@@ -55,7 +58,7 @@ impl TableReplica {
 }
 
 impl Lease {
-    /// The copy that it was taken of.
+    /// Returns the replica that the lease was taken on.
     #[must_use]
     pub fn copy(&self) -> &Arc<TableReplica> {
         &self.copy
@@ -108,7 +111,7 @@ mod tests {
                 store.commit_prepared(&copy, given, 5, &put(b"loaded", Expiry::Never)).map(drop)
             };
             let write = |op: &Op<'_>| drop(store.commit_one(&copy, 5, op).unwrap().1.unwrap());
-            // Each of these is a change, also where there is nothing to be taken away.
+            // Each of these invalidates the lease, even if there is nothing to delete.
             for op in [put(b"new", Expiry::Never), delete(Cause::Delete), Op::Clear] {
                 let lease = copy.lease(b"k");
                 assert!(lease.holds());
@@ -117,7 +120,7 @@ mod tests {
                 assert!(matches!(fill(&lease), Err(StoreError::Conflict { .. })), "{op:?}");
                 write(&delete(Cause::Delete));
             }
-            // What had expired before is deleted while the lease is held.
+            // A row that had already expired is deleted while the lease is held.
             write(&put(b"old", Expiry::At(5)));
             let (first, lease) = (copy.lease(b"k"), copy.lease(b"k"));
             write(&delete(Cause::Expired));

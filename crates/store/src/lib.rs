@@ -1,12 +1,16 @@
-//! The rows of one copy: RAM maps, secondary indexes, expiry, eviction, snapshots, and the commits that change them.
+//! The rows of one replica: in-memory maps, secondary indexes, expiry, eviction, snapshots, and the commits
+//! that change them.
 //!
-//! What must stay true:
-//! - Every change of a row goes through [`Commit`] (or its short form, [`Store::commit_one`]) and there through one
-//!   place, `row_guard`, so that indexes, before-images, expiry, bounds and events are in step with the rows.
-//! - Applying a commit is deterministic; the same commits make the same rows on every copy and after every crash.
-//! - No lock is held across a page of a scan, and growth moves one segment of at most 224 rows at a time.
+//! Invariants:
+//! - Every change to a row goes through a [`Commit`] (or its short form, [`Store::commit_one`]) and then
+//!   through one module, `row_guard`, which keeps indexes, before-images, expiry, bounds and events
+//!   consistent with the rows.
+//! - Applying a commit is deterministic: the same commits produce the same rows on every replica and after
+//!   every crash.
+//! - A scan holds a lock for at most one page, and growth moves one segment of at most 224 rows at a time.
 //!
-//! It knows no network, no protocol, no table names and no schema beyond kinds, bounds and indexed attributes.
+//! This crate has no knowledge of the network, protocols or table names. Its only schema information is
+//! kinds, bounds and indexed attributes.
 //!
 //! ```
 //! use mnemon_store::{Expiry, Kind, Op, Store, StoreConfig, SystemClock, TableId, TableOptions, When};

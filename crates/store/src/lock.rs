@@ -1,6 +1,6 @@
 //! The locks of one commit: every shard it touches, in order of table and shard, then the indexes.
 //!
-//! All commits lock in this order, so none waits for another in a circle.
+//! All commits lock in this order, which prevents deadlocks.
 
 use std::sync::Arc;
 
@@ -12,7 +12,8 @@ use crate::index::Index;
 use crate::row_guard::{LockedIndex, LockedIndexes};
 use crate::shard::Shard;
 
-/// A shard that a commit needs: the place of its copy among the commit's copies, its number, whether to write.
+/// A shard that a commit must lock: the index of its replica in the commit's list, its number, and the lock
+/// mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LockRequest {
     pub(crate) copy: usize,
@@ -48,7 +49,7 @@ pub(crate) struct ShardLocks<'g> {
 }
 
 impl<'g> ShardLocks<'g> {
-    /// Locks what is needed; `copies` are in the order of their numbers.
+    /// Acquires the requested locks. `copies` must be sorted by table ID.
     pub(crate) fn take(copies: &'g [&'g TableReplica], mut needs: SmallVec<[LockRequest; 4]>) -> Self {
         needs.sort_unstable();
         // A shard that is read and written is locked for writing.
@@ -84,7 +85,7 @@ impl<'g> ShardLocks<'g> {
         Some(self.guards[self.place(copy, shard)?].shard())
     }
 
-    /// Exchanges the rows of the shards of this number of two copies, which the commit holds for writing.
+    /// Swaps the rows of shard number `shard` between two replicas. Both shards must be write-locked.
     pub(crate) fn swap_rows(&mut self, copies: (usize, usize), shard: usize, version: u64) {
         let first = self.place(copies.0.min(copies.1), shard);
         let (Some(first), Some(second)) = (first, self.place(copies.0.max(copies.1), shard)) else { return };
@@ -102,11 +103,11 @@ impl<'g> ShardLocks<'g> {
     }
 }
 
-/// Locks all indexes of a table. To be called with the table's shards locked, so that the list cannot be missing one
-/// that a building thread relies on.
+/// Locks all indexes of a table. The table's shards must be locked, so that the list includes any index that
+/// is being built.
 #[inline]
 pub(crate) fn lock_indexes(indexes: Option<&Vec<Arc<Index>>>) -> LockedIndexes<'_> {
-    // Most tables have none, and this is on the way of every write.
+    // Most tables have no index, and this is on the path of every write.
     let Some(indexes) = indexes else { return LockedIndexes::new() };
     indexes.iter().map(|index| -> LockedIndex<'_> { (&**index, index.entries.write()) }).collect()
 }

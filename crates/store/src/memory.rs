@@ -1,23 +1,25 @@
-//! How much memory this process may have, and how much of it is left: the machine's, or less where a control group says so.
+//! The memory limit of this process and the amount still free, taken from the machine or from a stricter
+//! cgroup.
 //!
-//! Linux tells both. The limits of a service of systemd (`MemoryMax`), of a container and of a pod are those of control groups, of version 1 or 2,
-//! and each group around a process bounds it as well. `None` stands for a system that tells nothing.
+//! Both values come from Linux. The limits of a systemd service (`MemoryMax`), a container or a pod are
+//! cgroup limits (v1 or v2), and every ancestor cgroup also limits the process. The functions return `None`
+//! if the system does not provide this information.
 
 use std::path::{Path, PathBuf};
 
 /// The memory of this process at a moment, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProcessMemory {
-    /// The most that it may have.
+    /// The memory limit.
     pub limit: u64,
-    /// What it could still take. What the system keeps of files is free.
+    /// Memory that is still available. The page cache counts as available.
     pub free: u64,
-    /// What it holds.
+    /// The resident set size.
     pub held: u64,
 }
 
 impl ProcessMemory {
-    /// Reads a few small files of the system: some ten microseconds.
+    /// Reads a few small system files, which takes some tens of microseconds.
     #[must_use]
     pub fn read() -> Option<Self> {
         let total = kilobytes_in("/proc/meminfo", "MemTotal:")?;
@@ -31,20 +33,20 @@ impl ProcessMemory {
     }
 }
 
-/// The most memory that this process may have.
+/// Returns the memory limit of this process.
 #[must_use]
 pub fn limit() -> Option<u64> {
     let total = kilobytes_in("/proc/meminfo", "MemTotal:");
     total.into_iter().chain(own_groups().into_iter().map(|group| group.limit)).min()
 }
 
-/// The memory that this process holds.
+/// Returns the resident set size of this process.
 #[must_use]
 pub fn held() -> Option<u64> {
     kilobytes_in("/proc/self/status", "VmRSS:")
 }
 
-/// A number of kilobytes that Linux tells under a name, in bytes.
+/// Reads the field `name`, given in kilobytes, from a Linux `/proc` file and returns it in bytes.
 #[must_use]
 pub fn kilobytes_in(file: &str, name: &str) -> Option<u64> {
     let text = std::fs::read_to_string(file).ok()?;
@@ -57,15 +59,15 @@ pub fn kilobytes_in(file: &str, name: &str) -> Option<u64> {
 #[derive(Debug, PartialEq)]
 struct Group {
     limit: u64,
-    /// Without what the system keeps of files.
+    /// Usage excluding the page cache.
     used: u64,
 }
 
-/// Where a version of control groups says things.
+/// The file and field names of one cgroup version.
 struct Names {
     limit: &'static str,
     used: &'static str,
-    /// In `memory.stat`.
+    /// The page cache fields in `memory.stat`.
     files: [&'static str; 2],
 }
 
@@ -82,8 +84,8 @@ fn own_groups() -> Vec<Group> {
     groups(Path::new("/sys/fs/cgroup"), &own)
 }
 
-/// The groups with limits that a process is in, as `/proc/self/cgroup` names them: its own, and each around it. In a container its own is the
-/// root, whatever its name is outside.
+/// Returns the cgroups that limit a process: the one listed in `/proc/self/cgroup` and its ancestors. In a
+/// container, the process's own cgroup is the root, regardless of its name on the host.
 fn groups(root: &Path, own: &str) -> Vec<Group> {
     let mut found = Vec::new();
     for line in own.lines() {
@@ -101,7 +103,7 @@ fn groups(root: &Path, own: &str) -> Vec<Group> {
     found
 }
 
-/// `None` for one without a limit: its file says `max`, or is not there.
+/// Returns `None` for a cgroup without a limit, whose file contains `max` or is missing.
 fn group(directory: &Path, names: &Names) -> Option<Group> {
     let read = |name: &str| std::fs::read_to_string(directory.join(name)).ok();
     let number = |name: &str| read(name)?.trim().parse::<u64>().ok();
@@ -116,7 +118,7 @@ fn group(directory: &Path, names: &Names) -> Option<Group> {
 mod tests {
     use super::*;
 
-    /// A directory with these files, while it is used.
+    /// Runs `look` on a temporary directory that contains these files.
     fn with_files(name: &str, files: &[(&str, &str)], look: impl FnOnce(&Path)) {
         let root = std::env::temp_dir().join(format!("mnemon-{name}-{}", std::process::id()));
         for (path, text) in files {

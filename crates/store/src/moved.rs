@@ -1,10 +1,12 @@
-//! A copy whose rows have been moved to another one: what the new one has to know, and what becomes of the old one.
+//! Support for moving rows to another replica: the state that the new replica needs, and retirement of the
+//! old one.
 
 use crate::copy::TableReplica;
 use crate::shard::Shard;
 
 impl TableReplica {
-    /// Notes that any row may have been removed up to this clock, elsewhere: an absence here is as young as that.
+    /// Records that any row may have been deleted, on the old replica, up to this clock. An absence may be
+    /// that recent.
     pub fn note_removals(&self, clock: u64) {
         for shard in &self.shards {
             shard.write().rows.note_removals(clock);
@@ -14,13 +16,14 @@ impl TableReplica {
         }
     }
 
-    /// Frees the rows of a copy that was moved and is write-locked for good: from here on the caller that reads it is told `NoTable`. O(rows).
+    /// Frees the rows of a replica that was moved and is permanently write-locked. Readers then get
+    /// `NoTable`. O(rows).
     pub fn retire(&self) {
         self.mark_gone();
         self.set_indexes(Vec::new());
         for shard in &self.shards {
             let empty = shard.read().rows.rows.emptied();
-            // Freed when the lock is gone.
+            // Free the rows after releasing the lock.
             let old = {
                 let mut shard = shard.write();
                 self.stir();

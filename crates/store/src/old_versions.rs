@@ -1,8 +1,9 @@
-//! Old versions of rows, or before-images: what open snapshots still see of rows that have changed since.
+//! Before-images (MVCC): old versions of changed rows that open snapshots can still read.
 //!
-//! A writer that replaces or removes a row while a snapshot is open leaves the old row here, marked with the clock
-//! of the commit that superseded it. A row that was absent leaves nothing: a reader at clock `s` that meets a row
-//! newer than `s` and no old version knows that there was none. A cleared map is kept whole, so clearing stays O(1).
+//! A writer that replaces or deletes a row while a snapshot is open stores the old row here, tagged with the
+//! clock of the superseding commit. Inserting a new row stores nothing: if a reader at clock `s` finds a row
+//! newer than `s` and no old version, the row did not exist. A cleared map is kept as a whole, so clearing
+//! stays O(1).
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -14,7 +15,7 @@ use crate::row::Row;
 use crate::rows::{PAGE_ROWS, Position, Rows, Span, Walked};
 use crate::snapshot::Retention;
 
-/// What an old version costs beside its row: its place in the tree.
+/// Overhead per old version: its entry in the tree.
 const OLD_VERSION_OVERHEAD: usize = 64;
 
 struct OldVersion {
@@ -36,7 +37,7 @@ pub(crate) struct OldVersions {
     rows: BTreeMap<Position, SmallVec<[OldVersion; 1]>>,
     cleared: Vec<Cleared>,
     bytes: usize,
-    /// The clock of the last commit that left something here.
+    /// The clock of the last commit that stored an old version.
     newest: u64,
 }
 
@@ -62,7 +63,7 @@ impl OldVersions {
         self.cleared.push(Cleared { until, rows, bytes });
     }
 
-    /// The row that stood at a position when the clock showed `clock`, given that the present row is newer or gone.
+    /// Returns the row at a position as of `clock`. The current row must be newer than `clock` or deleted.
     pub(crate) fn at(&self, position: &[u8], clock: u64) -> Result<Option<Row>, DiscError> {
         let old_version = self
             .rows
@@ -104,8 +105,8 @@ impl OldVersions {
         Ok(walks)
     }
 
-    /// Drops what need not stay, in the page of positions after `from`. Returns where to go on, and what was dropped,
-    /// so that the caller frees it after letting the lock go.
+    /// Drops unneeded versions from the page of positions after `from`. Returns the position at which to
+    /// continue, and the dropped versions for the caller to free after releasing the lock.
     pub(crate) fn purge(
         &mut self,
         retention: &Retention,
@@ -134,7 +135,7 @@ impl OldVersions {
             }
         }
         if from.is_none() {
-            // Of a cleared map's rows none is older than 0, so it stays for every snapshot before `until`.
+            // Treat a cleared map as having version 0, so that it is kept for every snapshot before `until`.
             let (keep, drop): (Vec<_>, Vec<_>) = std::mem::take(&mut self.cleared)
                 .into_iter()
                 .partition(|cleared| retention.keeps(0, cleared.until));
@@ -158,7 +159,7 @@ fn extract_unneeded(
     unneeded
 }
 
-/// Old versions that nobody needs any more, to be dropped without a lock held.
+/// Old versions that are no longer needed, to be dropped without holding a lock.
 #[derive(Default)]
 pub(crate) struct Dropped {
     #[allow(dead_code, reason = "held only to be dropped later")]

@@ -1,8 +1,8 @@
 //! Operations: the deterministic steps that commits are made of, with their outcomes.
 //!
-//! An operation is data. Applied to the same rows at the same time stamp it does the same on every copy: it asks no
-//! clock, no random source and no hash order. What depends on those (a TTL, a random member, a transformed record)
-//! is computed before and written down here.
+//! An operation is data. Applied to the same rows with the same timestamp, it has the same effect on every
+//! replica, because it does not depend on a clock, a random source or hash order. Values that do (a TTL, a
+//! random member, a transformed record) are computed beforehand and stored in the operation.
 
 mod owned;
 
@@ -26,10 +26,10 @@ pub(crate) use owned::{own, own_all};
 /// Bytes that an operation carries: borrowed from a request, or owned when they had to be computed.
 pub type Bytes<'a> = Cow<'a, [u8]>;
 
-/// What a write does with the row's expiry.
+/// How a write sets the row's expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expiry {
-    /// The row lives forever.
+    /// The row never expires.
     Never,
     /// The row keeps the expiry it has.
     Keep,
@@ -48,7 +48,8 @@ pub enum When {
     Present,
 }
 
-/// The condition of a new expiry, as Redis's `EXPIRE` has it. A row without expiry counts as expiring never.
+/// The condition for setting an expiry, as in Redis's `EXPIRE`. A row without an expiry counts as expiring
+/// infinitely late.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ExpireWhen {
     /// In any case.
@@ -66,7 +67,7 @@ pub enum ExpireWhen {
 /// Fields of a hash with their values.
 pub type Fields<'a> = Vec<(Bytes<'a>, Bytes<'a>)>;
 
-/// One step of a commit. The position of a variant is its tag in the log, so new ones go last.
+/// One step of a commit. The position of a variant is its tag in the log, so add new variants at the end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Op<'a> {
@@ -88,7 +89,7 @@ pub enum Op<'a> {
         expiry: Expiry,
         /// The condition.
         when: When,
-        /// Refuse with `WrongType` when a collection stands there (`SET … GET`).
+        /// Fail with `WrongType` if the row holds a collection (`SET … GET`).
         over_bytes_only: bool,
     },
     /// Deletes a row. Outcome: `Removed`.
@@ -96,9 +97,9 @@ pub enum Op<'a> {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
         key: Bytes<'a>,
-        /// What subscribers are told.
+        /// The cause reported to subscribers.
         cause: Cause,
-        /// Only when the row has this version; 0: any.
+        /// Delete only if the row has this version. 0 matches any version.
         version: u64,
     },
     /// Deletes one object of a bag, or a row that equals this record. Outcome: `Changed`.
@@ -115,22 +116,22 @@ pub enum Op<'a> {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
         key: Bytes<'a>,
-        /// The attribute's place in the record; the key is 0.
+        /// The attribute's position in the record; the key is at 0.
         attribute: u16,
-        /// What is added.
+        /// The amount to add.
         by: i64,
-        /// The record to write when there is none, before adding; without it, a missing row is an error.
+        /// The record to start from if the row is absent. Without it, an absent row is an error.
         #[serde(borrow, with = "serde_bytes")]
         initial: Option<Bytes<'a>>,
-        /// When a record that is made expires; one that is there keeps its expiry.
+        /// The expiry time of a newly created record. An existing record keeps its expiry.
         expires_at: Option<u64>,
     },
-    /// Sets or takes away the expiry; a time that has passed deletes the row. Outcome: `Changed`.
+    /// Sets or removes the expiry. A time in the past deletes the row. Outcome: `Changed`.
     ExpireAt {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
         key: Bytes<'a>,
-        /// The new expiry; `None` takes it away.
+        /// The new expiry, or `None` to remove it.
         at_ms: Option<u64>,
         /// The condition.
         when: ExpireWhen,
@@ -140,7 +141,7 @@ pub enum Op<'a> {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
         key: Bytes<'a>,
-        /// What is added.
+        /// The amount to add.
         by: i64,
     },
     /// Adds to a string that is a decimal number. Outcome: `Text`.
@@ -148,7 +149,7 @@ pub enum Op<'a> {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
         key: Bytes<'a>,
-        /// What is added, as decimal text.
+        /// The amount to add, as decimal text.
         #[serde(borrow, with = "serde_bytes")]
         by: Bytes<'a>,
     },
@@ -157,7 +158,7 @@ pub enum Op<'a> {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
         key: Bytes<'a>,
-        /// What is added.
+        /// The bytes to append.
         #[serde(borrow, with = "serde_bytes")]
         tail: Bytes<'a>,
     },
@@ -189,7 +190,7 @@ pub enum Op<'a> {
         /// The field.
         #[serde(borrow, with = "serde_bytes")]
         field: Bytes<'a>,
-        /// What is added.
+        /// The amount to add.
         by: i64,
     },
     /// Adds to a field that is a decimal number. Outcome: `Text`.
@@ -200,34 +201,35 @@ pub enum Op<'a> {
         /// The field.
         #[serde(borrow, with = "serde_bytes")]
         field: Bytes<'a>,
-        /// What is added, as decimal text.
+        /// The amount to add, as decimal text.
         #[serde(borrow, with = "serde_bytes")]
         by: Bytes<'a>,
     },
-    /// Deletes all rows of the table. Outcome: `Int`, how many there were.
+    /// Deletes all rows of the table. Outcome: `Int`, the number deleted.
     Clear,
-    /// Writes bytes into a string at an offset; what it lacks up to there becomes zeros. Nothing is written, or made,
-    /// when there are no bytes. Outcome: `Int`, the new length.
+    /// Writes bytes into a string at an offset, zero-padding the string up to it. If `part` is empty, nothing
+    /// is written or created. Outcome: `Int`, the new length.
     SetRange {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
         key: Bytes<'a>,
-        /// Where the bytes go.
+        /// The offset to write at.
         offset: u64,
         /// The bytes.
         #[serde(borrow, with = "serde_bytes")]
         part: Bytes<'a>,
     },
-    /// Reads and writes bits of a string, which grows as far as any step writes. Outcome: `Integers`, one a step.
+    /// Reads and writes bit fields of a string, extending it as far as any step writes. Outcome: `Integers`,
+    /// one per step.
     Bits {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
         key: Bytes<'a>,
-        /// What to do, in order.
+        /// The steps, in order.
         steps: Vec<BitStep>,
     },
-    /// Writes a row that holds a whole collection, over whatever stands there; an empty one deletes it. Nothing is
-    /// copied but where the operation is encoded. Outcome: `Put`.
+    /// Replaces the row with a whole collection; an empty collection deletes the row. The collection is
+    /// copied only if the operation is encoded. Outcome: `Put`.
     PutCollection {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
@@ -238,32 +240,32 @@ pub enum Op<'a> {
         /// The row's expiry from now on.
         expiry: Expiry,
     },
-    /// Counts the rows of the table, those included whose time has passed and that nobody has met since. Outcome: `Int`.
+    /// Counts the rows of the table, including expired rows that have not been deleted yet. Outcome: `Int`.
     Count,
-    /// The rows of the table and those of another one change places, in O(1). Both are sets in memory, without indexes and
-    /// bounds, and kept on disc alike; else the commit is refused. Outcome: `Changed`.
+    /// Swaps the rows of this table and another in O(1). The commit is rejected unless both are in-memory
+    /// sets without indexes or bounds, and either both or neither are disk-backed. Outcome: `Changed`.
     Swap {
         /// The other table.
         with: TableId,
     },
-    /// As `Counter`, for an attribute whose type holds a part of the integers: a sum outside is refused with `OutOfRange`.
-    /// Outcome: `Int`.
+    /// Like `Counter`, for an attribute whose type has a narrower integer range. A sum outside the range
+    /// fails with `OutOfRange`. Outcome: `Int`.
     BoundedCounter {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
         key: Bytes<'a>,
-        /// The attribute's place in the record; the key is 0.
+        /// The attribute's position in the record; the key is at 0.
         attribute: u16,
-        /// What is added.
+        /// The amount to add.
         by: i64,
-        /// The record to write when there is none, before adding; without it, a missing row is an error.
+        /// The record to start from if the row is absent. Without it, an absent row is an error.
         #[serde(borrow, with = "serde_bytes")]
         initial: Option<Bytes<'a>>,
-        /// When a record that is made expires; one that is there keeps its expiry.
+        /// The expiry time of a newly created record. An existing record keeps its expiry.
         expires_at: Option<u64>,
-        /// The least sum.
+        /// The smallest allowed sum.
         min: i64,
-        /// The greatest sum.
+        /// The largest allowed sum.
         max: i64,
     },
     /// Changes a list. Outcome: that of the step.
@@ -271,7 +273,7 @@ pub enum Op<'a> {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
         key: Bytes<'a>,
-        /// What is done.
+        /// The list operation.
         step: ListStep<'a>,
     },
     /// Changes a set. Outcome: that of the step.
@@ -279,7 +281,7 @@ pub enum Op<'a> {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
         key: Bytes<'a>,
-        /// What is done.
+        /// The set operation.
         step: SetStep<'a>,
     },
     /// Changes a sorted set. Outcome: that of the step.
@@ -287,7 +289,7 @@ pub enum Op<'a> {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
         key: Bytes<'a>,
-        /// What is done.
+        /// The sorted set operation.
         step: SortedSetStep<'a>,
     },
     /// Changes a stream. Outcome: that of the step.
@@ -295,7 +297,7 @@ pub enum Op<'a> {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
         key: Bytes<'a>,
-        /// What is done. Apart, so that other operations are no larger for it.
+        /// The stream operation, boxed so that it does not enlarge the other variants.
         step: Box<StreamStep<'a>>,
     },
 }
@@ -330,7 +332,7 @@ impl Op<'_> {
         }
     }
 
-    /// The table that the operation concerns as well as its own.
+    /// Returns the second table that the operation affects, if any.
     #[must_use]
     pub fn other_table(&self) -> Option<TableId> {
         if let Self::Swap { with } = self { Some(*with) } else { None }
@@ -355,18 +357,17 @@ impl Op<'_> {
     }
 }
 
-/// What an operation answers.
+/// The result of an operation.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Outcome {
     /// The row that was read.
     Row(Option<Row>),
-    /// Of a write.
+    /// The result of a write.
     Put {
         /// Whether the condition held (and, in a bag, the object is new).
         stored: bool,
-        /// What stands there: when the condition did not hold. What stood there: when the operation was to look
-        /// (`over_bytes_only`).
+        /// The current row if the condition did not hold, or the replaced row if `over_bytes_only` was set.
         old: Option<Row>,
     },
     /// The row that was deleted.
@@ -377,15 +378,15 @@ pub enum Outcome {
     Int(i64),
     /// A number as text.
     Text(String),
-    /// Numbers; `None` where one was not to be had.
+    /// Numbers, with `None` where there is no result.
     Integers(Vec<Option<i64>>),
-    /// Elements that were taken; `None` when there is no list.
+    /// The elements that were removed, or `None` if the list or set does not exist.
     Elements(Option<Vec<Box<[u8]>>>),
-    /// Members that were taken, with their scores.
+    /// The members that were removed, with their scores.
     Members(Vec<(Box<[u8]>, f64)>),
     /// The score of a member.
     Score(Option<f64>),
-    /// The name of a new entry of a stream.
+    /// The ID of a new stream entry.
     Id(Option<StreamId>),
     /// Entries of a stream.
     Entries(Entries),
@@ -393,72 +394,72 @@ pub enum Outcome {
     Claimed(Box<Claimed>),
 }
 
-// Each write returns one through several layers.
+// Keep `Outcome` small, because every write returns one through several layers.
 const _: () = assert!(size_of::<Outcome>() <= 32);
 
-/// What a consumer has claimed of a stream.
+/// The stream entries that a consumer has claimed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claimed {
-    /// Where to go on; 0-0 at the end.
+    /// The ID at which to continue, or 0-0 at the end.
     pub next: StreamId,
     /// The entries.
     pub entries: Entries,
-    /// Others that nobody has any more, because they were deleted.
+    /// IDs that were removed from the pending list because their entries had been deleted.
     pub deleted: Vec<StreamId>,
 }
 
-/// An entry of a stream with its fields and values; without those if it was deleted.
+/// A stream entry with its fields and values, which are `None` if it was deleted.
 pub type Entry = (StreamId, Option<Vec<Box<[u8]>>>);
 /// Entries of a stream.
 pub type Entries = Vec<Entry>;
 
-/// Why an operation was refused. It changed nothing; the commit's other operations stand.
+/// An error from one operation. That operation changed nothing, and the rest of the commit still applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum OpError {
-    /// The value is of another type.
+    /// The value has the wrong type.
     #[error("the value is of another type than the operation needs")]
     WrongType,
-    /// A string or field is no decimal integer in the range of i64.
+    /// A string or field is not a decimal integer in the range of `i64`.
     #[error("the value is not an integer or out of range")]
     NotAnInteger,
-    /// A string or field is no decimal number.
+    /// A string or field is not a decimal number.
     #[error("the value is not a valid number")]
     NotANumber,
-    /// The sum leaves the range of i64.
+    /// The sum overflows `i64`.
     #[error("the sum leaves the range of 64-bit integers")]
     Overflow,
-    /// The sum is no finite number.
+    /// The sum is not a finite number.
     #[error("the sum is not a finite number")]
     NotFinite,
-    /// The string would get longer than 512 MiB, or a field of bits cannot be.
+    /// The string would exceed 512 MiB, or a bit field is invalid.
     #[error("the string would exceed 512 MiB")]
     TooLong,
-    /// The sum leaves the range of the attribute's type.
+    /// The sum is out of range for the attribute's type.
     #[error("the sum {sum} leaves the range of the attribute's type")]
     OutOfRange {
-        /// What the attribute would hold.
+        /// The rejected sum.
         sum: i64,
     },
     /// There is no row, and no initial record was given.
     #[error("there is no such record; write it before it is counted in")]
     Missing,
-    /// The record has no such attribute, or it holds no integer.
+    /// The record has no such attribute, or it is not an integer.
     #[error("the attribute is missing or holds no integer")]
     NotACounter,
     /// The list has no element at the position.
     #[error("the list has no element at this position")]
     NoPosition,
-    /// The name of a new entry is not higher than that of the last.
+    /// The ID of a new entry is not higher than the last ID.
     #[error("the name of the entry is not higher than the last one of the stream")]
     IdTooLow,
-    /// The stream has had the last name that there is.
+    /// The stream has used the highest possible ID.
     #[error("the stream has no more names for entries")]
     NoMoreIds,
     /// The stream has no such group.
     #[error("the stream has no such group")]
     NoGroup,
-    /// The stream has such a group.
+    /// The group already exists.
     #[error("the stream has this group already")]
     GroupExists,
 }

@@ -1,7 +1,7 @@
 //! The state after some operations, as a layer over the stored rows. Transactions, `MULTI` and scripts read their own writes here.
 //!
-//! An overlay runs the same code on its rows as a commit does, and never touches a store. Its owner reads the stored rows, from
-//! the present state or from a snapshot, and makes the commit.
+//! An overlay applies operations with the same code as a commit, but never touches a store. Its owner reads
+//! the stored rows, from the current state or a snapshot, and builds the commit.
 
 mod slot;
 
@@ -23,7 +23,7 @@ const LINEAR_MAX: usize = 8;
 
 type Key = SmallVec<[u8; 24]>;
 
-/// What an overlay knows of the row under a key.
+/// The overlay's state for one key.
 #[derive(Clone, Debug, Default)]
 enum State {
     #[default]
@@ -41,7 +41,7 @@ pub struct OverlayEntry {
     pub seen: Option<u64>,
     key: Key,
     state: State,
-    /// How often the table had been cleared when `state` was set. A later clear voids the state.
+    /// The table's clear count when `state` was set. A later clear invalidates the state.
     generation: u32,
 }
 
@@ -78,7 +78,7 @@ pub struct Overlay {
     generations: Vec<(TableId, u32)>,
     /// Tables that were swapped, each with its origin.
     origins: Vec<(TableId, TableId)>,
-    /// What writes have replaced while a savepoint is open.
+    /// The states that writes have replaced while a savepoint is open.
     undo: Vec<(usize, State)>,
     savepoints: usize,
 }
@@ -145,7 +145,7 @@ impl Overlay {
         }
     }
 
-    /// The row under a key, or its absence; `None`: only the store knows.
+    /// Returns the row under a key, or its absence. Returns `None` if the store must be consulted.
     #[must_use]
     pub fn row(&self, table: TableId, key: &[u8]) -> Option<Option<&Row>> {
         match self.position(table, key).map(|position| self.state(&self.entries[position])) {
@@ -159,7 +159,7 @@ impl Overlay {
         if entry.generation == self.generation(entry.table) { &entry.state } else { &State::Unknown }
     }
 
-    /// The conditions of a commit that relies on all reads.
+    /// Returns the read set, as checks for a commit.
     #[inline]
     pub fn checks(&self) -> impl Iterator<Item = Check<'_>> {
         self.entries.iter().filter_map(|entry| {
@@ -185,7 +185,7 @@ impl Overlay {
     /// neither loaded nor written counts as absent. The first change of a collection copies one path of it.
     ///
     /// # Errors
-    /// Those of the operation; `WrongType` for one without a key.
+    /// The operation's errors, or `WrongType` if it has no key.
     pub fn apply(
         &mut self,
         table: TableId,
@@ -275,7 +275,7 @@ impl Overlay {
         }
     }
 
-    /// Whether all stored rows of a table are gone.
+    /// Whether the table was cleared in this overlay.
     #[must_use]
     #[inline]
     pub fn is_cleared(&self, table: TableId) -> bool {

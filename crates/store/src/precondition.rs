@@ -1,9 +1,9 @@
-//! What an operation relied on when it was prepared, and must still find when it is applied.
+//! Assumptions made when an operation was prepared, which must still hold when it is applied.
 //!
-//! A record is checked against its table's schema before any lock is taken, and its thread may pause there for longer than a
-//! transformation of the table lasts. So the schema epoch is noted first, and the store compares it under the lock that the
-//! operation takes anyway. What must stay true: an epoch begins after the new schema is in force and before plain writers are let in
-//! again.
+//! A record is validated against its table's schema before any lock is taken, and the thread may then stall
+//! for longer than a whole table transformation. The caller therefore reads the schema epoch first, and the
+//! store compares it under the lock that the operation takes anyway. Invariant: an epoch starts after the new
+//! schema takes effect and before plain writers are admitted again.
 
 use std::sync::atomic::Ordering;
 
@@ -14,26 +14,27 @@ use crate::lease::Lease;
 use crate::shard::Shard;
 use crate::store::Store;
 
-/// What a single operation relied on when it was prepared.
+/// The assumptions made when a single operation was prepared.
 #[derive(Clone, Copy, Debug)]
 pub struct Precondition<'l> {
-    /// What [`Store::schema_epoch`] said before the table's schema was looked at; [`u64::MAX`] when it was not.
+    /// The value of [`Store::schema_epoch`] before the table's schema was read, or [`u64::MAX`] if it was not
+    /// read.
     pub schema_epoch: u64,
-    /// The operation fills a row that was absent.
+    /// The lease, if the operation fills an absent row.
     pub lease: Option<&'l Lease>,
 }
 
 impl Precondition<'_> {
-    /// The operation relies on nothing.
+    /// No preconditions.
     pub const NONE: Precondition<'static> = Precondition { schema_epoch: u64::MAX, lease: None };
 
-    /// The operation was prepared by the schema of this epoch.
+    /// The precondition for an operation prepared under the schema of this epoch.
     #[must_use]
     pub fn of_epoch(schema_epoch: u64) -> Self {
         Self { schema_epoch, lease: None }
     }
 
-    /// To be asked under the lock of the row's shard, after the gate.
+    /// Call this under the row's shard lock, after checking the gate.
     #[inline]
     pub(crate) fn check(&self, copy: &TableReplica, shard: &Shard, key: &[u8]) -> Result<(), StoreError> {
         copy.check_epoch(self.schema_epoch)?;
@@ -47,16 +48,16 @@ impl Precondition<'_> {
 }
 
 impl Store {
-    /// How often a table's records may have got another shape, or the table been closed for writers, so far. To be noted
-    /// before a schema is looked at: see [`Precondition`] and [`crate::Check::SchemaEpoch`]. One read of memory that is seldom
-    /// written.
+    /// Returns a counter that advances whenever a table's record layout may have changed or a table was
+    /// write-locked. Read it before reading a schema; see [`Precondition`] and [`crate::Check::SchemaEpoch`].
+    /// Costs one load of a rarely written atomic.
     #[must_use]
     pub fn schema_epoch(&self) -> u64 {
         self.counters.schema_epoch.load(Ordering::SeqCst)
     }
 
-    /// From here on the table refuses operations that were prepared earlier, with `WriteLocked`. What they must not rely on any more
-    /// has to be changed before. Waits for the commits under way.
+    /// Makes the table reject previously prepared operations with `WriteLocked`. Any state that they depended
+    /// on must be changed before this call. Waits for running commits.
     pub fn begin_schema_epoch(&self, copy: &TableReplica) {
         self.advance_schema_epoch(copy);
         copy.quiesce();
@@ -69,10 +70,10 @@ impl Store {
 }
 
 impl TableReplica {
-    /// To be asked where nobody else writes; a commit has it asked under its locks.
+    /// Checks a schema epoch. Call this only with no concurrent writers; a commit checks it under its locks.
     ///
     /// # Errors
-    /// `WriteLocked` for what was prepared before the copy's present epoch.
+    /// `WriteLocked` if `epoch` is older than the replica's current epoch.
     #[inline]
     pub fn check_epoch(&self, epoch: u64) -> Result<(), StoreError> {
         if self.gate.prepared_since.load(Ordering::SeqCst) > epoch {
@@ -83,7 +84,7 @@ impl TableReplica {
 }
 
 impl Check<'_> {
-    /// As [`TableReplica::check_epoch`], for a check of that.
+    /// Calls [`TableReplica::check_epoch`] if this is a schema epoch check.
     #[inline]
     pub(crate) fn check_epoch(&self, copy: &TableReplica) -> Result<(), StoreError> {
         if let Self::SchemaEpoch { epoch, .. } = self { copy.check_epoch(*epoch) } else { Ok(()) }
@@ -128,7 +129,7 @@ mod tests {
         }
         store.commit_prepared(&copy, Precondition::of_epoch(after), 1, &op).unwrap().1.unwrap();
         store.commit(&several(after)).unwrap();
-        // An index, or another change that writers need not wait for.
+        // A change that does not block writers, such as adding an index.
         store.set_schema_version(&copy, 3, false);
         store.commit_prepared(&copy, Precondition::of_epoch(after), 1, &op).unwrap().1.unwrap();
     }

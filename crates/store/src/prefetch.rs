@@ -1,8 +1,8 @@
-//! Bringing rows near the processor before they are asked for.
+//! Prefetches rows into the CPU cache.
 //!
-//! A row that is in no cache costs two waits for memory: one for the chunk that leads to it, one for itself. The caller that knows
-//! several keys beforehand, as a front end does that has read a pipeline of commands, lets the processor wait for all of
-//! them at once.
+//! An uncached row costs two cache misses: one for the chunk that points to it and one for the row. A caller
+//! that knows several keys in advance, such as a front end that has read a pipeline of commands, can overlap
+//! all of these misses.
 
 use smallvec::SmallVec;
 
@@ -13,7 +13,7 @@ use crate::kind::Kind;
 use crate::row::Row;
 use crate::rows::{HashedKey, Rows};
 
-/// Keys that are fetched at once, at most: few enough that the first are still there when they are used.
+/// Maximum number of keys per prefetch, small enough that the first rows are still cached when they are used.
 pub(crate) const KEYS_MAX: usize = 32;
 /// The rows of a smaller table are likely to be in a cache anyway.
 pub(crate) const ROWS_MIN: usize = 8 * 1024;
@@ -21,8 +21,8 @@ pub(crate) const ROWS_MIN: usize = 8 * 1024;
 pub(crate) const LINE: usize = 64;
 
 impl TableReplica {
-    /// Whether [`prefetch`](Self::prefetch) may be worth its while: rows are found by hash, in RAM, and are more than a cache
-    /// holds. O(1), estimated.
+    /// Whether [`prefetch`](Self::prefetch) is likely to help: the table is hashed, in memory, and larger
+    /// than the CPU cache. This is an O(1) estimate.
     #[must_use]
     pub fn outgrows_caches(&self) -> bool {
         self.spec().kind != Kind::OrderedSet
@@ -30,8 +30,8 @@ impl TableReplica {
             && self.shards[0].read().len().saturating_mul(self.shard_count()) >= ROWS_MIN
     }
 
-    /// Tells the processor that the rows of these keys, 32 at most, will be read or written soon. Nothing that can be seen
-    /// depends on it, but that they are then found faster, if the table [outgrows the caches](Self::outgrows_caches). O(keys).
+    /// Prefetches the rows of up to 32 keys that will be read or written soon. The only effect is faster
+    /// lookups, if the table [outgrows the caches](Self::outgrows_caches). O(keys).
     ///
     /// ```
     /// use mnemon_store::{Kind, Store, StoreConfig, SystemClock, TableId, TableOptions};
@@ -48,12 +48,12 @@ impl TableReplica {
         let places = keys.into_iter().take(KEYS_MAX).map(|key| self.at(key));
         let mut places: SmallVec<[HashedKey<'_>; KEYS_MAX]> = places.collect();
         places.dedup_by_key(|at| at.hash);
-        // The chunks of all before the first row: by then they have arrived.
+        // Prefetch all chunks first, so that they have arrived when the row addresses are read.
         self.fetch(&places, HashRows::chunk_address);
         self.fetch(&places, HashRows::row_address);
     }
 
-    /// The same for fields or members of one row, 32 at most; where that is a large hash, set or sorted set. O(fields).
+    /// Prefetches up to 32 fields or members of one row, if it is a large hash, set or sorted set. O(fields).
     ///
     /// ```
     /// # use mnemon_store::{Kind, Store, StoreConfig, SystemClock, TableId, TableOptions};
@@ -82,21 +82,21 @@ impl TableReplica {
             if let Rows::Hashed(rows) = &self.shard(*at).read().rows.rows {
                 let address = address(rows, at.hash);
                 fetch_line(address);
-                // Where a row's key ends; or the chunk to which rows go on from a full one.
+                // The next line holds the end of a row's key, or the overflow chunk of a full chunk.
                 fetch_line(address.wrapping_add(LINE));
             }
         }
     }
 }
 
-/// A hint that a slice will be searched: its lines then arrive together, and not one after the other.
+/// Prefetches a slice that is about to be searched, so that its cache lines load in parallel.
 #[inline]
 pub(crate) fn fetch_all<T>(slice: &[T]) {
     let start = slice.as_ptr().cast::<u8>();
     (0..size_of_val(slice)).step_by(LINE).for_each(|offset| fetch_line(start.wrapping_add(offset)));
 }
 
-/// A hint that the cache line of an address, which may be any, will be read soon.
+/// Prefetches the cache line at `address`, which need not be valid.
 #[inline]
 pub(crate) fn fetch_line(address: *const u8) {
     #[cfg(all(target_arch = "x86_64", not(miri)))]
@@ -104,8 +104,8 @@ pub(crate) fn fetch_line(address: *const u8) {
         unsafe_code,
         reason = "worth a fifth of a pipelined command on a large table; there is no safe form yet"
     )]
-    // SAFETY: the instruction loads nothing that a program can see and cannot fault, whatever the address; and SSE, of which
-    // it is a part, every x86-64 processor has.
+    // SAFETY: the instruction has no observable effect and cannot fault for any address. It is part of SSE,
+    // which every x86-64 processor supports.
     unsafe {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
         _mm_prefetch::<_MM_HINT_T0>(address.cast());

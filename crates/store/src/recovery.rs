@@ -1,8 +1,8 @@
-//! The way back from the disc, first half: what tables there are, and which entries of the log concern each of them. The
-//! second half, [`Loading`], brings the rows back, table by table, while the tables that are done are used already.
+//! Recovery, phase one: determines which tables exist and which log entries belong to each. Phase two,
+//! [`Loading`], loads the rows table by table, and each table is usable as soon as it is loaded.
 //!
-//! What must stay true: an entry whose effect is in a checkpoint already is skipped by its clock; after the first half the
-//! commit clock stands where it stood, so new commits on loaded tables are younger than anything that is still to be loaded.
+//! Invariants: an entry whose effect is already in a checkpoint is skipped by its clock. Phase one restores
+//! the commit clock, so new commits on loaded tables are newer than anything that is still to be loaded.
 
 mod loading;
 mod reapply;
@@ -32,64 +32,65 @@ use crate::op::Op;
 use crate::replica::SchemaChange;
 use crate::store::Store;
 
-/// A table that was brought back.
+/// A recovered table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Recovered {
-    /// Its number.
+    /// The table ID.
     pub table: TableId,
-    /// What those above the store had noted of it; empty when its creation was never finished.
+    /// The definition stored by the layers above the store. Empty if the table's creation never finished.
     pub definition: Vec<u8>,
 }
 
-/// What is known while the log is read.
+/// State collected while replaying the log.
 #[derive(Default)]
 struct Replay {
     checkpoints: HashMap<TableId, CheckpointRef>,
-    /// The clocks up to which rows on disc hold commits.
+    /// For each disk-only table, the clock up to which its tree contains commits.
     rows: HashMap<TableId, u64>,
-    /// Why rows on disc cannot be read.
+    /// The errors of tables whose on-disk rows cannot be read.
     broken: HashMap<TableId, StoreError>,
     indexes: HashMap<TableId, BTreeSet<u16>>,
-    /// Entries that concern a table and are not in its checkpoint, in their order.
+    /// For each table, the log entries that are not in its checkpoint, in order.
     logged: HashMap<TableId, Vec<LoggedOp>>,
-    /// The clock of the last commit that has cleared a table: what was before it is of no account.
+    /// The clock of the last commit that cleared each table. Earlier commits are irrelevant.
     cleared: HashMap<TableId, u64>,
-    /// The clocks of what was noted, for tables with entries that a checkpoint has noted once more.
+    /// The clocks of the entries seen so far, for tables with entries that a checkpoint carried forward.
     carried: HashMap<TableId, HashSet<u64>>,
-    /// Tables whose rows have changed places with one another's since their checkpoints.
+    /// Tables that were swapped since their checkpoints.
     swapped: swap::SwappedTables,
     clock: u64,
-    /// The clock of the newest commit whose time is known, and that time: not the latest of all, as it may have gone back.
+    /// The clock and time of the newest commit with a known time. This is not the maximum time, because time
+    /// may have stepped back.
     time: (u64, u64),
 }
 
 /// An entry that is to be applied to the rows of a table.
 #[derive(Clone)]
 struct LoggedOp {
-    /// The table in which the rows were when the commit began.
+    /// The table that held the rows when the commit began.
     home: TableId,
     bytes: Arc<[u8]>,
 }
 
-/// A commit as it stands in the log.
+/// A commit read from the log.
 struct LoggedCommit<'r> {
     clock: u64,
     bytes: &'r [u8],
     ops: Vec<TableOp<'r>>,
-    /// Noted once more by a checkpoint, so that the log before it could go.
+    /// Whether a checkpoint appended this entry again so that the earlier log could be purged.
     is_carried: bool,
 }
 
 impl Replay {
-    /// Whether what is on disc of the table's rows holds the commit of this clock.
+    /// Whether the table's on-disk state already reflects the commit with this clock.
     fn holds(&self, table: TableId, clock: u64) -> bool {
         self.checkpoints.get(&table).is_some_and(|of| clock <= of.clock)
             || self.cleared.get(&table).is_some_and(|at| clock < *at)
             || self.rows.get(&table).is_some_and(|rows| clock <= *rows)
     }
 
-    /// Whether the commit of this clock, which is carried, is among what was noted of the table. If not, it is from now on.
+    /// Whether the carried commit with this clock was already seen for the table. Marks it as seen.
     fn knows(&mut self, table: TableId, clock: u64) -> bool {
         let logged = self.logged.get(&table).map(Vec::as_slice).unwrap_or_default();
         let clocks = || logged.iter().filter_map(|logged| entry::clock(&logged.bytes)).collect();
@@ -97,7 +98,7 @@ impl Replay {
     }
 }
 
-/// An error of the log or of an entry.
+/// An error from the log or from decoding an entry.
 struct Failure(StoreError);
 
 impl From<DiscError> for Failure {
@@ -107,11 +108,12 @@ impl From<DiscError> for Failure {
 }
 
 impl Store {
-    /// Brings back what the directory holds into this store, which must be empty. The log is then to be started and given
-    /// to [`Store::set_log`]. Blocks; checkpoints are read by as many threads as there are cores.
+    /// Recovers the directory into this store, which must be empty. The caller must then start the log and
+    /// pass it to [`Store::set_log`]. Blocks, and reads checkpoints with one thread per core.
     ///
     /// # Errors
-    /// `Disc`, also for what is corrupt, with the file; `Damaged` with the first table that is; `Encoding`. The directory is unchanged.
+    /// `Disc` (including corruption, with the file name), `Damaged` with the first damaged table, or
+    /// `Encoding`. The directory is unchanged.
     pub fn recover(
         &self,
         directory: &DataDirectory,
@@ -124,13 +126,13 @@ impl Store {
         Ok((tables, opened))
     }
 
-    /// The first half of [`Store::recover`]: afterwards all tables are there and can be told to the outside, and the log
-    /// can be started and given to [`Store::set_log`]. Tables whose rows are still on the disc answer `Loading` until
-    /// [`Loading::run`] has brought them back; the others can be used. Reads the whole log, but no checkpoint; entries that
-    /// are to be applied wait in memory. Blocks.
+    /// Phase one of [`Store::recover`]. Afterwards all tables exist and can be exposed, and the log can be
+    /// started and passed to [`Store::set_log`]. Tables with rows on disk return `Loading` until
+    /// [`Loading::run`] has loaded them; the others are usable. Blocks to read the whole log, but reads no
+    /// checkpoint. Entries still to be applied are kept in memory.
     ///
     /// # Errors
-    /// As [`Store::recover`].
+    /// Same as [`Store::recover`].
     pub fn begin_recovery(
         &self,
         directory: &DataDirectory,
@@ -144,13 +146,13 @@ impl Store {
             let named = image.clone();
             self.create_all(image, &mut replay)?;
             if directory.damaged().is_empty() && replay.broken.is_empty() {
-                // With damage about, everything is kept for a repair.
+                // Clean up only if nothing is damaged. Otherwise all files are kept for repair.
                 self.retain_rows(&named)?;
             }
         }
         for of in &manifest.checkpoints {
             let Ok(table) = u32::try_from(of.table).map(TableId) else { continue };
-            // Without its table a checkpoint is of one that was dropped.
+            // A checkpoint without a table belongs to a dropped table.
             let Ok(copy) = self.copy(table) else { continue };
             copy.last_logged.store(of.clock, Ordering::SeqCst);
             replay.checkpoints.insert(table, *of);
@@ -213,7 +215,7 @@ impl Store {
         Ok(())
     }
 
-    /// Makes a table of the manifest, over the tree that was found of it.
+    /// Creates a table listed in the manifest, backed by its tree if one was found.
     fn create_found(
         &self,
         table: TableImage,
@@ -232,7 +234,7 @@ impl Store {
         Ok(())
     }
 
-    /// The tree of a table on disc only; `None` when it has none yet.
+    /// Opens the tree of a disk-only table. Returns `None` if it has none yet.
     fn open_rows(&self, table: TableId, generation: u64) -> Result<Option<Found>, DiscError> {
         let Some(space) = self.space.get().filter(|_| generation > 0) else { return Ok(None) };
         let tree = space.trees.open(u64::from(table.0), generation)?;
@@ -260,7 +262,7 @@ impl Store {
         }
     }
 
-    /// Keeps a commit for those of its tables that do not contain it yet.
+    /// Queues a commit for each of its tables that does not contain it yet.
     fn note_commit(&self, commit: &LoggedCommit<'_>, replay: &mut Replay) {
         let LoggedCommit { clock, bytes, .. } = *commit;
         let mut shared: Option<Arc<[u8]>> = None;
@@ -271,13 +273,14 @@ impl Store {
         for table in tables {
             let is_in = holding.contains(&table);
             let Ok(copy) = self.copy(table) else { continue };
-            // What is noted of a table that is in RAM alone is from before it was, or from a move that was not finished.
+            // Log entries of a RAM-only table date from when it was disk-backed, or from an unfinished
+            // storage change.
             if is_in || copy.disc().is_none() || commit.is_carried && replay.knows(table, clock) {
                 continue;
             }
             let is_cleared = commit.ops.iter().any(|op| op.table == table && matches!(op.op, Op::Clear));
             if is_cleared && swaps.is_empty() {
-                // Whatever it held need not be read, so it may well be damaged.
+                // The old contents need not be read, so it does not matter if they are damaged.
                 replay.checkpoints.remove(&table);
                 replay.broken.remove(&table);
                 replay.logged.remove(&table);
@@ -291,7 +294,7 @@ impl Store {
         swaps.into_iter().for_each(|pair| replay.swap_rows(pair, &holding));
     }
 
-    /// What the manifest had noted already may come once more.
+    /// Replays a schema change, which the manifest may already reflect.
     fn replay_schema(&self, change: &SchemaChange, replay: &mut Replay) -> Result<(), StoreError> {
         match change {
             SchemaChange::Create { table, .. } | SchemaChange::CreateDiscOnly { table, .. }
@@ -316,7 +319,8 @@ impl Store {
                 replay.cleared.remove(table);
                 self.ignoring_absence(change)
             }
-            // A transformation that the end of the process has interrupted holds nobody up.
+            // A transformation that was interrupted by a shutdown or crash must not leave the table
+            // write-locked.
             SchemaChange::Version { table, version, .. } => self.ignoring_absence(&SchemaChange::Version {
                 table: *table,
                 version: *version,

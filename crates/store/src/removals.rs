@@ -1,18 +1,18 @@
-//! The last removals of a shard, so that an absence can be told from an absence in between.
+//! A shard's recent deletions, used to detect that an absent key existed in between (the ABA problem).
 //!
-//! A row that was made and removed again leaves nothing to compare versions with. A few removals are remembered by the
-//! hash of their keys; for what is older than those, the answer is the careful one.
+//! A row that was created and deleted again leaves no version to compare. A few deletions are remembered by
+//! key hash. For older ones, the result is conservative.
 
 /// Removals that a shard remembers.
 const REMEMBERED: usize = 32;
 
-/// The last removals of a shard. Takes no memory before the first.
+/// A shard's recent deletions. Allocates nothing before the first one.
 #[derive(Default)]
 pub(crate) struct Removals {
-    /// Hash of the key and clock of the commit, the oldest at `next` once all places are taken.
+    /// A ring buffer of key hashes and commit clocks. Once it is full, the oldest entry is at `next`.
     last: Vec<(u64, u64)>,
     next: usize,
-    /// The clock of the youngest removal that is not remembered any more.
+    /// The clock of the newest deletion that is no longer remembered.
     forgotten: u64,
 }
 
@@ -30,14 +30,14 @@ impl Removals {
         self.next = (self.next + 1) % REMEMBERED;
     }
 
-    /// All rows were removed at once.
+    /// Records that all rows were deleted at once.
     pub(crate) fn note_all(&mut self, clock: u64) {
         self.last.clear();
         self.next = 0;
         self.forgotten = clock;
     }
 
-    /// Whether a row of this hash may have been removed by a commit after `clock`. Never `false` when one was.
+    /// Whether a commit after `clock` may have deleted a row with this hash. There are no false negatives.
     pub(crate) fn any_since(&self, hash: u64, clock: u64) -> bool {
         self.forgotten > clock || self.last.iter().any(|(known, at)| *known == hash && *at > clock)
     }
@@ -55,7 +55,7 @@ mod tests {
         for clock in 11..11 + REMEMBERED as u64 {
             removals.note(8, clock);
         }
-        // It is forgotten, so nobody who watched before it can be told more than perhaps.
+        // The deletion is forgotten, so any query from before it gets a conservative `true`.
         assert!(removals.any_since(7, 9) && removals.any_since(9, 9));
         assert!(!removals.any_since(7, 10));
     }

@@ -1,7 +1,7 @@
-//! The boundary below `table`: what orders the commits of a group.
+//! The interface below `table` that orders a group's commits.
 //!
-//! [`LocalReplica`] applies them to the store of this node at once. A replicated group orders them first and answers later;
-//! nothing above has to know.
+//! [`LocalReplica`] applies commits to this node's store immediately. A replicated group orders them first
+//! and replies later. The layers above work the same way with both.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -22,28 +22,28 @@ use crate::precondition::Precondition;
 use crate::schema_job::SchemaJob;
 use crate::store::Store;
 
-/// An answer that may be there already.
+/// A result that may be available immediately.
 pub enum CommitResult<T> {
-    /// Here it is.
+    /// The result is available.
     Ready(T),
-    /// It was applied, and is to be told when it is durable.
+    /// The commit was applied, but its result must not be reported until it is durable.
     Unsynced(Unsynced<T>),
-    /// It comes when others have agreed.
+    /// The result arrives once the other replicas have agreed.
     Later(Pin<Box<dyn Future<Output = T> + Send>>),
 }
 
-/// An answer that is not durable yet.
+/// A result that is not durable yet.
 pub struct Unsynced<T> {
-    /// The answer.
+    /// The result.
     pub answer: T,
-    /// Comes true when the answer may be told.
+    /// Completes when the result may be reported.
     pub synced: Synced,
-    /// Makes the answer instead when the disc fails.
+    /// Builds the result to return instead if the disk fails.
     pub failed: fn(StoreError) -> T,
 }
 
 impl<T> CommitResult<T> {
-    /// The answer, if it is there already, durable or not: always with a local group.
+    /// Returns the result if it is available, whether or not it is durable. For a local group it always is.
     pub fn ready(self) -> Option<T> {
         match self {
             Self::Ready(answer) | Self::Unsynced(Unsynced { answer, .. }) => Some(answer),
@@ -51,7 +51,8 @@ impl<T> CommitResult<T> {
         }
     }
 
-    /// The same for a caller that sees to it that nothing is told before it is durable (see [`Store::unsynced`]).
+    /// Skips the wait for durability. The caller must ensure that nothing is reported before it is durable
+    /// (see [`Store::unsynced`]).
     #[must_use]
     pub fn applied(self) -> Self {
         match self {
@@ -84,34 +85,34 @@ impl<T: Unpin + 'static> Future for CommitResult<T> {
     }
 }
 
-/// A change of what tables and indexes there are.
+/// A change to the set of tables and indexes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum SchemaChange {
-    /// A new table.
+    /// Creates a table.
     Create {
-        /// Its number.
+        /// The table ID.
         table: TableId,
-        /// What the store must know of it.
+        /// The table's options.
         spec: TableOptions,
     },
-    /// A table goes.
+    /// Drops a table.
     Drop {
-        /// Its number.
+        /// The table ID.
         table: TableId,
     },
-    /// A new index; done when it serves.
+    /// Adds an index. Completes when the index is usable.
     AddIndex {
         /// The table.
         table: TableId,
-        /// The attribute's place.
+        /// The attribute's position.
         attribute: u16,
     },
-    /// An index goes.
+    /// Drops an index.
     DelIndex {
         /// The table.
         table: TableId,
-        /// The attribute's place.
+        /// The attribute's position.
         attribute: u16,
     },
     /// The schema has a new version.
@@ -123,39 +124,39 @@ pub enum SchemaChange {
         /// Whether, from here on, only commits that check this version may write.
         sealed: bool,
     },
-    /// What those above the store know of the table, so that it is there again after a restart.
+    /// Stores the table definition of the layers above the store, so that it survives a restart.
     Define {
         /// The table.
         table: TableId,
-        /// Bytes that mean nothing to the store.
+        /// The definition, which is opaque to the store.
         definition: Vec<u8>,
     },
-    /// As `Define`, and another table goes at the same moment: what is found after a crash is one of the two.
+    /// Like `Define`, but atomically drops another table: after a crash, exactly one of the two is in effect.
     Replace {
         /// The table that is defined.
         table: TableId,
-        /// Bytes that mean nothing to the store.
+        /// The definition, which is opaque to the store.
         definition: Vec<u8>,
-        /// The table that goes.
+        /// The table to drop.
         replaces: TableId,
     },
-    /// A new table whose rows are on disc and may exceed the memory.
+    /// Creates a disk-only table, whose rows may exceed memory.
     CreateDiscOnly {
-        /// Its number.
+        /// The table ID.
         table: TableId,
-        /// What the store must know of it.
+        /// The table's options.
         spec: TableOptions,
     },
 }
 
 impl SchemaChange {
-    /// The change that makes a table: one of two, by where its rows are.
+    /// Returns `Create` or `CreateDiscOnly`, depending on `spec`.
     #[must_use]
     pub fn create(table: TableId, spec: TableOptions) -> Self {
         if spec.disc_only { Self::CreateDiscOnly { table, spec } } else { Self::Create { table, spec } }
     }
 
-    /// The table that it concerns.
+    /// Returns the affected table.
     #[must_use]
     pub fn table(&self) -> TableId {
         match self {
@@ -171,30 +172,32 @@ impl SchemaChange {
     }
 }
 
-/// The clock of a one-operation commit, and what its operation answered.
+/// The clock of a single-operation commit and the result of its operation.
 pub type OpResult = (u64, Result<Outcome, OpError>);
 
-/// One copy's engine: applies commits in the order that all copies of the group have agreed on.
+/// The engine of one replica, which applies commits in the order agreed by all replicas of the group.
 ///
-/// A commit or change of schema is under way when its call returns: what is called next comes after it, and who drops an answer that
-/// comes later drops nothing else. Such an answer comes when this copy has applied the commit.
+/// A commit or schema change has been submitted when its call returns. Later calls are ordered after it, and
+/// dropping a pending result does not cancel it. A pending result completes when this replica has applied the
+/// commit.
 pub trait Replica: Send + Sync + 'static {
-    /// The rows of this copy, for reads and snapshots. Writing goes through commits only.
+    /// Returns this replica's rows, for reads and snapshots. All writes must go through commits.
     fn store(&self) -> &Store;
 
-    /// Whether calls return with their answer, and never with [`CommitResult::Later`]. To be asked before by who cannot wait, as the call
-    /// cannot be taken back.
+    /// Whether calls return their result immediately, and never [`CommitResult::Later`]. A caller that cannot
+    /// wait must check this first, because a call cannot be undone.
     fn answers_at_once(&self) -> bool {
         true
     }
 
-    /// Whether this node deletes expired rows and makes room in bounded tables: one node does it for all copies.
+    /// Whether this node deletes expired rows and evicts from bounded tables. One node does this for all
+    /// replicas.
     fn deletes_expired(&self) -> bool {
         true
     }
 
-    /// Answers when this copy has all that was answered to any client of any node before the call: what is read of it from then on is
-    /// not of the past.
+    /// A barrier for linearizable reads. Completes when this replica has applied everything that any node
+    /// acknowledged before the call, so later reads are not stale.
     fn read(&self) -> CommitResult<Result<(), StoreError>> {
         CommitResult::Ready(Ok(()))
     }
@@ -202,8 +205,8 @@ pub trait Replica: Send + Sync + 'static {
     /// Validates and applies a commit.
     fn commit(&self, commit: &Commit<'_>) -> CommitResult<Result<Applied, StoreError>>;
 
-    /// A commit of one operation that validates no rows; the short way of a plain write. Gives the commit's clock. A lease binds
-    /// the copy that it was taken of, which decides for the others.
+    /// Commits one operation with no row checks and returns the commit's clock. This is the fast path for
+    /// plain writes. A lease is checked by the replica it was taken on, which decides for the others.
     fn commit_prepared(
         &self,
         copy: &TableReplica,
@@ -212,7 +215,7 @@ pub trait Replica: Send + Sync + 'static {
         op: &Op<'_>,
     ) -> CommitResult<Result<OpResult, StoreError>>;
 
-    /// The same for an operation that relies on nothing.
+    /// Like `commit_prepared`, without preconditions.
     fn commit_one(
         &self,
         copy: &TableReplica,
@@ -225,8 +228,8 @@ pub trait Replica: Send + Sync + 'static {
     /// Changes tables and indexes.
     fn change_schema(&self, change: &SchemaChange) -> CommitResult<Result<(), StoreError>>;
 
-    /// As [`SchemaChange::AddIndex`], watched: where it can be, its progress is told, and it ends with `Cancelled` as soon as
-    /// that is asked for; then there is no index. Whether it counts is decided by the caller.
+    /// Like [`SchemaChange::AddIndex`], with a job. Where supported, reports progress and fails with
+    /// `Cancelled` as soon as the job is cancelled, leaving no index. The caller decides the job.
     fn build_index(
         &self,
         table: TableId,
@@ -240,7 +243,7 @@ pub trait Replica: Send + Sync + 'static {
     }
 }
 
-/// The engine of tables that only this node has.
+/// The engine for local tables.
 pub struct LocalReplica(Store);
 
 impl LocalReplica {
@@ -285,7 +288,7 @@ impl Replica for LocalReplica {
 }
 
 impl Store {
-    /// Applies a change of schema to this copy.
+    /// Applies a schema change to this replica.
     ///
     /// # Errors
     /// `NoTable`, `NoIndex`, `Exists`.
@@ -297,7 +300,7 @@ impl Store {
         let journal = self.journal().filter(|_| !self.is_unnoted(change));
         let pending_entry = journal.map(|journal| journal.begin_schema(change)).transpose()?;
         let leaving = self.close_leaving(change);
-        // In the log before any commit on the table can be.
+        // Log the change before any commit on the table can be logged.
         match pending_entry.map(|pending_entry| pending_entry.note(self.clock())).transpose() {
             Ok(logged) => {
                 self.install(change)?;
@@ -313,8 +316,8 @@ impl Store {
         }
     }
 
-    /// Refuses writes to a table that the change takes away, before that is in the log: a write behind it would be acknowledged and
-    /// lost. Returns the table's copy and whether it refused them already.
+    /// Write-locks a table that the change drops, before the change is logged. A write logged after it would
+    /// be acknowledged and then lost. Returns the table's replica and whether it was already write-locked.
     fn close_leaving(&self, change: &SchemaChange) -> Option<(Arc<TableReplica>, bool)> {
         let (SchemaChange::Drop { table } | SchemaChange::Replace { replaces: table, .. }) = change else {
             return None;
@@ -325,7 +328,7 @@ impl Store {
         Some((copy, was_write_locked))
     }
 
-    /// The index first and then its entry in the log, so that one that is cancelled has left none there.
+    /// Builds the index before logging it, so that a cancelled build leaves no log entry.
     fn build_index_logged(
         &self,
         table: TableId,
@@ -335,7 +338,7 @@ impl Store {
         let copy = self.copy(table)?;
         let change = SchemaChange::AddIndex { table, attribute };
         let journal = self.journal().filter(|_| !self.is_unnoted(&change));
-        // Room for the entry is asked for before the work is done, and held until then.
+        // Reserve log space before the build and hold it until the end.
         let pending_entry = journal.map(|journal| journal.begin_schema(&change)).transpose()?;
         self.build_index(&copy, attribute, job)?;
         match pending_entry.map(|pending_entry| pending_entry.note(self.clock())).transpose() {
@@ -347,8 +350,9 @@ impl Store {
         }
     }
 
-    /// Whether the log has no entry of the change. A start lets writers in whatever the version was, so a full disc has no say in
-    /// who may write; and of a table's rewriting a crash must find nothing.
+    /// Whether the change is not logged. Version changes are not, because startup admits writers regardless
+    /// of the version, and so a full disk cannot affect who may write. Changes during a table rewrite are
+    /// not, because a crash must leave no trace of the rewrite.
     fn is_unnoted(&self, change: &SchemaChange) -> bool {
         match change {
             SchemaChange::Version { .. } => true,
@@ -359,7 +363,7 @@ impl Store {
         }
     }
 
-    /// Makes the answer to something that was noted wait for the disc.
+    /// Wraps the result of a logged change so that it waits for the sync.
     fn result<T: 'static>(
         &self,
         answer: Result<(T, Appended), StoreError>,

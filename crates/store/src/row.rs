@@ -1,7 +1,7 @@
-//! One row: a version, a key, a value, perhaps an expiry time, in a single shared allocation.
+//! A row: its version, key, value and optional expiry time, in a single shared allocation.
 //!
-//! A `Row` is immutable and cheap to clone (one reference count), so readers take it out of a shard and work on
-//! it after the lock is gone, and a before-image or an event costs no copy. A changed row is a new `Row`.
+//! A `Row` is immutable and cheap to clone (one reference count). Readers can take it from a shard and use it
+//! after releasing the lock, and before-images and events need no copy. A changed row is a new `Row`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -15,9 +15,9 @@ use crate::freeing;
 const OVERHEAD: usize = 8 + size_of::<Header>() + 8;
 const EXPIRY_LEN: usize = 8;
 const HAS_EXPIRY: u8 = 1;
-/// Reads that the eviction policy remembers of a row, at most.
+/// The maximum read count that the eviction policy tracks per row.
 const HEAT_MAX: u8 = 3;
-/// Payloads up to here are put together on the stack.
+/// Payloads up to this size are assembled on the stack.
 const SHORT: usize = 256;
 
 struct Header {
@@ -26,7 +26,7 @@ struct Header {
     collection: Option<Arc<Collection>>,
     key_len: u32,
     flags: u8,
-    /// How often the row was read lately. Only bounded tables count it.
+    /// The number of recent reads. Only bounded tables maintain it.
     heat: AtomicU8,
 }
 
@@ -41,7 +41,7 @@ impl Drop for Header {
     }
 }
 
-/// Copies parts one behind the other; together they are as long as `into`.
+/// Concatenates `parts` into `into`, which must have exactly their total length.
 #[inline]
 fn join(parts: [&[u8]; 3], mut into: &mut [u8]) {
     for part in parts {
@@ -51,7 +51,7 @@ fn join(parts: [&[u8]; 3], mut into: &mut [u8]) {
     }
 }
 
-/// `one == other`, without a call for what most keys are: short.
+/// `one == other`, inlined for short keys, which are the common case.
 #[inline]
 fn same_bytes(one: &[u8], other: &[u8]) -> bool {
     const HALF: usize = 4;
@@ -68,12 +68,12 @@ fn same_bytes(one: &[u8], other: &[u8]) -> bool {
 
 /// A row of a table: key bytes and value, with the commit clock of its last change.
 ///
-/// The payload is `[expiry: 8 bytes, when flagged] key [body]`. Rows without a time to live, most of them, thus pay
-/// nothing for it.
+/// The payload is `[expiry: 8 bytes, when flagged] key [body]`. Most rows have no time to live and use no
+/// space for it.
 #[derive(Clone)]
 pub struct Row(ThinArc<Header, u8>);
 
-/// What a row holds.
+/// The value of a row.
 #[derive(Clone, Copy, Debug)]
 pub enum Value<'a> {
     /// A string of `db0`…`db15`, or the encoded record of a user's table.
@@ -128,7 +128,7 @@ impl Row {
         Self::build(version, expires_at, self.key(), self.body(), self.header().collection.clone())
     }
 
-    /// Where the row is in memory; nothing is read.
+    /// Returns the row's address without dereferencing it.
     pub(crate) fn address(&self) -> *const u8 {
         self.0.heap_ptr().cast()
     }
@@ -147,7 +147,7 @@ impl Row {
         self.header().version
     }
 
-    /// Whether the row is of this key.
+    /// Whether the row has this key.
     #[inline]
     pub(crate) fn is_of(&self, key: &[u8]) -> bool {
         same_bytes(self.key(), key)
@@ -192,20 +192,20 @@ impl Row {
         Some(u64::from_le_bytes(bytes))
     }
 
-    /// Whether the row's time had passed at `now_ms`. A row lives up to, not including, its expiry.
+    /// Whether the row has expired at `now_ms`. A row is live up to, but not including, its expiry time.
     #[must_use]
     pub fn is_expired(&self, now_ms: u64) -> bool {
         self.expires_at().is_some_and(|at| at <= now_ms)
     }
 
-    /// Bytes this row takes: its allocation and, for a collection, an estimate of the elements'.
+    /// Returns the row's memory use: its allocation plus, for a collection, an estimate for the elements.
     #[must_use]
     pub fn memory(&self) -> usize {
         OVERHEAD + self.0.slice.len() + self.header().collection.as_ref().map_or(0, |c| c.memory())
     }
 
-    /// Writes another value of the same length over this one, in place. `false`, and nothing is done, unless nobody
-    /// else holds the row, so that no reader, snapshot or event can see it change.
+    /// Overwrites the value in place with one of the same length. Does nothing and returns `false` if the row
+    /// is shared, so that no reader, snapshot or event sees it change.
     pub(crate) fn overwrite(&mut self, version: u64, body: &[u8]) -> bool {
         if self.expires_at().is_some() || self.as_collection().is_some() || self.body().len() != body.len() {
             return false;
@@ -213,7 +213,7 @@ impl Row {
         self.alter(version, |own| own.copy_from_slice(body))
     }
 
-    /// Changes the value's bytes in place. `false`, and nothing is done, unless nobody else holds the row.
+    /// Modifies the value's bytes in place. Does nothing and returns `false` if the row is shared.
     pub(crate) fn alter(&mut self, version: u64, change: impl FnOnce(&mut [u8])) -> bool {
         let start = self.key_start() + self.header().key_len as usize;
         self.0.with_arc_mut(|shared| match triomphe::Arc::get_mut(shared) {
@@ -226,9 +226,9 @@ impl Row {
         })
     }
 
-    /// Changes the collection in place, when it `is_wanted`; the result tells also whether it is empty then. Gives the change back, and
-    /// nothing is done, unless nobody else holds the row or the collection, so that no reader, snapshot or event can
-    /// see it change.
+    /// Modifies the collection in place if `is_wanted` accepts it, and also returns whether it is now empty.
+    /// Returns `change` unused if the row or the collection is shared, so that no reader, snapshot or event
+    /// sees it change.
     pub(crate) fn change_collection<R, F>(
         &mut self,
         version: u64,
@@ -252,8 +252,8 @@ impl Row {
         })
     }
 
-    /// Takes the collection out for changing it. In place when nobody else holds the row; else a copy that shares
-    /// its elements, so a snapshot's before-image costs a path of the tree and not the whole value.
+    /// Extracts the collection for modification. It is moved out if the row is not shared. Otherwise the
+    /// result shares its elements, so a snapshot's before-image costs one tree path and not the whole value.
     pub(crate) fn into_collection(self) -> Option<Arc<Collection>> {
         let mut shared = triomphe::Arc::from_thin(self.0);
         match triomphe::Arc::get_mut(&mut shared) {
@@ -262,8 +262,8 @@ impl Row {
         }
     }
 
-    /// Notes a read for the eviction policy. Writes only while the count can still rise, so a hot row's cache line
-    /// stays shared among readers.
+    /// Records a read for the eviction policy. Skips the store once the count is saturated, so a hot row's
+    /// cache line stays shared among readers.
     pub(crate) fn warm(&self) {
         let heat = &self.header().heat;
         let seen = heat.load(Ordering::Relaxed);

@@ -1,5 +1,5 @@
-//! One row under its lock, as an operation sees it: every change of a row goes through here, so that indexes,
-//! before-images, expiry, eviction, counters and events are always in step with the rows.
+//! An operation's view of one locked row. Every row change goes through this module, which keeps indexes,
+//! before-images, expiry, eviction, counters and events consistent with the rows.
 
 use std::sync::Arc;
 
@@ -25,18 +25,18 @@ pub(crate) type LockedIndex<'g> = (&'g Index, RwLockWriteGuard<'g, Versioned>);
 /// All indexes of a table, locked.
 pub(crate) type LockedIndexes<'g> = SmallVec<[LockedIndex<'g>; 2]>;
 
-/// What holds for all operations of one commit.
+/// State shared by all operations of one commit.
 pub(crate) struct CommitContext {
     /// The commit's clock; the version of the rows it writes.
     pub(crate) version: u64,
     pub(crate) now_ms: u64,
-    /// Which before-images to leave, when a snapshot is open.
+    /// Which before-images to keep, if a snapshot is open.
     pub(crate) keeping: Option<Keeping>,
-    /// Where to report changes of a table that is watched.
+    /// Collects the changes to watched tables.
     pub(crate) changes: Vec<Change>,
     /// Report the changes of all tables, watched or not.
     pub(crate) report_all: bool,
-    /// How many pairs of tables the commit has exchanged so far.
+    /// The number of swaps that the commit has made so far.
     pub(crate) swaps: u32,
     /// Values too large to be copied or freed under the locks.
     pub(crate) large: Option<Box<Large>>,
@@ -49,7 +49,7 @@ impl CommitContext {
     }
 }
 
-/// The place of one key, locked for writing.
+/// The slot of one key, locked for writing.
 pub(crate) struct RowGuard<'c, 'g> {
     pub(crate) copy: &'c TableReplica,
     pub(crate) shard: &'c mut Shard,
@@ -105,7 +105,7 @@ impl RowSlot for RowGuard<'_, '_> {
         }
     }
 
-    /// Whether nothing but the rows and their expiry has to be kept in step.
+    /// Whether only the rows and the expiry queue need updating.
     fn is_plain_set(&self) -> bool {
         self.copy.spec().kind != Kind::Bag && !self.subscribed && self.indexes.is_empty()
     }
@@ -114,8 +114,8 @@ impl RowSlot for RowGuard<'_, '_> {
         self.shard.get(self.at)
     }
 
-    /// The row for a change of its bytes in place, where that may be done: nothing but the rows has to be kept in step, no
-    /// open snapshot may see it, and it does not expire.
+    /// Returns the row if its bytes may be modified in place: no index or subscriber depends on it, no open
+    /// snapshot can see it, and it has no expiry.
     fn row_in_place(&mut self) -> Option<&mut Row> {
         if !self.is_plain_set() {
             return None;
@@ -125,8 +125,8 @@ impl RowSlot for RowGuard<'_, '_> {
         (row.version() > seen_up_to && row.expires_at().is_none()).then_some(row)
     }
 
-    /// Writes a value of plain bytes: in place where it can be, which saves the allocation of a row and a cache line
-    /// that nobody has touched for long.
+    /// Writes a byte value, in place if possible. That avoids allocating a row and touching a cold cache
+    /// line.
     fn put_bytes(&mut self, body: &[u8], expires_at: Option<u64>) {
         let version = self.context.version;
         if let Some(row) = large::built(&mut self.context.large, version, expires_at, self.at.key, body) {
@@ -151,7 +151,7 @@ impl RowSlot for RowGuard<'_, '_> {
         self.put(built.unwrap_or_else(|| Row::bytes(version, expires_at, key, body)))
     }
 
-    /// Frees what was replaced, a large row when the locks are gone.
+    /// Frees a replaced row. A large row is freed after the locks are released.
     fn free(&mut self, old: Option<Row>) {
         if let Some(old) = old {
             large::free(&mut self.context.large, old);
@@ -222,8 +222,8 @@ impl RowSlot for RowGuard<'_, '_> {
         result
     }
 
-    /// Changes the row's collection where it is, when it `is_wanted`, nothing but the rows has to be kept in step and
-    /// nobody else holds it. Saves building a row anew for each change of a field.
+    /// Modifies the row's collection in place if `is_wanted` accepts it, no index or subscriber depends on
+    /// it, and it is not shared. This avoids building a new row for each field change.
     fn change_in_place<R, F>(
         &mut self,
         is_wanted: impl FnOnce(&Collection) -> bool,

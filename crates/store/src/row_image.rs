@@ -40,7 +40,7 @@ pub fn encode(row: &Row, out: Vec<u8>) -> Result<Vec<u8>, StoreError> {
     encoding::append(&image, out)
 }
 
-/// The row of an entry, whose bytes may be anything. That the value is a record is for others to check.
+/// Decodes a row from arbitrary bytes. Does not check that the value is a valid record.
 ///
 /// # Errors
 /// `Encoding`.

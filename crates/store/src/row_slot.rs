@@ -1,4 +1,4 @@
-//! The place of one key, as an operation sees it.
+//! An operation's view of the row under one key.
 //!
 //! Operations are written once against [`RowSlot`]. They run on a locked row of a table (`row_guard.rs`) and on a private row of
 //! an overlay (`overlay/slot.rs`). The provided methods suit a row that nothing else depends on.
@@ -32,11 +32,11 @@ pub(crate) trait RowSlot {
 
     fn remove(&mut self, cause: Cause) -> Option<Row>;
 
-    /// Deletes the row if it has expired, so that what follows sees only live rows.
+    /// Deletes the row if it has expired, so that later code sees only live rows.
     fn expire(&mut self);
 
-    /// Changes the row's collection, or a new one made by `empty`. A collection that ends up empty takes the row
-    /// along. `fields` says what subscribers of a hash are told.
+    /// Modifies the row's collection, creating it with `empty` if necessary. The row is deleted if the
+    /// collection ends up empty. `fields` returns the changes to report to subscribers of a hash.
     fn change_collection<R>(
         &mut self,
         empty: impl FnOnce() -> Collection,
@@ -75,8 +75,8 @@ pub(crate) trait RowSlot {
         }
     }
 
-    /// Changes the bytes of the row's value, which stays as long as it is, where that can be done in place. `false`, and
-    /// nothing is done, where it cannot: then the caller writes the whole value.
+    /// Modifies the value's bytes in place without changing its length. Does nothing and returns `false` if
+    /// that is not possible; the caller then writes the whole value.
     fn alter_bytes(&mut self, change: impl FnOnce(&mut [u8])) -> bool {
         let version = self.version();
         self.row_in_place().is_some_and(|row| row.alter(version, change))
@@ -95,7 +95,7 @@ pub(crate) trait RowSlot {
     /// Frees a row that was replaced.
     fn free(&mut self, _old: Option<Row>) {}
 
-    /// Tells the eviction policy of a read.
+    /// Records a read for the eviction policy.
     fn note_use(&self, _row: &Row) {}
 
     /// Ends the leases on the key that this operation invalidates.
@@ -104,6 +104,6 @@ pub(crate) trait RowSlot {
     /// Wakes the first client that waits for elements under the key.
     fn wake_one(&self) {}
 
-    /// Wakes all of them.
+    /// Wakes all clients that wait for the key.
     fn wake_all(&self) {}
 }

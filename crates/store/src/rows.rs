@@ -1,15 +1,16 @@
-//! The ways rows are found, behind one face: by hash, by key order, by an index's composite key, and on disc.
+//! One interface over all row maps: hashed, ordered by key, ordered by an index's composite key, and
+//! disk-only.
 //!
-//! Every row has a *position*: bytes that order the scans of its map. For hashed rows it is the hash (big-endian)
-//! and the key, for ordered rows the key, for an index the attribute's and the primary key's bytes. Positions
-//! are what cursors, before-images and range checks speak of.
+//! Every row has a *position*, a byte string that defines the scan order of its map. For hashed rows it is
+//! the big-endian hash followed by the key. For ordered rows it is the key, and for an index it is the
+//! attribute followed by the primary key. Cursors, before-images and range checks all use positions.
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use mnemon_disc::DiscError;
-/// A part of a map's positions and the direction to walk it.
+/// A range of positions and a scan direction.
 pub(crate) use mnemon_disc::rows::RowSpan as Span;
 use smallvec::SmallVec;
 
@@ -18,16 +19,16 @@ use crate::hash_rows::{HashRows, Hasher};
 use crate::row::Row;
 use crate::segment::SEGMENT_ROWS;
 
-/// Rows that a scan visits a lock hold, at most.
+/// Maximum number of rows that a scan visits per lock acquisition.
 pub(crate) const PAGE_ROWS: usize = 256;
 const HASH_LEN: usize = 8;
-/// Stands between hash and key, so that a bare hash is a position before every row that has it.
+/// Separates the hash from the key, so that a bare hash sorts before every row with that hash.
 const KEY_MARK: u8 = 1;
 
 /// Bytes that place a row in the order of its map.
 pub(crate) type Position = SmallVec<[u8; 40]>;
 
-/// Which row of a map is meant. The hash is 0 where the map is ordered.
+/// A key with its hash. The hash is 0 for ordered maps.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HashedKey<'a> {
     pub(crate) hash: u64,
@@ -61,19 +62,19 @@ impl Ord for ByKey {
 
 /// Rows by position.
 pub(crate) enum Rows {
-    /// Of one shard of a `set` or `bag`.
+    /// One shard of a `set` or `bag`.
     Hashed(HashRows),
-    /// Of an `ordered_set`.
+    /// An `ordered_set`.
     Ordered(BTreeSet<ByKey>),
-    /// Of an index: composite key → the row it leads to.
+    /// An index, mapping composite keys to rows.
     Index(BTreeMap<Box<[u8]>, Row>),
-    /// On disc: of a table of any kind, or of its index. What takes a row out of it for a commit must have brought it in.
+    /// A disk-only table of any kind, or one of its indexes. A commit must pin a row before accessing it.
     DiscOnly(Box<DiscOnlyRows>),
 }
 
-/// What one step of a walk found.
+/// The result of one step of a scan.
 pub(crate) struct Walked {
-    /// In the walk's direction.
+    /// The rows in scan order.
     pub(crate) found: Vec<(Position, Row)>,
     /// The last position that is covered; `None` when the walk reached the end of its span.
     pub(crate) stopped_at: Option<Position>,
@@ -121,7 +122,7 @@ impl Rows {
         }
     }
 
-    /// Of rows on disc: the tree under them.
+    /// Returns the underlying tree of a disk-only map.
     pub(crate) fn disc_layer(&self) -> Option<DiscLayer> {
         match self {
             Self::DiscOnly(rows) => Some(rows.disc_layer()),
@@ -129,7 +130,7 @@ impl Rows {
         }
     }
 
-    /// The row at a key, on disc too.
+    /// Returns the row at a key, reading the disk if necessary.
     pub(crate) fn find(&self, at: HashedKey<'_>) -> Result<Option<Row>, DiscError> {
         match self {
             Self::DiscOnly(rows) => rows.find(at.key),
@@ -137,7 +138,8 @@ impl Rows {
         }
     }
 
-    /// The row at a key for changing what no order depends on; `None` too where the map gives no way to do that.
+    /// Returns the row at a key for changes that do not affect its order. Also returns `None` if the map does
+    /// not support mutable access.
     pub(crate) fn get_mut(&mut self, at: HashedKey<'_>) -> Option<&mut Row> {
         match self {
             Self::Hashed(rows) => rows.get_mut(at.hash, at.key),
@@ -159,7 +161,7 @@ impl Rows {
         Ok(row.cloned())
     }
 
-    /// Puts a row in its place; returns the one that was there.
+    /// Inserts a row and returns the previous one.
     pub(crate) fn insert(&mut self, at: HashedKey<'_>, row: Row) -> Option<Row> {
         match self {
             Self::Hashed(rows) => rows.insert(at.hash, row),
@@ -178,8 +180,8 @@ impl Rows {
         }
     }
 
-    /// The first rows of the span, upwards, and the last position that they cover: what `walk` finds, at most `most` of hashed
-    /// rows, without their positions.
+    /// Like `walk`, but returns the span's first rows without their positions, and the last position covered.
+    /// Returns at most `most` hashed rows, in ascending order.
     pub(crate) fn first(
         &self,
         span: Span<'_>,
@@ -194,7 +196,8 @@ impl Rows {
         Ok((walked.found.into_iter().map(|(_, row)| row).collect(), walked.stopped_at))
     }
 
-    /// Visits at most about [`PAGE_ROWS`] rows of the span. Hashed rows are walked upwards only.
+    /// Visits at most about [`PAGE_ROWS`] rows of the span. Hashed rows can only be scanned in ascending
+    /// order.
     pub(crate) fn walk(&self, span: Span<'_>, ahead: Option<Ahead>) -> Result<Walked, DiscError> {
         if span.is_empty() {
             return Ok(Walked { found: Vec::new(), stopped_at: None });
@@ -221,7 +224,8 @@ fn hashed_position(hash: u64, key: &[u8]) -> Position {
     position
 }
 
-/// The rows of a span in order, of one segment at most and about `most`, with their hashes; and the hash to go on from.
+/// Returns about `most` rows of a span from at most one segment, in order and with their hashes, and the hash
+/// at which to continue.
 fn hashed_rows<'r>(rows: &'r HashRows, span: Span<'_>, most: usize) -> (Vec<(u64, &'r Row)>, Option<u64>) {
     let mut found: Vec<(u64, &Row)> = Vec::with_capacity(most.min(SEGMENT_ROWS).min(rows.len()));
     let mut from = first_hash(rows, span);
@@ -254,7 +258,7 @@ fn bare_position(hash: u64) -> Position {
     Position::from_slice(&hash.to_be_bytes())
 }
 
-/// Whether a span holds a hashed row. Seldom more than a look at the hash.
+/// Whether a span contains a hashed row. Usually only the hash is compared.
 fn is_within(span: Span<'_>, hash: u64, key: &[u8]) -> bool {
     let is_above = match span.from {
         Bound::Included(from) | Bound::Excluded(from) => hash > leading_hash(from),
@@ -263,7 +267,7 @@ fn is_within(span: Span<'_>, hash: u64, key: &[u8]) -> bool {
     is_above && matches!(span.to, Bound::Unbounded) || span.contains(&hashed_position(hash, key))
 }
 
-/// The least hash that a span of hashed rows may hold.
+/// The smallest hash that a span of hashed rows may contain.
 fn first_hash(rows: &HashRows, span: Span<'_>) -> u64 {
     match span.from {
         Bound::Included(from) | Bound::Excluded(from) => leading_hash(from),

@@ -1,4 +1,4 @@
-//! Scans: walking a copy or an index page by page, in the present or in a snapshot. No lock outlives a page.
+//! Paged scans of a replica or an index, over the current state or a snapshot. No lock is held between pages.
 
 use std::ops::Bound;
 
@@ -15,7 +15,7 @@ use crate::snapshot::Snapshot;
 use crate::store::Store;
 use crate::versioned::{Page, Versioned};
 
-/// What a scan walks.
+/// The source of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     /// The rows: an `ordered_set` in the order of its keys, others shard by shard in the order of their hashes.
@@ -24,14 +24,15 @@ pub enum Source {
     Index(u16),
 }
 
-/// A walk over a part of a copy. Rows that stay are met exactly once, however much is written meanwhile.
+/// A scan over part of a replica. Rows that exist throughout are returned exactly once, regardless of
+/// concurrent writes.
 #[derive(Clone, Debug)]
 pub struct Scan {
     source: Source,
     from: Bound<Position>,
     to: Bound<Position>,
     reverse: bool,
-    /// Rows of a page of hashed rows in the present.
+    /// The page size for hashed rows when no snapshot is used.
     most: usize,
     /// The shard being walked; `None` before the first page.
     shard: Option<usize>,
@@ -41,9 +42,10 @@ pub struct Scan {
 /// Some rows of a scan.
 #[derive(Debug, Default)]
 pub struct ScanPage {
-    /// Live rows, at most some hundreds. May be empty before the end.
+    /// Up to a few hundred live rows. May be empty before the end of the scan.
     pub rows: Vec<Row>,
-    /// The clock of the last commit that removed a row from this part: an absence may be as young as that.
+    /// The clock of the last commit that deleted a row from this shard or index. An absence may be that
+    /// recent.
     pub last_removal: u64,
 }
 
@@ -54,22 +56,23 @@ impl Scan {
         Self::new(Source::Rows, Bound::Unbounded, Bound::Unbounded, false)
     }
 
-    /// A scan of the positions between two bounds: keys of an `ordered_set`, composite keys of an index, or what
-    /// [`TableReplica::position`] gives.
+    /// Creates a scan between two positions: keys of an `ordered_set`, composite keys of an index, or results
+    /// of [`TableReplica::position`].
     #[must_use]
     pub fn new(source: Source, from: Bound<&[u8]>, to: Bound<&[u8]>, reverse: bool) -> Self {
         let own = |bound: Bound<&[u8]>| bound.map(SmallVec::from_slice);
         Self { source, from: own(from), to: own(to), reverse, most: usize::MAX, shard: None, done: false }
     }
 
-    /// With pages of at most so many rows, for who wants only a few: where rows are hashed, a page of the present then
-    /// costs less. Other pages are as large as ever.
+    /// Limits pages to `most` rows, for callers that need only a few. This makes pages of hashed rows cheaper
+    /// when no snapshot is used. Other pages keep their usual size.
     #[must_use]
     pub fn at_most(self, most: usize) -> Self {
         Self { most, ..self }
     }
 
-    /// Where the scan goes on, in its direction; `None` at its end. What lies before has been walked.
+    /// Returns the bound at which the scan continues, or `None` at the end. Everything before it in scan
+    /// order has been visited.
     #[must_use]
     pub fn rest(&self) -> Option<Bound<&[u8]>> {
         if self.done {
@@ -78,10 +81,12 @@ impl Scan {
         Some(borrowed(if self.reverse { &self.to } else { &self.from }))
     }
 
-    /// The next rows; `None` at the end. `at`: as of this snapshot, else the present.
+    /// Returns the next page, or `None` at the end. Reads the snapshot `at` if given, and the current state
+    /// otherwise.
     ///
     /// # Errors
-    /// `NoIndex` when the index is gone or does not reach back to the snapshot, `SnapshotExpired`, `Loading`, `Damaged`.
+    /// `NoIndex` if the index was dropped or is newer than the snapshot, `SnapshotExpired`, `Loading`,
+    /// `Damaged`.
     pub fn next_page(
         &mut self,
         store: &Store,
@@ -120,7 +125,7 @@ impl Scan {
                 (self.page_of(&index.entries.read(), at, ahead).map_err(failed)?, false)
             }
         };
-        // Rows that were freed meanwhile are not absent.
+        // Check again, so that rows freed concurrently are not reported as absent.
         copy.check_open()?;
         if let Some(snapshot) = at {
             snapshot.check()?;
@@ -131,7 +136,7 @@ impl Scan {
             None => match self.shard {
                 Some(shard) if hashed && shard + 1 < copy.shard_count() => {
                     self.shard = Some(shard + 1);
-                    // Never unbounded: `rest` must tell what has been walked between two shards too.
+                    // Never use an unbounded start here: `rest` must also report progress between two shards.
                     self.from = Bound::Excluded(copy.before_shard(shard + 1));
                 }
                 _ => self.done = true,
@@ -162,7 +167,7 @@ impl Scan {
         }
     }
 
-    /// Of rows on disc: what their tree has of the page, which no writer waits for.
+    /// For a disk-only table, reads the tree's part of the page without blocking writers.
     fn ahead_of(
         &self,
         copy: &TableReplica,

@@ -1,7 +1,7 @@
-//! How far a long change of a table is, and whether it shall go on.
+//! Progress reporting and cancellation for long-running table changes.
 //!
-//! What must stay true: a change ends either cancelled or decided, never both, however late the one comes who cancels it;
-//! what is cancelled is taken back by the caller that makes the change.
+//! Invariants: a change ends up either cancelled or decided, never both, however late the cancellation
+//! arrives. The code that runs the change is responsible for rolling it back after a cancellation.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
@@ -13,7 +13,8 @@ const GOING: u8 = 0;
 const CANCELLED: u8 = 1;
 const DECIDED: u8 = 2;
 
-/// The course of one change: advanced by who makes it, watched and cancelled by others.
+/// The state of one change. The thread that runs the change updates it, and other threads observe or cancel
+/// it.
 #[derive(Debug, Default)]
 pub struct SchemaJob {
     phase: Mutex<&'static str>,
@@ -22,20 +23,21 @@ pub struct SchemaJob {
     state: AtomicU8,
 }
 
-/// Where a change is.
+/// The progress of a change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JobProgress {
-    /// What is being done.
+    /// The current phase.
     pub phase: &'static str,
-    /// Rows of it that are done.
+    /// Rows completed in this phase.
     pub done: u64,
-    /// Of about so many: rows may come and go meanwhile. 0 where none are counted.
+    /// The approximate total, because rows may be added or deleted concurrently. 0 if the phase does not
+    /// count rows.
     pub total: u64,
 }
 
 impl SchemaJob {
-    /// Begins a part of the change, over so many rows.
+    /// Starts a phase that covers `total` rows.
     pub fn enter(&self, phase: &'static str, total: u64) {
         let mut now = self.phase.lock();
         *now = phase;
@@ -43,20 +45,20 @@ impl SchemaJob {
         self.total.store(total, Ordering::Relaxed);
     }
 
-    /// Some more rows are done.
+    /// Adds `rows` to the completed count.
     pub fn advance(&self, rows: u64) {
         self.done.fetch_add(rows, Ordering::Relaxed);
     }
 
-    /// To be asked by who makes the change, every some hundred rows.
+    /// Checks for cancellation. The thread that runs the change calls this every few hundred rows.
     ///
     /// # Errors
-    /// `Cancelled`: what was done is to be taken back.
+    /// `Cancelled`. The caller must roll back its work.
     pub fn check(&self) -> Result<(), StoreError> {
         if self.is_cancelled() { Err(StoreError::Cancelled) } else { Ok(()) }
     }
 
-    /// To be asked right before the change takes effect: from here on nobody can cancel it. May be asked again.
+    /// Call this right before the change takes effect. Afterwards it cannot be cancelled. Idempotent.
     ///
     /// # Errors
     /// `Cancelled`.
@@ -67,7 +69,7 @@ impl SchemaJob {
         }
     }
 
-    /// Cancels the change. Gives whether it will be taken back; if not, it has been decided.
+    /// Cancels the change. Returns `true` if it will be rolled back, or `false` if it was already decided.
     pub fn cancel(&self) -> bool {
         let before = self.state.compare_exchange(GOING, CANCELLED, Ordering::SeqCst, Ordering::SeqCst);
         !matches!(before, Err(DECIDED))
@@ -79,7 +81,7 @@ impl SchemaJob {
         self.state.load(Ordering::SeqCst) == CANCELLED
     }
 
-    /// Where it is.
+    /// Returns the current progress.
     #[must_use]
     pub fn progress(&self) -> JobProgress {
         let phase = self.phase.lock();

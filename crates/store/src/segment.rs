@@ -1,41 +1,43 @@
 //! A small hash table of rows, laid out so that finding one costs two cache misses: a chunk and the row.
 //!
-//! A chunk is one cache line: seven rows and a byte of each one's hash, compared all at once. A row that finds its
-//! chunk full goes to the next one and leaves a count behind, so that a search knows when it may stop; removing a
-//! row takes the count back, so there are no tombstones.
+//! A chunk is one cache line with seven rows and one hash byte for each, which are compared in parallel. As
+//! in the F14 hash table, a row that finds its chunk full moves on to the next one and increments an overflow
+//! count, which lets a search stop early. Removing a row decrements the count, so there are no tombstones.
 //!
-//! Chunks stand in the order of the hashes, so that a scan of a few rows looks at a few chunks. Not so in a segment that had to
-//! grow over its size: rows that come in the order of their hashes, as they do from a scan of another table, would crowd there.
+//! Chunks are in hash order, so a scan of a few rows reads only a few chunks. The exception is a segment that
+//! has outgrown its normal size, where rows that arrive in hash order, as from a scan of another table, would
+//! cluster.
 
 use crate::prefetch::{LINE, fetch_line};
 use crate::row::Row;
 
 const SLOTS: usize = 7;
-/// Chunks of a segment of full size.
+/// The number of chunks in a full-size segment.
 const CHUNKS_MAX: usize = 32;
-/// Rows of a full segment: nine tenths of its slots. Also the most rows that a scan visits a lock hold.
+/// Rows in a full segment: nine tenths of its slots. Also the most rows that a scan visits per lock
+/// acquisition.
 pub(crate) const SEGMENT_ROWS: usize = CHUNKS_MAX * SLOTS * 9 / 10;
-/// Where in `marks` the count of rows that went on to the next chunk stands.
+/// The index in `marks` of the overflow count, the number of rows that moved on to the next chunk.
 const PASSED: usize = 7;
-/// A count this high is never taken back: it may have been higher.
+/// A saturated count is never decremented, because the true count may be higher.
 const PASSED_MAX: u8 = u8::MAX;
 
 #[derive(Default)]
 #[repr(align(64))]
 struct Chunk {
-    /// A byte of each row's hash, never 0; 0: the slot is free. The last byte counts the rows that passed by.
+    /// One nonzero hash byte per row, or 0 for a free slot. The last byte is the overflow count.
     marks: [u8; 8],
     rows: [Option<Row>; SLOTS],
 }
 
 /// Up to [`SEGMENT_ROWS`] rows, more when their hashes collide.
 pub(crate) struct Segment {
-    /// A power of two of them, or none.
+    /// The number of chunks is zero or a power of two.
     chunks: Box<[Chunk]>,
     len: u32,
     /// Leading bits that all its hashes share.
     prefix_bits: u8,
-    /// By how many bits a hash is rotated, and then shifted, after one more, to be a chunk's number.
+    /// To get a chunk number, a hash is rotated left by `rotation` and shifted right by `shift + 1`.
     rotation: u8,
     shift: u8,
 }
@@ -43,7 +45,7 @@ pub(crate) struct Segment {
 /// Neighbouring chunks that hold all rows whose hashes are at least `from` and below `end`, and some others.
 pub(crate) struct Run<'s> {
     chunks: &'s [Chunk],
-    /// Where rows went that found no place in the segment's last chunks.
+    /// The first chunks of the segment, which hold rows that overflowed from its last chunks.
     wrapped: &'s [Chunk],
     /// `None`: the segment's end.
     pub(crate) end: Option<u64>,
@@ -59,7 +61,8 @@ fn mark(hash: u64) -> u8 {
     ((hash >> 8) as u8).max(1)
 }
 
-/// A bit for each slot whose mark may equal this one; false alarms are rare and harmless.
+/// Compares all marks at once (SWAR) and sets a bit for each slot that may match. False positives are rare
+/// and harmless.
 fn candidates(marks: [u8; 8], mark: u8) -> u64 {
     const ONES: u64 = 0x0101_0101_0101_0101;
     const HIGHS_OF_SLOTS: u64 = 0x0080_8080_8080_8080;
@@ -72,19 +75,19 @@ fn empty_chunks(count: usize) -> Box<[Chunk]> {
 }
 
 impl Segment {
-    /// An empty segment for hashes that share so many leading bits, 63 at most.
+    /// Creates an empty segment for hashes that share `prefix_bits` leading bits, at most 63.
     pub(crate) fn new(prefix_bits: u8) -> Self {
         Self::of_chunks(0, prefix_bits)
     }
 
-    /// The same, which need not grow before it is full.
+    /// Like `new`, but allocates the full size up front.
     pub(crate) fn full_size(prefix_bits: u8) -> Self {
         Self::of_chunks(CHUNKS_MAX, prefix_bits)
     }
 
     fn of_chunks(count: usize, prefix_bits: u8) -> Self {
         let bits = count.checked_ilog2().unwrap_or(0) as u8;
-        // What follows the prefix, or the lowest bits.
+        // Use the bits after the prefix or, in an oversized segment, the lowest bits.
         let rotation = if count <= CHUNKS_MAX { prefix_bits } else { 64 - bits };
         Self { chunks: empty_chunks(count), len: 0, prefix_bits, rotation, shift: 63 - bits }
     }
@@ -93,19 +96,19 @@ impl Segment {
         self.len as usize
     }
 
-    /// The chunk where the rows of a hash begin; 0 where there is none.
+    /// Returns the home chunk of a hash, or 0 if there are no chunks.
     fn home(&self, hash: u64) -> usize {
         ((hash.rotate_left(self.rotation.into()) >> 1) >> self.shift) as usize
     }
 
-    /// The least hash with this home, or one shortly before it, where `like` has the same prefix.
+    /// Returns the smallest hash with this home chunk, or one slightly below it. `like` supplies the prefix.
     fn first_of(&self, home: usize, like: u64) -> u64 {
         let prefix = like & !(u64::MAX >> self.prefix_bits);
         prefix | ((home as u64) << self.shift << 1) >> self.prefix_bits
     }
 
-    /// The rows from a hash on, in as few chunks as hold none that belong further ahead. Runs that follow each other
-    /// give every row once.
+    /// Returns the shortest run of chunks from the hash `from` such that none of its rows has overflowed past
+    /// the run. Consecutive runs yield every row once.
     pub(crate) fn run(&self, from: u64) -> Run<'_> {
         if self.chunks.len() > CHUNKS_MAX {
             return Run { chunks: &self.chunks, wrapped: &[], end: None };
@@ -134,7 +137,7 @@ impl Segment {
             while found != 0 {
                 let slot = found.trailing_zeros() as usize / 8;
                 if let Some(row) = &chunk.rows[slot] {
-                    // The key is found to be the right one on the first line or two; who asks for the row reads on.
+                    // Comparing the key reads only the first line or two, but the caller will read further.
                     fetch_line(row.address().wrapping_add(LINE));
                     if is_it(row) {
                         return Some((at, slot));
@@ -150,12 +153,13 @@ impl Segment {
         None
     }
 
-    /// Where a search for this hash begins; null where there are no rows. Nothing is read.
+    /// Returns the address of the home chunk without reading it, or null if there are no rows.
     pub(crate) fn chunk_address(&self, hash: u64) -> *const u8 {
         self.chunks.get(self.home(hash)).map_or(std::ptr::null(), |chunk| std::ptr::from_ref(chunk).cast())
     }
 
-    /// Where the row is that probably has this hash, null if there seems to be none. Only the first chunk is read.
+    /// Returns the address of the row that probably has this hash, or null if none appears to. Reads only the
+    /// home chunk.
     pub(crate) fn row_address(&self, hash: u64) -> *const u8 {
         let Some(chunk) = self.chunks.get(self.home(hash)) else { return std::ptr::null() };
         let slot = candidates(chunk.marks, mark(hash)).trailing_zeros() as usize / 8;
@@ -163,7 +167,7 @@ impl Segment {
         row.map_or(std::ptr::null(), Row::address)
     }
 
-    /// The row of this hash that `is_it`.
+    /// Finds the row with this hash for which `is_it` returns true.
     pub(crate) fn find(&self, hash: u64, is_it: impl Fn(&Row) -> bool) -> Option<&Row> {
         let (chunk, slot) = self.place(hash, is_it)?;
         self.chunks[chunk].rows[slot].as_ref()
@@ -174,7 +178,7 @@ impl Segment {
         self.chunks[chunk].rows[slot].as_mut()
     }
 
-    /// Adds a row whose key is not there yet. `hash_of` is asked when the segment has to grow.
+    /// Inserts a row whose key is not present. `hash_of` is used for rehashing if the segment must grow.
     pub(crate) fn insert_new(&mut self, hash: u64, row: Row, hash_of: impl Fn(&Row) -> u64) {
         if self.len() >= self.chunks.len() * SLOTS * 9 / 10 {
             self.grow(hash_of);
@@ -190,7 +194,7 @@ impl Segment {
         }
     }
 
-    /// Puts a row into the first free slot on its way; there is one.
+    /// Puts a row into the first free slot of its probe sequence. A free slot must exist.
     fn put(&mut self, hash: u64, row: Row) {
         let mask = self.chunks.len() - 1;
         let mut at = self.home(hash);
@@ -257,7 +261,7 @@ mod tests {
     #[test]
     fn rows_in_the_order_of_their_hashes_do_not_crowd_a_segment_that_outgrows_its_size() {
         const ROWS: u64 = 20_000;
-        // All in the first thousandth of the hashes that the segment is for.
+        // All hashes lie in the first thousandth of the segment's range.
         let hash = |number: u64| number * (u64::MAX / 1_000 / ROWS);
         let row_of = |number: u64| Row::bytes(1, None, &number.to_be_bytes(), &[]);
         let hash_of = |row: &Row| hash(u64::from_be_bytes(row.key().try_into().unwrap()));
@@ -275,7 +279,7 @@ mod tests {
     }
 
     proptest! {
-        /// Few distinct hashes, so that rows pass full chunks, come back, and meet false alarms.
+        /// Uses few distinct hashes, to exercise chunk overflow, reinsertion and false positives.
         #[test]
         fn a_segment_is_a_map(steps in prop::collection::vec((any::<bool>(), 0u16..300), 0..1_500), spread in 1u64..40) {
             let hash = |key: u16| (u64::from(key) % spread).wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -298,8 +302,8 @@ mod tests {
             prop_assert_eq!(segment.into_rows().count(), model.len());
         }
 
-        /// Every row whose hash has the segment's prefix is in one run, and in the order of the hashes but for a run's
-        /// own.
+        /// Every row with the segment's prefix is in exactly one run. Runs are in hash order, though rows
+        /// within a run are not.
         #[test]
         fn runs_give_each_row_from_a_hash_on_once(
             bytes in prop::collection::vec(any::<u8>(), 0..400),
@@ -308,7 +312,8 @@ mod tests {
             from in any::<u8>(),
         ) {
             let prefix = 0xa5a5_a5a5_a5a5_a5a5 & !(u64::MAX >> prefix_bits);
-            // Few bits, so that homes are crowded, and some of those behind the last bit that can tell chunks apart.
+            // Use few bits so that home chunks are crowded, including some bits below those that select the
+            // chunk.
             let hash_of_byte = |byte: u8| prefix | (u64::from(byte) << 56 | u64::from(byte)) >> prefix_bits;
             let hash = |key: u16| hash_of_byte(bytes[usize::from(key)]);
             let hash_of = |row: &Row| hash(u16::from_be_bytes(row.key().try_into().unwrap()));

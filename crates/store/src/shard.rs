@@ -1,4 +1,4 @@
-//! One shard of a copy: some of its rows under one lock, with their expiry queue and eviction policy.
+//! One shard of a replica: a subset of its rows under one lock, with their expiry queue and eviction policy.
 
 use mnemon_disc::DiscError;
 
@@ -13,7 +13,7 @@ use crate::rows::{HashedKey, Rows};
 use crate::snapshot::Keeping;
 use crate::versioned::Versioned;
 
-/// Some rows of a copy.
+/// A subset of a replica's rows.
 pub(crate) struct Shard {
     pub(crate) rows: Versioned,
     expiry: ExpiryQueue,
@@ -31,7 +31,7 @@ pub(crate) struct ClearedShard {
 }
 
 impl ClearedShard {
-    /// Frees all that a commit has cleared, on a thread of its own if it is much.
+    /// Frees the rows that a commit has cleared, in the background if there are many.
     pub(crate) fn free(cleared: Vec<Self>) {
         let rows = cleared.iter().filter_map(|shard| shard.rows.as_ref()).map(Rows::len).sum();
         if freeing::is_large(rows) {
@@ -50,14 +50,14 @@ impl Shard {
         Self { rows: Versioned::new(rows), expiry, policy, leases, bytes: 0 }
     }
 
-    /// All rows of a table that are on disc, with their expiry queue and their bytes.
+    /// Creates the single shard of a disk-only table from its rows, expiry queue and size.
     pub(crate) fn disc_table(rows: DiscOnlyRows, expiry: DiscOnlyRows, bytes: usize) -> Self {
         let rows = Versioned::new(Rows::DiscOnly(Box::new(rows)));
         let expiry = ExpiryQueue::DiscOnly(Box::new(expiry));
         Self { rows, expiry, policy: None, leases: Leases::default(), bytes }
     }
 
-    /// The maps of rows that are on disc.
+    /// Returns the row map and the expiry map of a disk-only shard.
     pub(crate) fn disc_only_mut(&mut self) -> Option<(&mut DiscOnlyRows, &mut DiscOnlyRows)> {
         match (&mut self.rows.rows, &mut self.expiry) {
             (Rows::DiscOnly(rows), ExpiryQueue::DiscOnly(expiry)) => Some((rows, expiry)),
@@ -65,7 +65,7 @@ impl Shard {
         }
     }
 
-    /// Of rows on disc: tombstones that wait to be written.
+    /// Returns the number of unflushed tombstones in a disk-only shard.
     pub(crate) fn tombstones(&self) -> usize {
         match (&self.rows.rows, &self.expiry) {
             (Rows::DiscOnly(rows), ExpiryQueue::DiscOnly(expiry)) => rows.tombstones() + expiry.tombstones(),
@@ -73,7 +73,7 @@ impl Shard {
         }
     }
 
-    /// Forgets rows that were brought in from the disc for a commit.
+    /// Unpins the rows that were loaded from disk for a commit.
     pub(crate) fn release(&mut self) {
         if let Rows::DiscOnly(rows) = &mut self.rows.rows {
             rows.release();
@@ -93,18 +93,18 @@ impl Shard {
         self.expiry.len()
     }
 
-    /// When the first of them expires; 0 for rows on disc.
+    /// Returns the earliest expiry time, or 0 for disk-only rows.
     pub(crate) fn next_due_ms(&self) -> Option<u64> {
         self.expiry.next_due_ms()
     }
 
-    /// The row, whether its time has passed or not.
+    /// Returns the row, even if it has expired.
     #[inline]
     pub(crate) fn get(&self, at: HashedKey<'_>) -> Option<&Row> {
         self.rows.rows.get(at)
     }
 
-    /// Puts a row in its place; `keeping` is given when snapshots are open.
+    /// Inserts a row. `keeping` is set if snapshots are open.
     pub(crate) fn put(&mut self, at: HashedKey<'_>, row: Row, keeping: Option<Keeping>) -> Option<Row> {
         self.bytes += row.memory();
         let new = (row.expires_at().is_some() || self.policy.is_some()).then(|| row.clone());
@@ -117,15 +117,15 @@ impl Shard {
         }
         if let Some(new) = &new {
             self.expiry.add(new);
-            // Writing a row anew is using it.
+            // Overwriting a row counts as a use.
             new.set_heat(old.as_ref().map_or(0, |old| old.heat() + 1));
         }
         old
     }
 
-    /// Changes a row's collection where it is, when it `is_wanted`. Gives the change back where that cannot be done: when somebody else
-    /// holds the row (one that expires is also in the queue), or an open snapshot may see it (up to `seen_up_to`). The
-    /// caller removes a row whose collection is empty then.
+    /// Modifies a row's collection in place if `is_wanted` accepts it. Returns `change` unused if the row is
+    /// shared (a row with an expiry is also held by the queue) or visible to an open snapshot (up to
+    /// `seen_up_to`). If the collection ends up empty, the caller must remove the row.
     pub(crate) fn change_collection<R, F>(
         &mut self,
         at: HashedKey<'_>,
@@ -166,8 +166,8 @@ impl Shard {
         Some(old)
     }
 
-    /// Takes a row out of its place so that its collection can be changed without copying it. The caller puts the
-    /// changed row back under the same lock.
+    /// Takes a row out of the map so that its collection can be modified without copying it. The caller puts
+    /// the changed row back under the same lock.
     pub(crate) fn take(&mut self, at: HashedKey<'_>) -> Option<Row> {
         let row = self.rows.rows.get(at)?.clone();
         let stand_in = Row::bytes(row.version(), None, at.key, &[]);
@@ -182,7 +182,7 @@ impl Shard {
         self.leases.end_all();
         let mut bytes = std::mem::take(&mut self.bytes);
         if let Rows::DiscOnly(rows) = &self.rows.rows {
-            // What a snapshot holds of them is in memory for this part only.
+            // A snapshot of disk-only rows holds only the unflushed part in memory.
             bytes = rows.pending_bytes();
         }
         if let Some(policy) = &mut self.policy {
@@ -191,7 +191,8 @@ impl Shard {
         ClearedShard { rows: self.rows.clear(keeping, version, bytes), expiry: self.expiry.take() }
     }
 
-    /// Exchanges all that is here with all that is there. For readers who have found something absent, all may have been removed.
+    /// Swaps the contents of two shards. To a reader that found a key absent, every row may have been
+    /// deleted.
     pub(crate) fn swap_rows(&mut self, other: &mut Self, version: u64) {
         self.leases.end_all();
         other.leases.end_all();
@@ -200,18 +201,17 @@ impl Shard {
         other.rows.last_removal = version;
     }
 
-    /// Rows whose time has passed, the earliest first; none of rows on disc.
+    /// Returns expired rows, earliest first. Empty for a disk-only shard.
     pub(crate) fn due(&self, now_ms: u64, limit: usize) -> Vec<Row> {
         self.expiry.due(now_ms, limit)
     }
 
-    /// The keys of rows on disc whose time has passed, the earliest first.
+    /// Returns the keys of expired disk-only rows, earliest first.
     pub(crate) fn due_keys(&self, now_ms: u64, limit: usize) -> Result<Vec<Box<[u8]>>, DiscError> {
         self.expiry.due_keys(now_ms, limit)
     }
 
-    /// The row that the policy gives up next, any but the one at `spared`. The caller that then does not remove it must
-    /// say so with `keep`.
+    /// Returns the next row to evict, other than `spared`. A caller that does not remove it must call `keep`.
     pub(crate) fn victim(&mut self, spared: Option<HashedKey<'_>>) -> Option<Row> {
         let rows = &self.rows.rows;
         let probe = |row: Option<&Row>| match (row, spared) {
@@ -235,7 +235,7 @@ impl Shard {
         }
     }
 
-    /// A row that was to be given up stays: the policy must know its name again.
+    /// Requeues a victim that was not removed.
     pub(crate) fn keep(&mut self, at: HashedKey<'_>) {
         if self.rows.rows.get(at).is_some()
             && let Some(policy) = &mut self.policy

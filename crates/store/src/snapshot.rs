@@ -1,13 +1,15 @@
-//! Snapshots: a clock value that readers hold on to while writers go on.
+//! MVCC snapshots: a clock value at which readers can read while writers continue.
 //!
-//! Opening one raises `active` *before* it reads the clock; a committer ticks the clock *before* it looks at
-//! `active`. Both are sequentially consistent, so a commit younger than the snapshot always sees it and keeps
-//! before-images, and a commit that is not younger holds its locks until its rows can be read. Hence a snapshot
-//! needs no pause of writers. It has a deadline and shares a bound of bytes; past either it is closed and says so.
+//! Opening a snapshot increments `active` *before* it reads the clock, and a commit advances the clock
+//! *before* it reads `active`. Both are sequentially consistent. A commit newer than the snapshot therefore
+//! always sees it and keeps before-images, and any other commit holds its locks until its rows can be read,
+//! so opening a snapshot never pauses writers. Each snapshot has a deadline, and all share a memory limit. A
+//! snapshot that exceeds either is closed, and reading it fails.
 //!
-//! A row that is younger than every open snapshot needs no before-image: nobody can see it. So a row that changes often while
-//! a snapshot is open is kept once, not once a change. Committers learn the youngest snapshot's clock from `newest`,
-//! which is set before the snapshot stops counting as `opening`; while any is opening, all images are kept.
+//! A row that is newer than every open snapshot needs no before-image, because no snapshot can see it. A
+//! frequently changed row is therefore kept once per snapshot, not once per change. Commits read the newest
+//! snapshot's clock from `newest`, which is set before the snapshot stops counting as `opening`. While any
+//! snapshot is opening, all images are kept.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,17 +19,17 @@ use parking_lot::Mutex;
 
 use crate::error::StoreError;
 
-/// By their clocks.
+/// Open snapshots by clock.
 type Open = BTreeMap<u64, Vec<Arc<State>>>;
 
 /// The open snapshots of a group.
 #[derive(Default)]
 pub(crate) struct Snapshots {
-    /// Open ones, and those about to be.
+    /// The number of snapshots that are open or opening.
     active: AtomicUsize,
-    /// Those about to be open: their clocks are not known yet.
+    /// The number of snapshots that are opening, whose clocks are not known yet.
     opening: AtomicUsize,
-    /// The youngest open snapshot's clock, or a later one.
+    /// An upper bound on the clock of the newest open snapshot.
     newest: AtomicU64,
     open: Mutex<Open>,
     /// Set when a snapshot was closed and images may be left over.
@@ -37,12 +39,12 @@ pub(crate) struct Snapshots {
 struct State {
     deadline_ms: u64,
     expired: AtomicBool,
-    /// The latest time at which the snapshot was read, if the time has gone back since.
+    /// If time has stepped back, the latest time at which the snapshot could have been read before the step.
     held_ms: AtomicU64,
 }
 
-/// A state of all tables of a group, as of one clock value. Cheap to open; close it (drop it) soon, since every row
-/// that changes meanwhile is kept twice.
+/// A view of all tables of a group as of one clock value. It is cheap to open, but drop it soon: every row
+/// that changes while it is open is stored twice.
 pub struct Snapshot {
     clock: u64,
     state: Arc<State>,
@@ -57,7 +59,8 @@ impl Snapshots {
         self.register(&mut open, clock, deadline_ms)
     }
 
-    /// Makes all commits that tick from now on keep before-images. Must be followed by `open_announced`.
+    /// Makes all commits that take their clock from now on keep before-images. Must be followed by
+    /// `open_announced`.
     pub(crate) fn announce(&self) {
         self.opening.fetch_add(1, Ordering::SeqCst);
         self.active.fetch_add(1, Ordering::SeqCst);
@@ -77,7 +80,8 @@ impl Snapshots {
         Snapshot { clock, state, registry: self.clone() }
     }
 
-    /// What the commit of this version must keep; to be asked after it has ticked the clock.
+    /// Returns which before-images the commit with this version must keep. Call this after advancing the
+    /// clock.
     pub(crate) fn keeping(&self, version: u64) -> Option<Keeping> {
         if self.active.load(Ordering::SeqCst) == 0 {
             return None;
@@ -122,14 +126,15 @@ impl Snapshots {
         }
     }
 
-    /// The time goes back from here: what had expired in an open snapshot stays so.
+    /// Call this before time steps back, so that rows that have expired in open snapshots stay expired.
     pub(crate) fn keep_expired(&self, held_ms: u64) {
         for state in self.open.lock().values().flatten() {
             state.held_ms.fetch_max(held_ms, Ordering::SeqCst);
         }
     }
 
-    /// Which images must stay, when some may go. `clock`: the group's.
+    /// Returns which images must be kept, or `None` if none can be purged now. `clock` is the group's commit
+    /// clock.
     pub(crate) fn to_purge(&self, clock: &AtomicU64) -> Option<Retention> {
         if !self.closed_some.swap(false, Ordering::SeqCst) {
             return None;
@@ -137,18 +142,18 @@ impl Snapshots {
         let open = self.open.lock();
         let registered: usize = open.values().map(Vec::len).sum();
         if self.active.load(Ordering::SeqCst) != registered {
-            // One is about to be opened, perhaps at a clock value of the past. Next time, then.
+            // A snapshot is opening, possibly at a past clock value, so try again later.
             self.closed_some.store(true, Ordering::SeqCst);
             return None;
         }
         Some(Retention { open: open.keys().copied().collect(), horizon: clock.load(Ordering::SeqCst) })
     }
 
-    /// Whether no snapshot of before this clock can be read any more, nor will be.
+    /// Whether no snapshot older than this clock is open or can still be opened.
     pub(crate) fn are_all_since(&self, clock: u64) -> bool {
         let open = self.open.lock();
         let registered: usize = open.values().map(Vec::len).sum();
-        // Else one is about to be opened, perhaps at a clock value of the past.
+        // If the counts differ, a snapshot is opening, possibly at a past clock value.
         self.active.load(Ordering::SeqCst) == registered
             && open.keys().next().is_none_or(|first| *first >= clock)
     }
@@ -158,25 +163,25 @@ impl Snapshots {
     }
 }
 
-/// Which before-images a commit must leave.
+/// Which before-images a commit must keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Keeping {
     /// The commit's clock, up to which the images are valid.
     pub(crate) until: u64,
-    /// No open snapshot sees rows younger than this.
+    /// No open snapshot sees rows newer than this.
     pub(crate) seen_up_to: u64,
 }
 
 impl Keeping {
-    /// Whether a snapshot may see a row of this version. One that the same commit made is seen by none, and must not
-    /// stand before what a snapshot does see.
+    /// Whether a snapshot may see a row of this version. A row written by the same commit is visible to none,
+    /// and must not shadow the version that a snapshot does see.
     pub(crate) fn wants(&self, version: u64) -> bool {
         version < self.until && version <= self.seen_up_to
     }
 }
 
-/// Which before-images must stay: those that an open snapshot sees, and all that were made after the list of open
-/// snapshots was, since they may be for a snapshot that is not in it.
+/// Which before-images must survive a purge: those visible to an open snapshot, and all created after the
+/// list of open snapshots was taken, because they may belong to a snapshot that is not in it.
 pub(crate) struct Retention {
     /// Clocks of open snapshots, ascending.
     open: Vec<u64>,
@@ -191,7 +196,7 @@ impl Retention {
         until > self.horizon || self.open.get(first_that_sees).is_some_and(|clock| *clock < until)
     }
 
-    /// Whether all that was superseded up to `until` may go.
+    /// Whether all images superseded up to `until` can be dropped.
     pub(crate) fn keeps_nothing_up_to(&self, until: u64) -> bool {
         self.open.is_empty() && until <= self.horizon
     }
@@ -209,7 +214,7 @@ impl Snapshot {
         self.clock
     }
 
-    /// The time by which its rows expire, at this time of the group.
+    /// Returns the time to use for expiry in this snapshot, given the current group time.
     pub(crate) fn time_ms(&self, now_ms: u64) -> u64 {
         now_ms.max(self.state.held_ms.load(Ordering::SeqCst))
     }

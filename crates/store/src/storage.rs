@@ -1,7 +1,7 @@
-//! Moving a table between RAM and disc while it is used, and rewriting one that is kept on disc as a whole.
+//! Moves a table between RAM and disk while it is in use, and rewrites a disk-backed table as a whole.
 //!
-//! What must stay true: the publishing of a checkpoint is the moment of the change, so what a crash finds is the table as it
-//! was or as it was to be; all commits of a table that counts as kept on disc are in the log or in its checkpoint.
+//! Invariants: publishing a checkpoint is the commit point, so a crash leaves the table in either the old or
+//! the new state. Every commit on a table that counts as disk-backed is in the log or in its checkpoint.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,25 +18,25 @@ use crate::replica::SchemaChange;
 use crate::schema_job::SchemaJob;
 use crate::store::Store;
 
-/// How a table is to be kept.
+/// The new storage of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StorageChange {
-    /// Which one.
+    /// The table.
     pub table: TableId,
-    /// On disc, and how safely; `None`: in RAM alone.
+    /// The new durability, or `None` for RAM only.
     pub disc: Option<Durability>,
-    /// What those above the store will know of it.
+    /// The new table definition, which only the layers above the store interpret.
     pub definition: Vec<u8>,
 }
 
 impl Store {
-    /// Keeps a table as told from now on: writes a checkpoint of it when it moves to the disc, and takes it out of the
-    /// directory when it leaves. Readers and writers go on. Blocks, for as long as the disc takes, or until the course is
-    /// cancelled; it is decided right before the checkpoint counts.
+    /// Changes a table's storage. Writes a checkpoint if the table moves to disk, and removes it from the
+    /// directory if it moves to RAM. Readers and writers are not blocked. The caller blocks until the disk
+    /// I/O completes or the job is cancelled. The job is decided right before the checkpoint is published.
     ///
     /// # Errors
-    /// `NoTable`, `Loading`, `Damaged`, `WriteLocked` while a table is rewritten, `DiscFull`, `Disc`, also without a log, `Cancelled`: the
-    /// table is kept as before.
+    /// `NoTable`, `Loading`, `Damaged`, `WriteLocked` while a table is being rewritten, `DiscFull`, `Disc`
+    /// (also if there is no log), or `Cancelled`. The table's storage is then unchanged.
     pub fn change_storage(
         &self,
         directory: &mut DataDirectory,
@@ -48,7 +48,8 @@ impl Store {
         let pending_entry = self.begin_definition(&change)?;
         let before = copy.disc();
         if change.disc.is_some() {
-            // Commits are noted from here on, and those that were not have ended: so the checkpoint has them.
+            // Start logging commits and wait for the unlogged ones to finish, so that the checkpoint includes
+            // them.
             copy.keep_on_disc(change.disc);
             copy.quiesce();
             if before.is_none() {
@@ -61,7 +62,7 @@ impl Store {
         Ok(self.settle(&copy, change, pending_entry, published))
     }
 
-    /// Room for the entry with the new definition, asked for before the work is done.
+    /// Reserves log space for the new definition before the work starts.
     fn begin_definition(&self, change: &StorageChange) -> Result<PendingEntry<'_>, StoreError> {
         let none = || StoreError::Disc("there is no data directory".to_owned());
         let journal = self.journal().ok_or_else(none)?;
@@ -69,7 +70,8 @@ impl Store {
         journal.begin_schema(&SchemaChange::Define { table, definition })
     }
 
-    /// Ends a change that counts since its checkpoint was published: nothing here can undo it, so nothing here can refuse it.
+    /// Completes a change that took effect when its checkpoint was published. It cannot be undone, so no step
+    /// here may fail it.
     fn settle(
         &self,
         copy: &TableReplica,
@@ -78,18 +80,20 @@ impl Store {
         published: Published,
     ) -> CheckpointReport {
         copy.definition.store(Arc::new(change.definition));
-        // The manifest has the definition. The entry is for a log that a damaged table holds, with older definitions in it.
+        // The manifest already has the definition. This entry overrides older definitions in a log that is
+        // retained for a damaged table.
         if pending_entry.note(self.clock()).is_ok() {
-            // A log that fails now says so to the next commit.
+            // If the log fails now, the next commit reports it.
             let _ = self.sync_log(SYNC_WITHIN);
         }
-        // What cannot be removed now goes with the next checkpoint.
+        // The next checkpoint removes anything that cannot be removed now.
         let _ = self.free_before(&published);
         published.report
     }
 
-    /// Begins to rewrite a sealed table: from here on its commits and changes of indexes are not noted, and while it is kept on disc
-    /// no checkpoint is made. Until [`Store::publish_rewrite`] a crash finds the table as it is now.
+    /// Starts rewriting a sealed table. Its commits and index changes are no longer logged and, if it is
+    /// disk-backed, no checkpoints are taken. Until [`Store::publish_rewrite`], a crash recovers the table as
+    /// it is now.
     ///
     /// # Errors
     /// `NoTable`.
@@ -100,7 +104,7 @@ impl Store {
         Ok(())
     }
 
-    /// Ends a rewriting: one that was published, one of a table in RAM alone, or one whose rows are again what they were.
+    /// Ends a rewrite. The rewrite must have been published or rolled back, unless the table is RAM-only.
     ///
     /// # Errors
     /// `NoTable`.
@@ -109,10 +113,12 @@ impl Store {
         Ok(())
     }
 
-    /// Makes what was rewritten the table's state on disc, with `definition`, by a checkpoint. Blocks.
+    /// Publishes a checkpoint that makes the rewritten rows and `definition` the table's on-disk state.
+    /// Blocks.
     ///
     /// # Errors
-    /// `NoTable`, `DiscFull`, `Disc`, `Cancelled`: a crash still finds the table as it was, and the rewriting goes on.
+    /// `NoTable`, `DiscFull`, `Disc`, `Cancelled`. A crash still recovers the old table, and the rewrite
+    /// remains in progress.
     pub fn publish_rewrite(
         &self,
         directory: &mut DataDirectory,
@@ -124,14 +130,14 @@ impl Store {
         self.note_all(&copy);
         let change = StorageChange { table, disc: copy.disc(), definition };
         let pending_entry = self.begin_definition(&change)?;
-        // The table is sealed, so nobody else commits on it.
+        // The table is sealed, so there are no other commits on it.
         copy.unlogged.store(false, Ordering::SeqCst);
         let published = self.publish_checkpoint(directory, Some(&change), job);
         let published = published.inspect_err(|_| copy.unlogged.store(true, Ordering::SeqCst))?;
         Ok(self.settle(&copy, change, pending_entry, published))
     }
 
-    /// Whatever checkpoint there is, it does not hold what the copy holds.
+    /// Marks any existing checkpoint of the replica as outdated.
     fn note_all(&self, copy: &TableReplica) {
         copy.last_logged.fetch_max(self.clock().max(1), Ordering::SeqCst);
     }

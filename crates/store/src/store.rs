@@ -1,4 +1,4 @@
-//! The store of one group on this node: its copies, its commit clock, and the way a commit takes.
+//! The store of one group on this node: its replicas, its commit clock and the commit path.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -28,10 +28,10 @@ use parking_lot::{Mutex, MutexGuard};
 /// How long the queries of a commit may read the state before it.
 const BEFORE_DEADLINE_MS: u64 = 60_000;
 
-/// Commits between two values of `recent_clock`.
+/// The number of commits between updates of `recent_clock`.
 const COMMITS_A_RECENT_CLOCK: u64 = 256;
 
-/// Copies by their tables' numbers. A change shares all but a few entries with the map before.
+/// Replicas by table ID, in a persistent map: a change copies only a few entries.
 pub(crate) type Tables = GenericHashMap<TableId, Arc<TableReplica>, Hasher, DefaultSharedPtr>;
 
 /// Tables of one group with their commit clock.
@@ -41,20 +41,20 @@ pub struct Store {
     any_bounded: AtomicBool,
     pub(crate) counters: Arc<Counters>,
     pub(crate) changing_copies: Mutex<()>,
-    /// On a cache line of its own: every commit writes it, and nothing that commits only read may go with it.
+    /// Padded because every commit writes it, so it must not share a cache line with read-only fields.
     clock: CachePadded<AtomicU64>,
     recent_clock: CachePadded<AtomicU64>,
     time: GroupTime,
     snapshots: Arc<Snapshots>,
     sink: Option<Arc<dyn Sink>>,
-    /// Held from tick to publication by commits on watched tables, so that events leave in the order of the clock.
+    /// Held by commits on watched tables from clock tick to publication, to keep events in clock order.
     sequencer: Mutex<()>,
     shard_bits: u8,
     hasher: Hasher,
     snapshot_bytes_max: usize,
-    /// Set once the store has been brought back from the disc.
+    /// Set after recovery.
     journal: OnceLock<Journal>,
-    /// Where tables on disc only have their rows.
+    /// The storage for disk-only tables.
     pub(crate) space: OnceLock<WriteBuffer>,
 }
 
@@ -86,80 +86,81 @@ impl Store {
         self.journal.get()
     }
 
-    /// Whether tables can be kept on disc.
+    /// Whether disk-backed tables are available.
     #[must_use]
     pub fn has_log(&self) -> bool {
         self.journal.get().is_some()
     }
 
-    /// From here on commits on tables that are kept on disc are noted in this log. To be called once, before the first of
-    /// them.
+    /// Sets the log for commits on disk-backed tables. Call this once, before the first such commit.
     pub fn set_log(&self, log: Log) {
-        // A second log would be a mistake of the caller's; the first one stays, as entries are in it.
+        // A second call is a caller error. Keep the first log, which already has entries.
         let _ = self.journal.set(Journal::new(log));
     }
 
-    /// What must be waited for before anything is told of the present state: `None` when all commits that have to be
-    /// durable before they are acknowledged are.
+    /// Returns the sync to await before exposing the current state, or `None` if all commits that must be durable
+    /// before acknowledgement already are.
     pub fn unsynced(&self) -> Option<Synced> {
         self.journal()?.unsynced()
     }
 
-    /// The group's time in milliseconds since the epoch. It goes back only when the system clock was set back for good, and never
-    /// for a row that has expired. For stamps and expiry; deadlines and ages go by [`Store::monotonic_ms`].
+    /// Returns the group time in milliseconds since the epoch, for timestamps and expiry. It goes back only after a
+    /// lasting step of the system clock, and never revives an expired row. Use [`Store::monotonic_ms`] for deadlines
+    /// and ages.
     pub fn now_ms(&self) -> u64 {
         self.time.now_ms()
     }
 
-    /// What `now_ms` answered last, to anybody: nearly free, and as old as that.
+    /// Returns the last result of `now_ms` on any thread. Nearly free, but possibly stale.
     pub fn recent_ms(&self) -> u64 {
         self.time.recent_ms()
     }
 
-    /// Milliseconds by a clock that nobody sets; it showed the time when the store was made. For deadlines and ages.
+    /// Returns monotonic milliseconds, starting from the time at store creation. For deadlines and ages.
     pub fn monotonic_ms(&self) -> u64 {
         self.time.monotonic_ms()
     }
 
-    /// Lets the time follow its clock, which is that of the system or of a group's leader. To be called every 100 ms or so, right after
-    /// expired rows were deleted: `expired` is how many, and `None` while tables are loaded, whose expired rows are still to come.
+    /// Makes group time follow its source: the system clock or the group leader's. Call this about every 100 ms, right
+    /// after deleting expired rows. `expired` is the number deleted, or `None` while loading tables may still contain
+    /// expired rows.
     pub fn follow_clock(&self, expired: Option<usize>) -> Option<ClockEvent> {
         self.time.follow(expired, |held_ms| self.snapshots.keep_expired(held_ms))
     }
 
-    /// How the time stands to the system clock.
+    /// Returns the state of group time relative to the system clock.
     pub fn clock_status(&self) -> ClockStatus {
         self.time.status()
     }
 
-    /// The clock of the last commit. Its rows may still be under way; a reader who then takes their locks sees them.
+    /// Returns the clock of the last commit. It may still be running; a reader that takes its locks sees its rows.
     #[must_use]
     pub fn clock(&self) -> u64 {
         self.clock.load(Ordering::SeqCst)
     }
 
-    /// What the clock showed some commits ago. Costs no cache line that commits write, unlike `clock`.
+    /// Returns a slightly stale clock. Unlike `clock`, it avoids the cache line that every commit writes.
     #[must_use]
     pub fn recent_clock(&self) -> u64 {
         self.recent_clock.load(Ordering::SeqCst)
     }
 
-    /// Sets the clock while the store is brought back and nobody else uses it.
+    /// Sets the clock during recovery, while the store is not otherwise in use.
     pub(crate) fn set_clock(&self, clock: u64) {
         self.clock.store(clock, Ordering::SeqCst);
     }
 
-    /// Lets the group's time go on from that of before: of a restart, or of another leader.
+    /// Resumes group time from the time saved before a restart or leader change.
     pub fn resume_time(&self, saved_ms: u64) {
         self.time.resume(saved_ms);
     }
 
-    /// Lets the group's time begin with this one, before anybody was told another.
+    /// Sets the initial group time. Call this before any other time has been exposed.
     pub fn begin_time(&self, time_ms: u64) {
         self.time.begin_at(time_ms);
     }
 
-    /// The copy of a table.
+    /// Returns the replica of a table.
     ///
     /// # Errors
     /// `NoTable`.
@@ -167,7 +168,7 @@ impl Store {
         self.copies.load().get(&table).cloned().ok_or(StoreError::NoTable(table))
     }
 
-    /// The copies, held without counting references.
+    /// Returns the replicas without touching their reference counts.
     pub(crate) fn tables(&self) -> Guard<Arc<Tables>> {
         self.copies.load()
     }
@@ -178,27 +179,27 @@ impl Store {
         self.any_bounded.load(Ordering::Relaxed)
     }
 
-    /// How many copies are being loaded or are damaged. One read of memory.
+    /// Returns the number of replicas that are loading or damaged. Costs one atomic load.
     #[must_use]
     pub fn closed_copies(&self) -> usize {
         self.counters.closed.load(Ordering::Relaxed)
     }
 
-    /// All copies, in no order.
+    /// Returns all replicas, in unspecified order.
     #[must_use]
     pub fn copies(&self) -> Vec<Arc<TableReplica>> {
         self.copies.load().values().cloned().collect()
     }
 
-    /// Makes an empty copy.
+    /// Creates an empty replica.
     ///
     /// # Errors
-    /// `Exists`, `Disc` for a table on disc only where [`Store::set_rows`] was not called.
+    /// `Exists`, or `Disc` for a disk-only table if [`Store::set_rows`] was not called.
     pub fn create(&self, table: TableId, spec: TableOptions) -> Result<Arc<TableReplica>, StoreError> {
         self.create_over(table, spec, None)
     }
 
-    /// The same over rows that were found on disc.
+    /// Like `create`, optionally backed by an existing tree.
     pub(crate) fn create_over(
         &self,
         table: TableId,
@@ -225,7 +226,7 @@ impl Store {
         Ok(copy)
     }
 
-    /// Forgets a copy. Its rows go when the last reader lets go of it.
+    /// Removes a replica. Its rows are freed when the last reader drops it.
     ///
     /// # Errors
     /// `NoTable`.
@@ -237,27 +238,27 @@ impl Store {
         Ok(())
     }
 
-    /// The live row of a key: one short lock, no allocation. For tables in memory: a row on disc that cannot be read is
-    /// none here.
+    /// Returns the live row of a key, with one short lock and no allocation. Meant for in-memory tables: a disk-only
+    /// row that cannot be read is reported as absent.
     #[must_use]
     pub fn get(&self, copy: &TableReplica, key: &[u8]) -> Option<Row> {
         self.live(copy.get(key).ok()?.0)
     }
 
-    /// The live row of a key, wherever it is. A row on disc is read without a lock.
+    /// Returns the live row of a key in any table. Disk reads happen without a lock.
     ///
     /// # Errors
-    /// `Disc` for rows on disc.
+    /// `Disc` for disk-only rows.
     #[inline]
     pub fn read(&self, copy: &TableReplica, key: &[u8]) -> Result<Option<Row>, StoreError> {
         Ok(self.live(copy.get(key)?.0))
     }
 
-    /// The live row of a key, and the clock of the last removal in its shard: what a reader needs to know whether an
-    /// absence is older than itself.
+    /// Returns the live row of a key and the clock of the last deletion in its shard. A reader uses the clock to check
+    /// whether an absence predates it.
     ///
     /// # Errors
-    /// As [`Store::read`].
+    /// Same as [`Store::read`].
     pub fn get_versioned(&self, copy: &TableReplica, key: &[u8]) -> Result<(Option<Row>, u64), StoreError> {
         let (row, last_removal) = copy.get(key)?;
         Ok((self.live(row), last_removal))
@@ -266,11 +267,11 @@ impl Store {
     /// The row of a key as it was when the snapshot was opened, unless it has expired since.
     ///
     /// # Errors
-    /// `SnapshotExpired`; `Disc` for rows on disc.
+    /// `SnapshotExpired`, or `Disc` for disk-only rows.
     pub fn get_at(&self, copy: &TableReplica, key: &[u8], at: &Snapshot) -> Result<Option<Row>, StoreError> {
         let (clock, of) = (at.clock(), copy.at(key));
         let row = self.shard_as_of(copy, copy.shard_of(of), clock, |shard| {
-            // The row of now: the policy knows no other, and one that was written since is used no less.
+            // Credit the use to the current row, even if it is newer: the eviction policy tracks no other.
             if copy.is_bounded()
                 && let Some(row) = shard.get(of)
             {
@@ -286,7 +287,7 @@ impl Store {
         Ok(row.filter(|row| row.expires_at().is_none_or(|at_ms| at_ms > at.time_ms(self.now_ms()))))
     }
 
-    /// Drops a row whose time has passed. The clock is read only for rows that have one.
+    /// Filters out an expired row. The clock is read only for rows with an expiry.
     #[inline]
     fn live(&self, row: Option<Row>) -> Option<Row> {
         row.filter(|row| row.expires_at().is_none_or(|at_ms| at_ms > self.now_ms()))
@@ -309,38 +310,37 @@ impl Store {
         Before { snapshot: self.snapshots.open_announced(clock, deadline_ms), changes }
     }
 
-    /// Whether a snapshot is of this store.
+    /// Whether a snapshot belongs to this store.
     #[must_use]
     #[inline]
     pub fn has_opened(&self, snapshot: &Snapshot) -> bool {
         snapshot.is_of(&self.snapshots)
     }
 
-    /// A number that the stores of one catalog have in common, and no others.
+    /// Returns an ID shared by exactly the stores of one catalog.
     #[must_use]
     pub fn catalog_mark(&self) -> usize {
         Arc::as_ptr(&self.counters) as usize
     }
 
-    /// How many snapshots are open.
+    /// Returns the number of open snapshots.
     #[must_use]
     pub fn open_snapshots(&self) -> usize {
         self.snapshots.count()
     }
 
-    /// Applies one operation that validates nothing: the way of a plain write. One short lock, no allocation but the
-    /// row's.
+    /// Applies one operation without checks, as plain writes do. Takes one short lock and allocates only the row.
     ///
     /// # Errors
-    /// `WriteLocked`, `Loading`, `Damaged`, `NoTable` for a `Clear`, which a damaged copy takes.
+    /// `WriteLocked`, `Loading`, `Damaged`, or `NoTable` for a `Clear`. A damaged replica accepts `Clear`.
     pub fn commit_one(&self, copy: &TableReplica, time_ms: u64, op: &Op<'_>) -> Result<OpResult, StoreError> {
         self.commit_prepared(copy, Precondition::NONE, time_ms, op)
     }
 
-    /// The same, if what the operation relied on is still so.
+    /// Like `commit_one`, but only if the precondition still holds.
     ///
     /// # Errors
-    /// As `commit_one`; `WriteLocked` when its schema epoch is over, `Conflict` when its lease has ended.
+    /// Same as `commit_one`, plus `WriteLocked` for an outdated epoch and `Conflict` for an invalid lease.
     pub fn commit_prepared(
         &self,
         copy: &TableReplica,
@@ -374,7 +374,7 @@ impl Store {
         self.commit_row(copy, copy.at(key), time_ms, op, &[], given)
     }
 
-    /// An operation on a whole table, or on rows on disc.
+    /// Commits an operation on a whole table or on disk-only rows.
     fn commit_alone(
         &self,
         copy: &TableReplica,
@@ -394,7 +394,7 @@ impl Store {
         if version.is_multiple_of(COMMITS_A_RECENT_CLOCK) {
             self.recent_clock.fetch_max(version, Ordering::SeqCst);
         }
-        // After the tick: see `snapshot` for why the order matters.
+        // This must follow the tick; the `snapshot` module explains why.
         CommitContext {
             version,
             now_ms,
@@ -406,7 +406,7 @@ impl Store {
         }
     }
 
-    /// Takes the turn that watched tables' commits take from tick to publication.
+    /// Takes the lock that orders commits on watched tables from clock tick to publication.
     pub(crate) fn sequence(&self, subscribed: bool) -> Option<MutexGuard<'_, ()>> {
         subscribed.then(|| self.sequencer.lock())
     }
@@ -425,15 +425,15 @@ impl Store {
         self.tell(Batch { clock: context.version, changes });
     }
 
-    /// Hands changes to who listens to the store.
+    /// Passes changes to the store's sink.
     pub(crate) fn tell(&self, batch: Batch) {
         if let Some(sink) = &self.sink {
             sink.publish(batch);
         }
     }
 
-    /// Starts or stops reporting a table's changes. Returns the clock after which every commit is reported: all
-    /// commits up to it have been applied, and those that began before have ended.
+    /// Starts or stops reporting a table's changes. Returns the clock after which every commit is reported. All commits
+    /// up to it have been applied, and all commits that started earlier have finished.
     pub fn set_subscribed(&self, copy: &TableReplica, subscribed: bool) -> u64 {
         if copy.subscribed.swap(subscribed, Ordering::SeqCst) != subscribed {
             let change = if subscribed { 1 } else { usize::MAX };
@@ -443,26 +443,26 @@ impl Store {
         self.clock()
     }
 
-    /// Notes that the table's schema has changed; commits that read it under the old one are refused from now on.
-    /// A sealed copy takes only commits that have this version in their checks.
+    /// Sets the table's schema version, so commits that checked the old version are rejected from now on. A sealed
+    /// replica accepts only commits that check this version.
     pub fn set_schema_version(&self, copy: &TableReplica, version: u64, sealed: bool) {
-        // The caller that reads the version and then finds the copy open has not read that of a write lock, or not for long.
+        // Seal first. If a caller reads the version and then finds the replica unsealed, that version is not a write
+        // lock's, or is about to be replaced.
         if sealed {
             copy.seal(true);
         }
         copy.schema_version.store(version, Ordering::SeqCst);
         if !sealed && copy.is_write_locked() {
-            // Before the first plain writer comes: it may have been prepared before the sealing.
+            // Do this before admitting plain writers, which may have been prepared before the seal.
             self.advance_schema_epoch(copy);
         }
         copy.seal(sealed);
         copy.quiesce();
     }
 
-    /// Closes snapshots that are overdue or too dear and frees before-images nobody needs. To be called every 100 ms
-    /// or so.
+    /// Closes overdue or oversized snapshots and frees unneeded before-images. Call this about every 100 ms.
     pub fn maintain_snapshots(&self) {
-        // What closed snapshots left behind goes first, so that it is not held against those that are open.
+        // Purge the images of closed snapshots first, so that they do not count against open ones.
         self.purge_old_versions();
         if self.snapshots.count() > 0 {
             let bytes = self.copies().iter().map(|copy| copy.old_versions_bytes()).sum();
@@ -471,13 +471,13 @@ impl Store {
         }
     }
 
-    /// Closes all snapshots: what they see is about to go.
+    /// Closes all snapshots, because their data is about to be replaced.
     pub(crate) fn expire_snapshots(&self) {
         self.snapshots.expire(u64::MAX, 0, usize::MAX);
         self.purge_old_versions();
     }
 
-    /// Whether no snapshot sees what was before this clock.
+    /// Whether no snapshot is older than this clock.
     #[must_use]
     pub fn sees_nothing_before(&self, clock: u64) -> bool {
         self.snapshots.are_all_since(clock)

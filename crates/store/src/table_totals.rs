@@ -1,8 +1,8 @@
-//! What the shards of a copy hold together, counted once and known until the next write. Thousands of idle tables are looked at many
-//! times a second: for expired rows, for the memory in use, for statistics.
+//! Totals over a replica's shards, cached until the next write. Thousands of idle tables are polled many
+//! times per second for expired rows, memory use and statistics.
 //!
-//! What must stay true: code that changes what a shard holds calls [`TableReplica::stir`] while the shard is locked. So a count either includes
-//! the change or is outdated the next time.
+//! Invariant: code that changes a shard calls [`TableReplica::stir`] while the shard is locked. A total
+//! therefore either includes the change or is recomputed on the next call.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,22 +13,22 @@ use crate::config::Counters;
 use crate::copy::TableReplica;
 use crate::store::Store;
 
-/// Sums of all shards of a copy.
+/// Totals over all shards of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TableTotals {
     pub(crate) rows: usize,
     pub(crate) bytes: usize,
     /// Rows with a time to live.
     pub(crate) expiring: usize,
-    /// When the first of them expires; 0 where only the disc knows.
+    /// The earliest expiry time, or 0 if it is known only on disk.
     pub(crate) next_due_ms: Option<u64>,
 }
 
-/// The sums as they were counted last.
+/// The most recently computed totals.
 pub(crate) struct CachedTotals {
     outdated: AtomicBool,
     known: Mutex<TableTotals>,
-    /// How often the shards were gone through.
+    /// The number of times that the totals were recomputed.
     counted: AtomicU64,
     counters: Arc<Counters>,
 }
@@ -48,7 +48,8 @@ impl CachedTotals {
 }
 
 impl Store {
-    /// Whether any table of the catalog was made, or was written after its sums were asked for, since the last call.
+    /// Whether, since the last call, any table in the catalog was created, or written after its totals were
+    /// read.
     #[must_use]
     pub fn take_written(&self) -> bool {
         self.counters.written.swap(false, Ordering::SeqCst)
@@ -62,7 +63,8 @@ impl Store {
 }
 
 impl TableReplica {
-    /// To be called with a shard locked that is being changed. Reads one word of memory, mostly.
+    /// Invalidates the cached totals. Call this while the changed shard is locked. Usually costs one atomic
+    /// load.
     #[inline]
     pub(crate) fn stir(&self) {
         if !self.totals.outdated.load(Ordering::Relaxed) {
@@ -88,22 +90,22 @@ impl TableReplica {
         *known
     }
 
-    /// When the first row expires, if any does. 0 where that is not known: for rows on disc, and while a long commit holds the table. O(1)
-    /// for a table that nobody has written since the last call.
+    /// Returns the earliest expiry time, if any. Returns 0 if it is unknown: for disk-only rows, and while a
+    /// long commit holds the table. O(1) if the table was not written since the last call.
     #[must_use]
     pub fn next_due_ms(&self) -> Option<u64> {
         if self.is_held() { Some(0) } else { self.sums().next_due_ms }
     }
 
-    /// How many rows there are, and how many of them expire. While a long commit holds the table, what was known before it: for statistics,
-    /// which wait for nobody.
+    /// Returns the number of rows and the number of rows with an expiry. While a long commit holds the table,
+    /// returns the last known values, so that statistics never block.
     #[must_use]
     pub fn recent_rows(&self) -> (usize, usize) {
         let sums = self.recent_sums();
         (sums.rows, sums.expiring)
     }
 
-    /// [`memory`](Self::memory) in the same way.
+    /// Like [`memory`](Self::memory), but returns the last known value during a long commit.
     #[must_use]
     pub fn recent_memory(&self) -> usize {
         if self.is_disc_only() { self.memory() } else { self.recent_sums().bytes }
@@ -113,7 +115,7 @@ impl TableReplica {
         if self.is_held() { *self.totals.known.lock() } else { self.sums() }
     }
 
-    /// How often all shards were gone through to know what the copy holds.
+    /// Returns the number of times that the totals were recomputed from all shards.
     #[must_use]
     pub fn times_counted(&self) -> u64 {
         self.totals.counted.load(Ordering::Relaxed)

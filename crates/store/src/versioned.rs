@@ -1,4 +1,4 @@
-//! Rows with their before-images: reads of the present and of a snapshot's past, point by point or page by page.
+//! Rows with their before-images: point and page reads of the current state or of a snapshot.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,14 @@ use crate::row::Row;
 use crate::rows::{HashedKey, Position, Rows, Span};
 use crate::snapshot::Keeping;
 
-/// A map of rows that open snapshots can still read as it was.
+/// A row map whose earlier states remain readable to open snapshots.
 pub(crate) struct Versioned {
     pub(crate) rows: Rows,
     pub(crate) old_versions: OldVersions,
-    /// The clock of the last commit that took a row away. A reader that finds none compares it with its own clock.
+    /// The clock of the last commit that deleted a row. A reader that finds no row compares it with its own
+    /// clock.
     pub(crate) last_removal: u64,
-    /// Of hashed rows.
+    /// Recent deletions of hashed and disk-only rows.
     removals: Removals,
 }
 
@@ -35,14 +36,14 @@ impl Versioned {
         Self { rows, old_versions: OldVersions::default(), last_removal: 0, removals: Removals::default() }
     }
 
-    /// Puts a row in its place. The one that was there is kept for open snapshots that may see it.
+    /// Inserts a row. The previous row is kept for open snapshots that may see it.
     pub(crate) fn insert(&mut self, at: HashedKey<'_>, row: Row, keeping: Option<Keeping>) -> Option<Row> {
         let old = self.rows.insert(at, row)?;
         self.keep_old_version(at, &old, keeping);
         Some(old)
     }
 
-    /// Takes a row away, as `insert` replaces it.
+    /// Deletes a row, keeping it for open snapshots like `insert` does.
     pub(crate) fn remove(
         &mut self,
         at: HashedKey<'_>,
@@ -66,7 +67,7 @@ impl Versioned {
         }
     }
 
-    /// Takes all rows away, in O(1); the caller frees them when its lock is gone.
+    /// Removes all rows in O(1). The caller frees them after releasing its lock.
     pub(crate) fn clear(&mut self, keeping: Option<Keeping>, version: u64, bytes: usize) -> Option<Rows> {
         let empty = self.rows.emptied();
         let rows = std::mem::replace(&mut self.rows, empty);
@@ -81,13 +82,13 @@ impl Versioned {
         }
     }
 
-    /// Any row may have been removed up to this clock.
+    /// Records that any row may have been deleted up to this clock.
     pub(crate) fn note_removals(&mut self, clock: u64) {
         self.last_removal = self.last_removal.max(clock);
         self.removals.note_all(clock);
     }
 
-    /// Whether a commit after `clock` may have written or removed the row. Never `false` when one has.
+    /// Whether a commit after `clock` may have written or deleted the row. There are no false negatives.
     pub(crate) fn may_have_changed(&self, at: HashedKey<'_>, clock: u64) -> Result<bool, DiscError> {
         let removed = match self.rows {
             Rows::Hashed(_) | Rows::DiscOnly(_) => self.removals.any_since(at.hash, clock),
@@ -116,7 +117,7 @@ impl Versioned {
         }
     }
 
-    /// The present rows of the span's first page, at most `most` of hashed ones.
+    /// Returns the first page of current rows in the span, with at most `most` rows if they are hashed.
     pub(crate) fn page(&self, span: Span<'_>, most: usize, ahead: Option<Ahead>) -> Result<Page, DiscError> {
         let (rows, stopped_at) = self.rows.first(span, most, ahead)?;
         Ok(Page { rows, stopped_at, last_removal: self.last_removal })
@@ -136,9 +137,9 @@ impl Versioned {
             return Ok(Page { rows, stopped_at: present.stopped_at, last_removal: self.last_removal });
         }
         let mut walks = self.old_versions.walk(span)?;
-        // The present rows last, so that they are seen by who looks whether one was there at the time.
+        // Push the current rows last, so that they take precedence when they already existed at `clock`.
         walks.push(present);
-        // The page covers what every walk has covered.
+        // The page covers only the range that every walk has covered.
         let stops = walks.iter().filter_map(|walk| walk.stopped_at.as_ref());
         let stopped_at = if span.reverse { stops.max() } else { stops.min() }.cloned();
         let covered = |position: &Position| match &stopped_at {

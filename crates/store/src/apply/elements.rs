@@ -1,4 +1,4 @@
-//! Values made of elements, whatever their type.
+//! Operations common to all collection types.
 
 use crate::collection::CollectionType;
 use crate::event::FieldChange;
@@ -6,7 +6,7 @@ use crate::op::{OpError, Outcome};
 use crate::row::{Row, Value};
 use crate::row_slot::RowSlot;
 
-/// The collection, if there is one.
+/// Returns the row's collection, if the row exists.
 pub(crate) fn present<T: CollectionType>(slot: &impl RowSlot) -> Result<Option<&T>, OpError> {
     match slot.row().map(Row::value) {
         None => Ok(None),
@@ -15,12 +15,12 @@ pub(crate) fn present<T: CollectionType>(slot: &impl RowSlot) -> Result<Option<&
     }
 }
 
-/// How many elements there are, or were changed.
+/// Converts a count of existing or changed elements to an outcome.
 pub(crate) fn number(count: usize) -> Outcome {
     Outcome::Int(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
-/// Changes the collection, or a new one; call it only when `present` is no error.
+/// Modifies the collection, creating it if necessary. Call this only if `present` succeeds.
 pub(crate) fn change<T: CollectionType, R: Default>(
     slot: &mut impl RowSlot,
     change: impl FnOnce(&mut T) -> R,
@@ -28,7 +28,7 @@ pub(crate) fn change<T: CollectionType, R: Default>(
     change_told(slot, change, Vec::new)
 }
 
-/// The same where subscribers are told of fields.
+/// Like `change`, but also reports the changed fields to subscribers.
 pub(crate) fn change_told<T: CollectionType, R: Default>(
     slot: &mut impl RowSlot,
     change: impl FnOnce(&mut T) -> R,

@@ -21,7 +21,7 @@ pub(super) fn put(
     over_bytes_only: bool,
 ) -> Result<Outcome, OpError> {
     if slot.is_plain_set() && when == When::Always && !over_bytes_only && expiry != Expiry::Keep {
-        // What stands there does not matter, so it is found once, when it is replaced.
+        // The old value is irrelevant, so the row is looked up only once, to replace it.
         let expires_at = slot.expiry(expiry);
         slot.put_bytes(body, expires_at);
         return Ok(Outcome::Put { stored: true, old: None });
@@ -46,7 +46,7 @@ pub(super) fn put(
     Ok(Outcome::Put { stored: true, old: None })
 }
 
-/// Writes a row that shares a collection with the caller that gave it.
+/// Writes a row that shares its collection with the caller.
 pub(super) fn put_collection(
     slot: &mut impl RowSlot,
     collection: &Arc<Collection>,
@@ -68,7 +68,7 @@ pub(super) fn put_collection(
     Outcome::Put { stored: true, old: None }
 }
 
-/// Adds an object to a bag's key. Version and expiry belong to the key, so both change with it.
+/// Adds an object under a key of a bag. The version and expiry are per key, so both are updated too.
 fn put_object(slot: &mut impl RowSlot, body: &[u8], expires_at: Option<u64>) -> Outcome {
     if slot.row().and_then(Row::expires_at) != expires_at {
         return put_object_until(slot, body, expires_at);
@@ -84,7 +84,7 @@ fn put_object(slot: &mut impl RowSlot, body: &[u8], expires_at: Option<u64>) -> 
     Outcome::Put { stored, old: None }
 }
 
-/// The same where the key's expiry changes: with its objects, as one change.
+/// Like `put_object`, when the key's expiry changes. Updates the expiry and the objects as one change.
 fn put_object_until(slot: &mut impl RowSlot, body: &[u8], expires_at: Option<u64>) -> Outcome {
     let mut bag = match slot.row().map(Row::value) {
         Some(Value::Collection(Collection::Bag(bag))) => bag.clone(),
@@ -97,7 +97,7 @@ fn put_object_until(slot: &mut impl RowSlot, body: &[u8], expires_at: Option<u64
     Outcome::Put { stored, old: None }
 }
 
-/// Deletes the object that equals `body`; in a set, the row when it is that object.
+/// Deletes the object equal to `body`. In a set, deletes the row if its value equals `body`.
 pub(super) fn delete_object(slot: &mut impl RowSlot, body: &[u8]) -> bool {
     match slot.row().map(Row::value) {
         None => false,
@@ -121,7 +121,8 @@ pub(super) fn delete_object(slot: &mut impl RowSlot, body: &[u8]) -> bool {
     }
 }
 
-/// Adds to an integer attribute whose sums stay within `range`. `initial`: the record to begin with, and when it expires.
+/// Adds to an integer attribute; the result must be within `range`. `initial` is the record to use if the row
+/// is absent, with its expiry time.
 pub(super) fn counter(
     slot: &mut impl RowSlot,
     attribute: u16,

@@ -1,4 +1,4 @@
-//! Strings of `db0`…`db15`: counters, appending, writing parts and bits.
+//! String operations on `db0`…`db15`: counters, appends, range writes and bit fields.
 
 use crate::bits::{self, BitStep, Overflow, STRING_MAX};
 use crate::decimal;
@@ -6,7 +6,7 @@ use crate::op::OpError;
 use crate::row::{Row, Value};
 use crate::row_slot::RowSlot;
 
-/// The string, if there is one.
+/// Returns the row's string, if the row exists.
 fn string(slot: &impl RowSlot) -> Result<Option<&[u8]>, OpError> {
     match slot.row().map(Row::value) {
         None => Ok(None),
@@ -15,14 +15,14 @@ fn string(slot: &impl RowSlot) -> Result<Option<&[u8]>, OpError> {
     }
 }
 
-/// The number that the bytes are, and `by`.
+/// Parses `body` as an integer and adds `by`.
 fn sum(body: &[u8], by: i64) -> Result<i64, OpError> {
     let present = decimal::parse_integer(body).ok_or(OpError::NotAnInteger)?;
     present.checked_add(by).ok_or(OpError::Overflow)
 }
 
 pub(super) fn increment(slot: &mut impl RowSlot, by: i64) -> Result<i64, OpError> {
-    // One look at the row for all that is asked of it: counters are what people count fast.
+    // Counters are a hot path, so try to do everything with a single row lookup.
     let version = slot.version();
     if let Some(row) = slot.row_in_place()
         && let Value::Bytes(body) = row.value()
@@ -44,7 +44,7 @@ pub(super) fn increment(slot: &mut impl RowSlot, by: i64) -> Result<i64, OpError
             Value::Collection(_) => return Err(OpError::WrongType),
         },
     };
-    // In place it could not be done.
+    // The row could not be updated in place.
     slot.replace_bytes(decimal::integer_text(sum).as_bytes(), expires_at);
     Ok(sum)
 }
@@ -68,7 +68,7 @@ pub(super) fn append(slot: &mut impl RowSlot, tail: &[u8]) -> Result<i64, OpErro
     i64::try_from(len).map_err(|_| OpError::TooLong)
 }
 
-/// The string as bytes that can be changed, `len` of them or more, and its expiry.
+/// Returns a mutable copy of the string, zero-padded to at least `len` bytes, and its expiry.
 fn grown(slot: &impl RowSlot, len: usize) -> Result<(Vec<u8>, Option<u64>), OpError> {
     let present = string(slot)?.unwrap_or_default();
     let mut body = Vec::with_capacity(len.max(present.len()));
@@ -97,8 +97,8 @@ pub(super) fn set_range(slot: &mut impl RowSlot, offset: u64, part: &[u8]) -> Re
 pub(super) fn bits(slot: &mut impl RowSlot, steps: &[BitStep]) -> Result<Vec<Option<i64>>, OpError> {
     let len = string(slot)?.map_or(0, <[u8]>::len);
     let grown_len = bits::grown_len(len, steps).ok_or(OpError::TooLong)?;
-    // In place only what is sure to write: whether it can be done in place differs from copy to copy, and a row that
-    // was not written must keep its version on all of them.
+    // Update in place only if a write is certain. Whether in-place update is possible varies between
+    // replicas, and an unwritten row must keep its version on all of them.
     let writes = steps.iter().any(BitStep::writes);
     let sure = writes && steps.iter().all(|step| !step.writes() || step.overflow != Overflow::Fail);
     let mut answers = Vec::with_capacity(steps.len());

@@ -1,46 +1,49 @@
-//! The clock discipline: the rule by which a group's time follows a system clock, a pure function of what the system clock
-//! shows, what a monotonic clock shows, and the state.
+//! Clock discipline (slew and step, as in NTP): how group time follows the system clock. It is a pure
+//! function of the system clock, a monotonic clock and its own state.
 //!
-//! The time advances with the monotonic clock. Of the difference from the system clock
+//! Group time advances with the monotonic clock. An offset from the system clock is corrected in one of two
+//! ways:
 //!
-//! - up to [`STEP_THRESHOLD_MS`] is *slewed* away: the time runs by a [`SLEW`]th faster or slower until it is gone. That
-//!   takes ten seconds at most, follows the corrections of a time service, and keeps two clocks together that drift apart.
-//! - what is larger is *stepped*, and only once it has lasted [`STEPOUT_MS`], so that a clock that was wrong for a moment has
-//!   done nothing. What counts is the smallest difference of that while: all of it was there all the time.
+//! - An offset of up to [`STEP_THRESHOLD_MS`] is *slewed*: time runs faster or slower by one part in [`SLEW`]
+//!   until the offset is gone. This takes at most ten seconds, follows the corrections of a time service, and
+//!   compensates for drift between the two clocks.
+//! - A larger offset is *stepped*, but only after it has lasted [`STEPOUT_MS`], so a briefly wrong clock has
+//!   no effect. The step is the smallest offset seen in that period, since that much was present throughout.
 //!
-//! A group that changes its leader, and a node that starts again, go on in the same way: the new state begins at the last time
-//! of the old one.
+//! The same rule applies after a leader change or a node restart: the new state starts at the last time of
+//! the old one.
 
-/// Larger differences are stepped.
+/// Larger offsets are stepped.
 const STEP_THRESHOLD_MS: u64 = 500;
-/// How long a larger difference has to last.
+/// How long a large offset must last before it is stepped.
 pub(super) const STEPOUT_MS: u64 = 10_000;
-/// The part of the time that passes by which the time is corrected meanwhile.
+/// Slewing corrects the time by at most one part in this many of the elapsed time.
 const SLEW: u64 = 20;
-/// Both clocks are read in whole milliseconds, at different moments.
+/// Offsets up to this size are ignored, because the two clocks are read in whole milliseconds at different
+/// moments.
 const SAME_MS: u64 = 1;
 
-/// The state of the rule.
+/// The state of the clock discipline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Discipline {
-    /// The time less the reading of the monotonic clock.
+    /// Group time minus the monotonic clock reading.
     offset_ms: i64,
-    /// When the time was last corrected, or needed no correction, by the monotonic clock.
+    /// Monotonic time at which the time was last corrected or found correct.
     slewed_ms: u64,
     apart: Option<Apart>,
 }
 
-/// A difference that is too large to be slewed away.
+/// An offset that is too large to slew.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Apart {
-    /// By the monotonic clock.
+    /// Monotonic time at which the offset was first seen.
     since_ms: u64,
-    /// The smallest since then: how far the system clock is ahead.
+    /// The smallest offset since then. Positive if the system clock is ahead.
     by_ms: i64,
 }
 
 impl Discipline {
-    /// A time that goes on from `time_ms`.
+    /// Creates a state whose time starts at `time_ms`.
     pub(super) fn starting(time_ms: u64, monotonic_ms: u64) -> Self {
         Self { offset_ms: difference(time_ms, monotonic_ms), slewed_ms: monotonic_ms, apart: None }
     }
@@ -50,17 +53,18 @@ impl Discipline {
         monotonic_ms.saturating_add_signed(self.offset_ms)
     }
 
-    /// The same state where the time turned out to be another.
+    /// Returns this state with its time set to `time_ms`.
     pub(super) fn at(self, time_ms: u64, monotonic_ms: u64) -> Self {
         Self { offset_ms: difference(time_ms, monotonic_ms), ..self }
     }
 
-    /// Whether the difference is too large to be slewed away.
+    /// Whether the offset is too large to slew.
     pub(super) fn is_apart(&self) -> bool {
         self.apart.is_some()
     }
 
-    /// The state after a look at both clocks, and the step that is due: it stays due until [`Discipline::step`] makes it.
+    /// Samples both clocks. Returns the new state and the step that is due, if any. A step stays due until
+    /// [`Discipline::step`] applies it.
     pub(super) fn look(self, system_ms: u64, monotonic_ms: u64) -> (Self, Option<i64>) {
         let ahead_ms = difference(system_ms, self.time_ms(monotonic_ms));
         if ahead_ms.unsigned_abs() <= STEP_THRESHOLD_MS {
@@ -83,7 +87,7 @@ impl Discipline {
         }
         let most = (monotonic_ms.saturating_sub(self.slewed_ms) / SLEW).min(STEP_THRESHOLD_MS).cast_signed();
         if most == 0 {
-            // Looks that come fast add up.
+            // Leave `slewed_ms` unchanged so that short intervals between samples accumulate.
             return self;
         }
         Self {
@@ -112,7 +116,7 @@ mod tests {
     const DAY: i64 = 86_400_000;
     const START: u64 = 1_795_000_000_000;
 
-    /// Looks every 100 ms from `from` to `to`, makes the steps that are due, and gives them with their moments.
+    /// Samples every 100 ms from `from` to `to`, applies due steps, and returns them with their times.
     fn run(state: &mut Discipline, (from, to): (u64, u64), system: impl Fn(u64) -> u64) -> Vec<(u64, i64)> {
         let mut steps = Vec::new();
         for monotonic in (from..to).step_by(100) {
@@ -183,7 +187,7 @@ mod tests {
     #[test]
     fn clocks_that_drift_apart_for_months_stay_together() {
         let mut state = Discipline::starting(START, 0);
-        // 200 ppm, as bad quartz has it, and a minute between two looks.
+        // Drift of 200 ppm, like a poor quartz oscillator, sampled once per minute.
         for monotonic in (0..90 * DAY.unsigned_abs()).step_by(60_000) {
             let system = right(monotonic) + monotonic / 5_000;
             assert!(state.time_ms(monotonic).abs_diff(system) <= 12, "{state:?}");

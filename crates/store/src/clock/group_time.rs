@@ -1,11 +1,13 @@
-//! A group's time: what its commits are stamped with and its rows expire by.
+//! Group time, used for commit timestamps and row expiry.
 //!
-//! What must stay true: a reader that has seen a row expired never sees it again. So the time does not go back, but for one
-//! case: the system clock was set back, or had been wrong, and [`Discipline`] says to follow it. Then the time first stands
-//! still, until all rows are deleted whose time had passed, and goes back after that.
+//! Invariant: once a reader has seen a row as expired, it never sees the row again. Time therefore does not
+//! go backward, with one exception: the system clock was set back or had been wrong, and [`Discipline`]
+//! decides to follow it. In that case time first pauses until all expired rows are deleted, and then steps
+//! back.
 //!
-//! A read of the time reads one clock and takes no lock. The two values that all share carry the number of steps back
-//! in their upper bits: so the latest time of before such a step is smaller than any of after it, also when a slow thread stores it late.
+//! Reading the time reads one clock and takes no lock. The two shared values store the number of backward
+//! steps in their upper bits. Any stamp from before such a step is therefore smaller than every stamp after
+//! it, even if a slow thread stores it late.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -15,14 +17,14 @@ use parking_lot::Mutex;
 use super::Clock;
 use super::discipline::{Discipline, STEPOUT_MS, difference};
 
-/// Bits of a stamp that hold the time; those above count the steps back.
+/// The number of low bits of a stamp that hold the time. The upper bits count backward steps.
 const TIME_BITS: u32 = 48;
 const TIME: u64 = (1 << TIME_BITS) - 1;
-/// The stamp of the epoch: an offset from a monotonic reading may lie before it.
+/// The stamp of the Unix epoch. It is nonzero because an offset from a monotonic reading may be negative.
 const EPOCH: u64 = 1 << (TIME_BITS - 2);
-/// The latest reading that a stamp can hold, some 4,400 years after the epoch.
+/// The latest reading that a stamp can hold, about 4,400 years after the epoch.
 const READING_MAX: u64 = (1 << (TIME_BITS - 1)) - 1;
-/// How long the time stands still at most, if rows that have expired cannot be deleted: the disc may be full.
+/// The longest pause if expired rows cannot be deleted, for example because the disk is full.
 const STANDSTILL_MAX_MS: u64 = STEPOUT_MS;
 
 fn time_of(stamp: u64) -> u64 {
@@ -32,28 +34,28 @@ fn time_of(stamp: u64) -> u64 {
 /// A group's time, which follows a [`Clock`].
 pub struct GroupTime {
     source: Box<dyn Clock>,
-    /// When this was made, by the source's monotonic clock if it has one, and by the source.
+    /// The creation time, on the source's monotonic clock (if it has one) and on its wall clock.
     started: Option<Instant>,
     started_ms: u64,
-    /// The stamp of the time less the reading.
+    /// The stamp of the current time minus the clock reading.
     base: AtomicU64,
-    /// The stamp of the latest answer.
+    /// The latest stamp returned.
     latest: AtomicU64,
-    /// By how much the time has gone back in all, under the same count of steps back.
+    /// The total by which time has gone back, tagged with the same count of backward steps.
     back: AtomicU64,
     following: Mutex<Following>,
 }
 
-/// What only those need who follow the system clock.
+/// State needed only for following the system clock.
 struct Following {
     discipline: Discipline,
-    /// Of a source without a monotonic clock: its last reading, and how far it has gone forward in all.
+    /// For a source without a monotonic clock: its last reading and its total forward movement.
     read_ms: u64,
     forward_ms: u64,
-    /// The time stands still, and is about to go back.
+    /// Set while time is paused before a backward step.
     standstill: Option<Standstill>,
     status: ClockStatus,
-    /// The last step, and when it was made, by the monotonic clock.
+    /// The size of the last step and the monotonic time at which it was applied.
     last_step: Option<(i64, u64)>,
 }
 
@@ -63,29 +65,29 @@ struct Standstill {
     by_ms: i64,
 }
 
-/// How a group's time stands to the system clock.
+/// The state of a group's time relative to the system clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClockStatus {
-    /// How far the system clock was ahead of the time at the last look; negative: behind.
+    /// How far the system clock was ahead of group time at the last sample. Negative if it was behind.
     pub ahead_ms: i64,
-    /// Whether that is too much to be followed smoothly: it is stepped once it has lasted 10 s.
+    /// Whether that offset is too large to slew. It is stepped once it has lasted 10 s.
     pub is_apart: bool,
-    /// How often the time was stepped.
+    /// The number of times that the time was stepped.
     pub steps: u64,
     /// The last step, in milliseconds, and how long ago it was made.
     pub last_step: Option<(i64, u64)>,
 }
 
-/// What a look at the system clock has found.
+/// An event detected while sampling the system clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ClockEvent {
-    /// The system clock is ahead by so much all of a sudden; negative: behind.
+    /// The system clock jumped ahead by this many milliseconds, or back if negative.
     Apart(i64),
-    /// It is right again, and the time has never followed it.
+    /// The system clock returned to the correct time before group time followed it.
     Together,
-    /// The time was stepped by so much.
+    /// The time was stepped by this many milliseconds.
     Stepped(i64),
 }
 
@@ -94,7 +96,7 @@ impl GroupTime {
     #[must_use]
     pub fn new(source: Box<dyn Clock>) -> Self {
         let (started, started_ms) = (source.monotonic(), source.now_ms().min(READING_MAX));
-        // The readings of a monotonic clock count from now on; those of others are the time itself.
+        // Monotonic readings are relative to now. Readings from other sources are the time itself.
         let offset_ms = if started.is_some() { started_ms } else { 0 };
         Self {
             source,
@@ -114,7 +116,7 @@ impl GroupTime {
         }
     }
 
-    /// What the clock shows that the time advances with.
+    /// Reads the clock that advances the time.
     #[inline]
     fn reading(&self) -> u64 {
         let Some(started) = self.started else { return self.source.now_ms().min(READING_MAX) };
@@ -125,29 +127,31 @@ impl GroupTime {
         elapsed.as_secs() * 1_000 + u64::from(elapsed.subsec_millis())
     }
 
-    /// The present time. Goes back only as the module says.
+    /// Returns the current time. It goes backward only in the case described in the module documentation.
     #[inline]
     pub fn now_ms(&self) -> u64 {
         time_of(self.stamp())
     }
 
     fn stamp(&self) -> u64 {
-        // A thread that sees a new base also sees what was done before the time went back.
+        // Acquire: a thread that sees a new base also sees everything done before the backward step.
         let now = self.base.load(Ordering::Acquire) + self.reading();
         let latest = self.latest.load(Ordering::Relaxed);
         if now <= latest {
             return latest;
         }
-        // Written about once a millisecond, so the line stays shared among the cores.
+        // This writes only about once per millisecond, so the cache line stays shared between cores.
         self.latest.fetch_max(now, Ordering::Relaxed).max(now)
     }
 
-    /// The last answer of `now_ms`. For callers with many operations at once, which ask the clock for the first.
+    /// Returns the last result of `now_ms`. Meant for batches of operations, which read the clock only for
+    /// the first one.
     pub fn recent_ms(&self) -> u64 {
         time_of(self.latest.load(Ordering::Relaxed))
     }
 
-    /// Milliseconds by a clock that nobody sets: for deadlines and ages. It showed the time when this was made.
+    /// Returns monotonic milliseconds for deadlines and ages. The value started at the wall-clock time when
+    /// `self` was created.
     pub fn monotonic_ms(&self) -> u64 {
         if self.started.is_some() {
             return self.started_ms + self.reading();
@@ -157,12 +161,13 @@ impl GroupTime {
             if now >> TIME_BITS == back >> TIME_BITS {
                 return time_of(now) + (back & TIME);
             }
-            // The time goes back just now.
+            // A backward step is in progress.
             std::thread::yield_now();
         }
     }
 
-    /// Shows this time from now on: for who has told nobody the time yet, and hears only now whose clock it follows.
+    /// Sets the time to `time_ms`. For a caller that has not exposed the time yet and has only now learned
+    /// whose clock it follows.
     pub fn begin_at(&self, time_ms: u64) {
         let following = &mut *self.following.lock();
         let by_ms = difference(time_ms.min(READING_MAX), self.now_ms());
@@ -177,7 +182,8 @@ impl GroupTime {
         }
     }
 
-    /// Goes on from the time of before a restart, if the system clock shows less. `follow` sees to the difference.
+    /// Resumes from the time saved before a restart, if the system clock is behind it. `follow` corrects the
+    /// offset later.
     pub fn resume(&self, saved_ms: u64) {
         let mut following = self.following.lock();
         let behind_ms = saved_ms.min(READING_MAX).saturating_sub(self.now_ms());
@@ -192,9 +198,9 @@ impl GroupTime {
         }
     }
 
-    /// Looks at the system clock and follows it. To be called every 100 ms or so, right after expired rows were deleted.
-    /// `expired`: how many that were; `None`: some cannot be deleted yet, because tables are still loaded. `before_back` is called
-    /// with the time just before it goes back.
+    /// Samples the system clock and follows it. Call this about every 100 ms, right after deleting expired
+    /// rows. `expired` is the number of rows deleted, or `None` if some cannot be deleted yet because tables
+    /// are still loading. `before_back` is called with the current time just before a backward step.
     pub fn follow(&self, expired: Option<usize>, before_back: impl FnOnce(u64)) -> Option<ClockEvent> {
         let following = &mut *self.following.lock();
         let (system_ms, monotonic_ms) = self.look(following);
@@ -219,7 +225,7 @@ impl GroupTime {
                 Some(following.stepped(by_ms, monotonic_ms))
             }
             Some(by_ms) if expired.is_some() && self.can_go_back() => {
-                // As the latest time counts, the time stands still from here on.
+                // `latest` is a lower bound on the time, so time is paused from here on.
                 self.shift(by_ms);
                 following.standstill = Some(Standstill { since_ms: monotonic_ms, by_ms });
                 None
@@ -236,31 +242,31 @@ impl GroupTime {
         if self.started.is_some() {
             return (system_ms, self.reading());
         }
-        // Such a source is followed at once when it goes forward, and the time stands still while it is behind: how long that
-        // lasts it tells itself.
+        // Without a monotonic clock, forward jumps are followed immediately and time pauses while the source
+        // is behind. The source's own forward movement measures how long that lasts.
         following.forward_ms += system_ms.saturating_sub(following.read_ms);
         following.read_ms = system_ms;
         following.discipline = following.discipline.at(self.now_ms().max(system_ms), following.forward_ms);
         (system_ms, following.forward_ms)
     }
 
-    /// Moves the time that advances with the monotonic clock.
+    /// Shifts the offset between group time and the monotonic clock.
     fn shift(&self, by_ms: i64) {
         if self.started.is_some() && by_ms != 0 {
-            // Noted as the latest time, from which it does not go back.
+            // Record the current time in `latest` first, so that time does not go back.
             self.stamp();
             let base = self.base.load(Ordering::Relaxed);
-            // Only who holds the lock of `following` writes it.
+            // `base` is written only under the `following` lock.
             self.base.store(base.saturating_add_signed(by_ms), Ordering::Release);
         }
     }
 
-    /// Whether a stamp can count one more step back. There are 65,535.
+    /// Whether a stamp can count another backward step. The limit is 65,535.
     fn can_go_back(&self) -> bool {
         self.base.load(Ordering::Relaxed) >> TIME_BITS < u64::MAX >> TIME_BITS
     }
 
-    /// Lets the latest time count no longer.
+    /// Steps back by incrementing the step count, which supersedes `latest`.
     fn go_back(&self, following: &mut Following, by_ms: i64, monotonic_ms: u64) -> ClockEvent {
         let held_ms = self.now_ms();
         self.base.fetch_add(1 << TIME_BITS, Ordering::Release);
@@ -271,7 +277,7 @@ impl GroupTime {
         following.stepped(by_ms, monotonic_ms)
     }
 
-    /// How the time stands to the system clock.
+    /// Returns the state of the time relative to the system clock.
     pub fn status(&self) -> ClockStatus {
         let following = self.following.lock();
         let monotonic_ms = if self.started.is_some() { self.reading() } else { following.forward_ms };

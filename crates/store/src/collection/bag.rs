@@ -1,4 +1,4 @@
-//! The objects under one key of a `bag`: records that are not equal, in order of their insertion, as ETS keeps them.
+//! The objects under one key of a `bag`: distinct records in insertion order, as in ETS.
 
 mod formats;
 
@@ -6,11 +6,11 @@ use imbl::OrdMap;
 use smallvec::SmallVec;
 use triomphe::ThinArc;
 
-/// Objects that stand one behind the other, at most; more are found by trees.
+/// Maximum number of objects in a flat array. Larger bags use trees.
 const FEW: usize = 16;
-/// What one of them costs beside its bytes: its allocation, rounded up, and its place.
+/// Overhead per object in the array: its allocation, rounded up, and its slot.
 const FEW_OVERHEAD: usize = 32;
-/// The same of one in the trees.
+/// Overhead per object in the trees.
 const MANY_OVERHEAD: usize = 80;
 
 type Object = ThinArc<(), u8>;
@@ -19,7 +19,7 @@ fn object(bytes: &[u8]) -> Object {
     ThinArc::from_header_and_slice((), bytes)
 }
 
-/// The place of an object in the tree by content.
+/// An object as a key of the tree ordered by content.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Content(Object);
 
@@ -37,7 +37,7 @@ impl equivalent::Comparable<Content> for Sought<'_> {
     }
 }
 
-/// Objects by their turn and by their content.
+/// Objects indexed by insertion order and by content.
 #[derive(Clone, Default)]
 struct Trees {
     by_turn: OrdMap<u64, Object>,
@@ -55,7 +55,7 @@ impl Trees {
 
 #[derive(Clone)]
 enum Form {
-    /// In order of insertion. Two trees would take several times what they hold.
+    /// Objects in insertion order. At this size, two trees would use several times the memory of the objects.
     Few(SmallVec<[Object; 2]>),
     Many(Trees),
 }
@@ -81,8 +81,8 @@ impl PartialEq for Bag {
 
 impl Eq for Bag {}
 
-/// Shows what equality compares: the objects in order. Which turns they have depends on what was there before, and a bag that
-/// comes back from the disc counts anew.
+/// Shows what equality compares: the objects in order. Their turn numbers are omitted because they depend on
+/// history and restart when a bag is loaded from disk.
 impl std::fmt::Debug for Bag {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list().entries(self.iter()).finish()
@@ -90,7 +90,7 @@ impl std::fmt::Debug for Bag {
 }
 
 impl Bag {
-    /// How many objects there are.
+    /// Returns the number of objects.
     #[must_use]
     pub fn len(&self) -> usize {
         match &self.form {
@@ -99,13 +99,13 @@ impl Bag {
         }
     }
 
-    /// Whether there is no object.
+    /// Whether the bag is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Adds an object; `false` when an equal one is there already. O(log n).
+    /// Adds an object. Returns `false` if an equal one already exists. O(log n).
     pub fn insert(&mut self, bytes: &[u8]) -> bool {
         if self.contains(bytes) {
             return false;
@@ -125,7 +125,7 @@ impl Bag {
         true
     }
 
-    /// Removes an object; whether it was there. O(log n).
+    /// Removes an object and returns whether it existed. O(log n).
     pub fn remove(&mut self, bytes: &[u8]) -> bool {
         let was_there = match &mut self.form {
             Form::Few(objects) => {
@@ -143,7 +143,7 @@ impl Bag {
         was_there
     }
 
-    /// Whether an equal object is there. O(log n).
+    /// Whether the bag contains an equal object. O(log n).
     #[must_use]
     pub fn contains(&self, bytes: &[u8]) -> bool {
         match &self.form {
@@ -152,7 +152,7 @@ impl Bag {
         }
     }
 
-    /// The objects in order of their insertion.
+    /// Iterates over the objects in insertion order.
     pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
         let (few, many) = match &self.form {
             Form::Few(objects) => (Some(objects.iter()), None),

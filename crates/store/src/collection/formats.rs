@@ -1,7 +1,7 @@
-//! The forms in which a collection leaves the engine: an image for logs, checkpoints and backups, and a term for exports as text.
+//! Serialized forms of a collection: an image for logs, checkpoints and backups, and a term for text exports.
 //!
-//! An image says whether the structure is in its large form: that decides the order in which readers meet the elements, and every
-//! copy must give the same.
+//! An image records whether the collection uses its large representation. That determines the iteration
+//! order, which must be the same on every replica.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Collection, Image};
 
-/// The forms of one type.
+/// The serialized forms of one collection type.
 pub(super) trait Formats: Sized {
     /// The name in the reply to `TYPE`, and in exports.
     const NAME: &'static str;
@@ -37,7 +37,8 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<Coll
     Image::deserialize(from).map(Collection::from_image).map(Arc::new)
 }
 
-/// The bytes of a key, string or element in an import. An integer stands for its digits, as in Redis.
+/// Returns the bytes of an imported key, string or element. An integer is converted to its decimal digits, as
+/// in Redis.
 #[must_use]
 pub fn bytes_of_term(term: &Term) -> Option<Cow<'_, [u8]>> {
     match term {
@@ -60,7 +61,7 @@ pub(super) fn tagged(name: &'static str, elements: impl Iterator<Item = Term>) -
     Term::tuple([Term::atom(name), Term::list(elements)])
 }
 
-/// The elements of such a tuple.
+/// Returns the elements of a tuple built by `tagged`.
 pub(super) fn untagged<'t>(name: &str, term: &'t Term) -> Option<&'t [Term]> {
     let Term::Tuple(parts) = term else { return None };
     match &**parts {

@@ -1,7 +1,7 @@
 //! A hash: fields and their values.
 //!
-//! Up to [`SMALL_FIELDS`] fields stand in one page in order of insertion, as Redis's listpacks do; a larger hash
-//! becomes a persistent trie of pages, ordered by the fields' hashes.
+//! Up to [`SMALL_FIELDS`] fields are stored in one page in insertion order, like Redis's listpack. A larger
+//! hash becomes a persistent trie of pages, ordered by field hash.
 
 pub(crate) mod apply;
 mod formats;
@@ -13,12 +13,12 @@ use crate::collection::pages::{Elements, FieldRank, Pages, Rank};
 pub use crate::collection::pages::Element;
 pub use walk::HashPage;
 
-/// Fields that a small hash holds at most (Redis: `hash-max-listpack-entries`).
+/// Maximum number of fields in a small hash (Redis: `hash-max-listpack-entries`).
 pub const SMALL_FIELDS: usize = 128;
 /// The longest field or value of a small hash (Redis: `hash-max-listpack-value`).
 pub const SMALL_BYTES: usize = 64;
-/// What an element costs beside its bytes: its lengths, tag and place, its share of the page's header and of the
-/// branches above, and the room that a page has left.
+/// Overhead per element: its lengths, tag and offset, plus its share of the page header, the branches above
+/// and the page's free space.
 const ELEMENT_OVERHEAD: usize = 20;
 
 #[derive(Clone)]
@@ -27,7 +27,8 @@ enum Form {
     Large(Pages),
 }
 
-/// Fields and their values. A clone shares them; changing it afterwards copies a page and not the whole.
+/// Fields and their values. A clone shares them, and a later change copies one page instead of the whole
+/// hash.
 ///
 /// ```
 /// use mnemon_store::collection::Hash;
@@ -72,7 +73,7 @@ fn tag(field: &[u8]) -> u8 {
 }
 
 impl Hash {
-    /// How many fields there are.
+    /// Returns the number of fields.
     #[must_use]
     pub fn len(&self) -> usize {
         match &self.form {
@@ -81,13 +82,13 @@ impl Hash {
         }
     }
 
-    /// Whether there is no field.
+    /// Whether the hash is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The field's value. O(log n); a small hash looks at a byte of each field.
+    /// Returns the field's value. O(log n); a small hash scans one tag byte per field.
     #[must_use]
     pub fn get(&self, field: &[u8]) -> Option<&[u8]> {
         match &self.form {
@@ -103,7 +104,8 @@ impl Hash {
         }
     }
 
-    /// Sets a field; whether it is new. O(log n), and a page of at most a few KiB is copied when it is shared or full.
+    /// Sets a field and returns whether it is new. O(log n), plus copying a page of at most a few KiB if it
+    /// is shared or full.
     pub fn insert(&mut self, field: &[u8], value: &[u8]) -> bool {
         self.grow_for(field, value);
         let old = match &mut self.form {
@@ -127,7 +129,7 @@ impl Hash {
         old.is_none()
     }
 
-    /// Removes a field; whether it was there. O(log n), and a page may be copied as by `insert`.
+    /// Removes a field and returns whether it existed. O(log n); may copy a page, like `insert`.
     pub fn remove(&mut self, field: &[u8]) -> bool {
         let old = match &mut self.form {
             Form::Small(page) => page.find(tag(field), field).map(|at| page.remove(at)),
@@ -139,7 +141,8 @@ impl Hash {
         old.is_some()
     }
 
-    /// Turns a small hash into a large one when the field would not fit. Never turned back, as in Redis.
+    /// Converts a small hash to a large one if the field would not fit. As in Redis, it is never converted
+    /// back.
     fn grow_for(&mut self, field: &[u8], value: &[u8]) {
         let Form::Small(page) = &self.form else { return };
         let fits = page.len() < SMALL_FIELDS || page.find(tag(field), field).is_some();
@@ -148,7 +151,7 @@ impl Hash {
         }
     }
 
-    /// Makes a small hash large, whatever it holds.
+    /// Converts a small hash to a large one, regardless of its size.
     pub(crate) fn enlarge(&mut self) {
         if let Form::Small(page) = &self.form {
             let mut pages = Pages::default();
@@ -159,7 +162,7 @@ impl Hash {
         }
     }
 
-    /// The elements: in order of insertion while small, else in the order of their hashes.
+    /// Iterates over the elements: in insertion order for a small hash, and in hash order otherwise.
     pub fn iter(&self) -> impl Iterator<Item = Element<'_>> {
         match &self.form {
             Form::Small(page) => Elements::of_page(page),

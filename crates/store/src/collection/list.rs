@@ -1,4 +1,4 @@
-//! A list: elements in the order in which they were put, as Redis's lists.
+//! A list of elements in insertion order, like a Redis list.
 
 pub(crate) mod apply;
 mod formats;
@@ -20,19 +20,19 @@ pub enum End {
     Last,
 }
 
-/// What happened to a list last, by which its events are named.
+/// The last edit of a list, which determines the name of its event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ListEdit {
-    /// It was written as a whole.
+    /// The whole list was written.
     #[default]
     Written,
     /// An element was added at an end.
     Pushed(End),
-    /// An element was taken off an end.
+    /// An element was removed from an end.
     Popped(End),
     /// An element was replaced.
     Set,
-    /// An element was added beside another one.
+    /// An element was inserted next to a pivot.
     Inserted,
     /// Elements were removed by their value.
     Removed,
@@ -40,7 +40,7 @@ pub enum ListEdit {
     Trimmed,
 }
 
-/// Elements in the order in which they were put.
+/// Elements in insertion order.
 ///
 /// ```
 /// use mnemon_store::collection::{End, List};
@@ -71,7 +71,7 @@ impl PartialEq for List {
 
 impl Eq for List {}
 
-/// The positions that a range from `start` to `stop` has, both included; negative ones count from the end.
+/// Converts the inclusive range `start..=stop` to indexes. Negative positions count from the end.
 #[must_use]
 pub fn positions(len: usize, start: i64, stop: i64) -> Range<usize> {
     let end = i64::try_from(len).unwrap_or(i64::MAX);
@@ -82,19 +82,19 @@ pub fn positions(len: usize, start: i64, stop: i64) -> Range<usize> {
 }
 
 impl List {
-    /// How many elements there are.
+    /// Returns the number of elements.
     #[must_use]
     pub fn len(&self) -> usize {
         self.elements.len()
     }
 
-    /// Whether there is no element.
+    /// Whether the list is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.elements.is_empty()
     }
 
-    /// What happened to it last in this process.
+    /// Returns the last edit made in this process.
     #[must_use]
     pub fn last_edit(&self) -> ListEdit {
         self.edit
@@ -106,7 +106,7 @@ impl List {
         self.elements.memory()
     }
 
-    /// The place of a position that may count from the end; `None`: there is no such element.
+    /// Converts a position, which may be negative, to an index. Returns `None` if it is out of range.
     fn place(&self, position: i64) -> Option<usize> {
         let len = i64::try_from(self.len()).unwrap_or(i64::MAX);
         let place = if position < 0 { len + position } else { position };
@@ -124,7 +124,7 @@ impl List {
         self.elements.iter()
     }
 
-    /// The elements from one position up to another. O(log n + elements).
+    /// Iterates over a range of positions. O(log n + elements).
     pub fn range(&self, positions: Range<usize>) -> impl Iterator<Item = &[u8]> {
         self.elements.iter_from(positions.start).take(positions.len())
     }
@@ -136,7 +136,7 @@ impl List {
         self.elements.insert(place, &[element]);
     }
 
-    /// Takes an element off an end. O(log n).
+    /// Removes and returns the element at an end. O(log n).
     pub fn pop(&mut self, end: End) -> Option<Box<[u8]>> {
         let place = if end == End::First { 0 } else { self.len().checked_sub(1)? };
         let element = self.elements.get(place)?.into();
@@ -145,7 +145,7 @@ impl List {
         Some(element)
     }
 
-    /// Replaces the element at a position; whether there is one. O(log n).
+    /// Replaces the element at a position. Returns `false` if there is none. O(log n).
     pub fn set(&mut self, position: i64, element: &[u8]) -> bool {
         let Some(place) = self.place(position) else { return false };
         self.edit = ListEdit::Set;
@@ -154,7 +154,8 @@ impl List {
         true
     }
 
-    /// Inserts an element before or behind the first that equals `pivot`; whether there is such a one. O(n).
+    /// Inserts an element before or after the first one equal to `pivot`. Returns `false` if there is none.
+    /// O(n).
     pub fn insert_beside(&mut self, pivot: &[u8], before: bool, element: &[u8]) -> bool {
         let Some(place) = self.iter().position(|present| present == pivot) else { return false };
         self.edit = ListEdit::Inserted;
@@ -162,8 +163,8 @@ impl List {
         true
     }
 
-    /// Removes elements that equal this one: `count` from the head on, as many from the tail on if it is negative, all if it is 0.
-    /// Gives their number. O(n).
+    /// Removes elements equal to `element`: the first `count` if it is positive, the last `-count` if it is
+    /// negative, or all if it is 0. Returns the number removed. O(n).
     pub fn remove(&mut self, count: i64, element: &[u8]) -> usize {
         let mut places: Vec<usize> = self
             .iter()
@@ -191,7 +192,7 @@ impl List {
         places.len()
     }
 
-    /// Removes all but the elements from one position to another, as [`positions`] has them.
+    /// Keeps only the elements from `start` to `stop`, as interpreted by [`positions`].
     pub fn trim(&mut self, start: i64, stop: i64) {
         self.edit = ListEdit::Trimmed;
         let stay = positions(self.len(), start, stop);

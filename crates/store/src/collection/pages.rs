@@ -1,13 +1,14 @@
 //! The elements of a large hash: a persistent trie over the bits of the fields' hashes, with packed pages as leaves.
 //!
-//! What must stay true:
-//! - The order of the elements depends on the fields alone, not on how they came and went: it is that of their hashes.
-//! - A clone shares everything. A change of one of the two then copies a page of at most a few KiB and the branches
-//!   above it, each with at most 64 children.
-//! - No choice of fields makes a change dearer than that: when the hashes of the first round are used up, the bits of a
-//!   hash follow for which nobody finds collisions.
+//! Invariants:
+//! - Elements are ordered by field hash, so the order depends only on the fields and not on the history of
+//!   changes.
+//! - A clone shares everything. Changing either copy then copies one page of at most a few KiB and the
+//!   branches above it, each with at most 64 children.
+//! - No choice of fields makes a change more expensive than that: when the bits of the first hash are
+//!   exhausted, the trie continues with a collision-resistant hash.
 //!
-//! What fields and values mean is left to [`hash`](super::hash).
+//! The meaning of fields and values is defined by [`hash`](super::hash).
 
 mod ahead;
 mod node;
@@ -72,12 +73,12 @@ impl<R: Rank> Pages<R> {
         self.len
     }
 
-    /// The value of a field. O(log n); about two cache misses besides the branches.
+    /// Returns the value of a field. O(log n), with about two cache misses in addition to the branches.
     pub(crate) fn get(&self, field: &[u8]) -> Option<&[u8]> {
         self.root.get::<R>(Sought::new::<R>(field))
     }
 
-    /// Sets a field; returns the length of the value that was there. O(log n + a page).
+    /// Sets a field and returns the length of its previous value. O(log n + page size).
     pub(crate) fn insert(&mut self, field: &[u8], value: &[u8]) -> Option<usize> {
         match self.root.put::<R>(Sought::new::<R>(field), value) {
             Put::Replaced(old) => Some(old),
@@ -88,9 +89,9 @@ impl<R: Rank> Pages<R> {
         }
     }
 
-    /// Removes a field; returns the length of its value. O(log n + a page).
+    /// Removes a field and returns the length of its value. O(log n + page size).
     pub(crate) fn remove(&mut self, field: &[u8]) -> Option<usize> {
-        // Looked for first: what is not there shall not cost a copy of what is shared.
+        // Look up first, so that removing an absent field does not copy shared nodes.
         self.get(field)?;
         let old = self.root.remove::<R>(Sought::new::<R>(field))?;
         self.len -= 1;
@@ -110,7 +111,7 @@ impl<R: Rank> Pages<R> {
         Elements::from::<R>(&self.root, hash)
     }
 
-    /// The element before which there are so many others. O(64 log n).
+    /// Returns the element at index `number`. O(64 log n).
     pub(crate) fn nth(&self, number: usize) -> Option<Element<'_>> {
         walk::nth(&self.root, u32::try_from(number).ok()?)
     }

@@ -1,7 +1,7 @@
-//! Byte strings in an order that their positions give: a persistent B+ tree of packed pages that counts its elements.
+//! A sequence of byte strings addressed by position: a persistent counted B+ tree of packed pages.
 //!
-//! Lists are such sequences, and sorted sets keep theirs in order, so that a rank is a position. A clone shares every page; a
-//! change copies one page and the branches above it, where they are shared.
+//! Lists are stored as sequences. Sorted sets keep their sequence sorted, so a rank is a position. A clone
+//! shares every page, and a change copies one page and the branches above it if they are shared.
 
 mod offsets;
 mod page;
@@ -12,9 +12,9 @@ use page::Page;
 
 use crate::prefetch::{ROWS_MIN, fetch_all};
 
-/// Children that a branch has at most.
+/// Maximum number of children per branch.
 const FAN: usize = 32;
-/// What an element costs beside its bytes in a full page: its place, and its share of the page's header and of the branches above.
+/// Overhead per element in a full page: its offset, plus its share of the page header and the branches above.
 const ELEMENT_OVERHEAD: usize = 3;
 
 #[derive(Clone)]
@@ -23,16 +23,18 @@ enum Node {
     Branch(Arc<Vec<Child>>),
 }
 
-/// A node and how many elements are below it.
+/// A node and the number of elements below it.
 #[derive(Clone)]
 struct Child {
     count: usize,
-    /// Of its first element. A search compares it without visiting the node, which is rarely in the cache.
+    /// The prefix of the node's first element. A search can compare it without visiting the node, which is
+    /// rarely in the cache.
     prefix: u64,
     node: Node,
 }
 
-/// Where an element goes into the whole sequence. At the ends pages are left full, as most lists grow there.
+/// Where an insertion falls in the whole sequence. Splits at either end leave full pages, because most lists
+/// grow there.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Edge {
     First,
@@ -40,7 +42,7 @@ enum Edge {
     Inside,
 }
 
-/// Byte strings, counted from 0.
+/// A sequence of byte strings, indexed from 0.
 ///
 /// ```
 /// use mnemon_store::collection::Sequence;
@@ -86,19 +88,19 @@ impl<'a> FromIterator<&'a [u8]> for Sequence {
 }
 
 impl Sequence {
-    /// How many elements there are.
+    /// Returns the number of elements.
     #[must_use]
     pub fn len(&self) -> usize {
         self.root.count
     }
 
-    /// Whether there is no element.
+    /// Whether the sequence is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// An estimate of the bytes the sequence takes if it has grown at its ends, where pages are full.
+    /// Estimates the memory used, assuming the full pages that result from growth at the ends.
     #[must_use]
     pub fn memory(&self) -> usize {
         self.bytes + self.len() * ELEMENT_OVERHEAD
@@ -119,7 +121,7 @@ impl Sequence {
         }
     }
 
-    /// Inserts an element, given in parts, before the one at a position; past the end: behind the last. O(log n).
+    /// Inserts the concatenation of `parts` at `position`, or at the end if `position` is past it. O(log n).
     pub fn insert(&mut self, position: usize, parts: &[&[u8]]) {
         let position = position.min(self.len());
         let edge = match position {
@@ -134,12 +136,12 @@ impl Sequence {
         }
     }
 
-    /// Removes the element at a position; whether there was one. O(log n).
+    /// Removes the element at a position. Returns `false` if there is none. O(log n).
     pub fn remove(&mut self, position: usize) -> bool {
         let Some(removed) = self.get(position).map(<[u8]>::len) else { return false };
         self.bytes -= removed;
         self.root.remove(position);
-        // A branch with a single child is one level too many.
+        // Collapse a root with a single child.
         while let Node::Branch(children) = &self.root.node {
             let [only] = &***children else { break };
             self.root = only.clone();
@@ -147,7 +149,8 @@ impl Sequence {
         true
     }
 
-    /// Removes the elements from one position up to another. O(k log n), where k is the smaller one of what goes and what stays.
+    /// Removes the elements in `from..to`. O(k log n), where k is the smaller of the number removed and the
+    /// number kept.
     pub fn remove_range(&mut self, from: usize, to: usize) {
         let (from, to) = (from.min(self.len()), to.min(self.len()));
         let gone = to.saturating_sub(from);
@@ -161,13 +164,14 @@ impl Sequence {
         }
     }
 
-    /// The first position whose element does not fulfil a condition that all before it fulfil. O(log n).
+    /// Returns the first position at which `holds` is false, assuming that it is true for all earlier ones.
+    /// O(log n).
     pub fn partition_point(&self, holds: impl FnMut(&[u8]) -> bool) -> usize {
         self.search(|_| None, holds)
     }
 
-    /// The same in a sorted sequence, where the condition holds for the elements whose first eight bytes are below `prefix` and
-    /// fails for those above. `holds` decides on the rest.
+    /// Like `partition_point`, for a sorted sequence. The condition must be true for elements whose first
+    /// eight bytes are below `prefix` and false for those above it. `holds` decides for the rest.
     pub fn partition_point_at(&self, prefix: [u8; 8], holds: impl FnMut(&[u8]) -> bool) -> usize {
         let sought = u64::from_be_bytes(prefix);
         self.search(|prefix| (prefix != sought).then_some(prefix < sought), holds)
@@ -182,7 +186,7 @@ impl Sequence {
             match node {
                 Node::Page(page) => return before + page.partition_point(holds),
                 Node::Branch(children) => {
-                    // The child before the first whose first element does not fulfil it.
+                    // Descend into the child before the first one whose first element fails the condition.
                     let behind = children.partition_point(|child| {
                         by_prefix(child.prefix).unwrap_or_else(|| child.first().is_some_and(&mut holds))
                     });
@@ -200,7 +204,7 @@ impl Sequence {
         self.iter_from(0)
     }
 
-    /// The elements from a position on. O(log n), then O(1) an element.
+    /// Iterates from `position`. O(log n) to start, then O(1) per element.
     pub fn iter_from(&self, position: usize) -> Iter<'_> {
         let mut iter = Iter { above: Vec::new(), page: None };
         if position < self.len() {
@@ -252,7 +256,7 @@ impl Child {
         }
     }
 
-    /// Inserts an element; gives what has to stand behind this node then, if it was full.
+    /// Inserts an element. If the node splits, returns its new right sibling.
     fn insert(&mut self, position: usize, parts: &[&[u8]], edge: Edge) -> Option<Self> {
         self.count += 1;
         let sibling = match &mut self.node {
@@ -315,7 +319,7 @@ impl Child {
         }
     }
 
-    /// Takes the elements of the node behind this one, if both together are half full at most.
+    /// Merges the next sibling into this node if the result is at most half full.
     fn take_over(&mut self, next: &Self) -> bool {
         let merged = match (&mut self.node, &next.node) {
             (Node::Page(own), Node::Page(other)) => Page::take_over(own, other),
@@ -332,7 +336,7 @@ impl Child {
     }
 }
 
-/// The child that has a position, and the position within it.
+/// Returns the index of the child that contains `position`, and the position within that child.
 fn find(children: &[Child], mut position: usize) -> Option<(usize, usize)> {
     for (place, child) in children.iter().enumerate() {
         if position < child.count {
@@ -345,7 +349,7 @@ fn find(children: &[Child], mut position: usize) -> Option<(usize, usize)> {
 
 /// Elements of a sequence, in order.
 pub struct Iter<'s> {
-    /// The branches on the way down, each with the place of its next child.
+    /// The branches on the path to the current page, each with the index of its next child.
     above: Vec<(&'s [Child], usize)>,
     page: Option<(&'s Page, usize)>,
 }

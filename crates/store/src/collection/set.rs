@@ -1,4 +1,4 @@
-//! A set: members without order, each once, as Redis's sets.
+//! An unordered set of unique members, like a Redis set.
 
 pub(crate) mod apply;
 mod formats;
@@ -6,7 +6,7 @@ pub(crate) mod step;
 
 use super::Hash;
 
-/// Members without order. Kept as the fields of a hash that have no values.
+/// An unordered set, stored as the fields of a hash with empty values.
 ///
 /// ```
 /// use mnemon_store::collection::Set;
@@ -25,13 +25,13 @@ impl std::fmt::Debug for Set {
 }
 
 impl Set {
-    /// How many members there are.
+    /// Returns the number of members.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is no member.
+    /// Whether the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -49,17 +49,17 @@ impl Set {
         self.0.get(member).is_some()
     }
 
-    /// Adds a member; whether it is new. O(log n).
+    /// Adds a member and returns whether it is new. O(log n).
     pub fn insert(&mut self, member: &[u8]) -> bool {
         !self.contains(member) && self.0.insert(member, b"")
     }
 
-    /// Removes a member; whether it was there. O(log n).
+    /// Removes a member and returns whether it existed. O(log n).
     pub fn remove(&mut self, member: &[u8]) -> bool {
         self.0.remove(member)
     }
 
-    /// Takes so many members, chosen by a random number. O(k log n).
+    /// Removes and returns `count` members, chosen pseudorandomly from `seed`. O(k log n).
     pub fn take_any(&mut self, count: usize, seed: u64) -> Vec<Box<[u8]>> {
         if count >= self.len() {
             return std::mem::take(self).iter().map(Box::from).collect();
@@ -67,7 +67,7 @@ impl Set {
         let mut random = seed;
         let mut take = || {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            // The lower bits of such a sequence repeat soon.
+            // The low bits of a linear congruential generator have a short period.
             let member: Box<[u8]> = self.0.draw(random >> 16)?.field().into();
             self.remove(&member);
             Some(member)
@@ -75,12 +75,12 @@ impl Set {
         (0..count).map_while(|_| take()).collect()
     }
 
-    /// The members: in order of insertion while there are few, else in that of their hashes.
+    /// Iterates over the members: in insertion order for a small set, and in hash order otherwise.
     pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
         self.0.iter().map(|element| element.field())
     }
 
-    /// The members as the fields of a hash, for walks and draws.
+    /// Returns the members as the fields of a hash, for scans and random sampling.
     #[must_use]
     pub fn as_fields(&self) -> &Hash {
         &self.0

@@ -1,7 +1,7 @@
-//! A sorted set: members in the order of their scores, as Redis's sorted sets.
+//! A set of members ordered by score, like a Redis sorted set.
 //!
-//! The members stand in a [`Sequence`], each behind its score in a form whose bytes sort as scores do; so a rank is a position.
-//! With more than a few there is also a hash that knows each member's score.
+//! Members are stored in a [`Sequence`], each prefixed with an order-preserving encoding of its score, so a
+//! rank is a position. A large set also has a hash from member to score.
 
 pub(crate) mod apply;
 mod formats;
@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use super::list::positions;
 use super::{Hash, Sequence};
 
-/// Members that are looked for one after another, at most (Redis: `zset-max-listpack-entries`).
+/// Maximum number of members for which lookups use a linear search (Redis: `zset-max-listpack-entries`).
 const SMALL: usize = 128;
 const SCORE: usize = 8;
-/// Bytes a member that pages have left, as members go between others.
+/// Free page space per member, which results from inserting between other members.
 const FREE_ROOM: usize = 5;
 const SIGN: u64 = 1 << 63;
 
@@ -26,7 +26,7 @@ const SIGN: u64 = 1 << 63;
 pub struct ScoreBound {
     /// The score.
     pub score: f64,
-    /// Whether members with this very score are outside.
+    /// Whether members with exactly this score are excluded.
     pub excluded: bool,
 }
 
@@ -35,15 +35,15 @@ pub struct ScoreBound {
 pub enum LexBound {
     /// Before all members.
     Lowest,
-    /// Behind all members.
+    /// After all members.
     Highest,
-    /// At this member, which is inside.
+    /// An inclusive bound at this member.
     At(#[serde(with = "serde_bytes")] Vec<u8>),
-    /// At this member, which is outside.
+    /// An exclusive bound at this member.
     Beyond(#[serde(with = "serde_bytes")] Vec<u8>),
 }
 
-/// Some members of a sorted set that stand side by side.
+/// A contiguous range of members in a sorted set.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Span {
     /// From one rank to another, both included; negative ones count from the highest score.
@@ -54,7 +54,7 @@ pub enum Span {
     Members(LexBound, LexBound),
 }
 
-/// Members in the order of their scores, and of their bytes where those are equal.
+/// Members ordered by score, with ties ordered by their bytes.
 ///
 /// ```
 /// use mnemon_store::collection::SortedSet;
@@ -69,7 +69,7 @@ pub enum Span {
 #[derive(Clone, Default)]
 pub struct SortedSet {
     in_order: Sequence,
-    /// The scores of all members, once there are more than a few.
+    /// A map from member to score, present once the set is large.
     scores: Option<Hash>,
 }
 
@@ -87,7 +87,7 @@ impl std::fmt::Debug for SortedSet {
     }
 }
 
-/// A score as bytes that sort as scores do. Minus zero is zero.
+/// Encodes a score so that byte order matches numeric order. Negative zero is encoded as zero.
 fn ordered(score: f64) -> [u8; SCORE] {
     let bits = if score == 0.0 { 0 } else { score.to_bits() };
     (if bits & SIGN == 0 { bits | SIGN } else { !bits }).to_be_bytes()
@@ -98,19 +98,19 @@ fn score_of(bytes: [u8; SCORE]) -> f64 {
     f64::from_bits(if ordered & SIGN == 0 { !ordered } else { ordered & !SIGN })
 }
 
-/// An element of the sequence as its member and score.
+/// Splits a sequence element into its member and score.
 fn parted(element: &[u8]) -> (&[u8], f64) {
     element.split_first_chunk().map_or((&[], 0.0), |(score, member)| (member, score_of(*score)))
 }
 
 impl SortedSet {
-    /// How many members there are.
+    /// Returns the number of members.
     #[must_use]
     pub fn len(&self) -> usize {
         self.in_order.len()
     }
 
-    /// Whether there is no member.
+    /// Whether the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.in_order.is_empty()
@@ -122,7 +122,7 @@ impl SortedSet {
         self.in_order.memory() + self.len() * FREE_ROOM + self.scores.as_ref().map_or(0, Hash::memory)
     }
 
-    /// Whether the set has outgrown the form that is searched member by member.
+    /// Whether the set has outgrown the representation that is searched linearly.
     #[must_use]
     pub fn is_large(&self) -> bool {
         self.scores.is_some()
@@ -133,12 +133,12 @@ impl SortedSet {
         self.in_order.iter().map(parted)
     }
 
-    /// The members from one rank up to another. O(log n + members).
+    /// Iterates over a range of ranks. O(log n + members).
     pub fn range(&self, ranks: Range<usize>) -> impl Iterator<Item = (&[u8], f64)> {
         self.in_order.iter_from(ranks.start).take(ranks.len()).map(parted)
     }
 
-    /// The member of a rank. O(log n).
+    /// Returns the member at a rank. O(log n).
     #[must_use]
     pub fn get(&self, rank: usize) -> Option<(&[u8], f64)> {
         self.in_order.get(rank).map(parted)
@@ -153,19 +153,19 @@ impl SortedSet {
         }
     }
 
-    /// How many members stand before a member with this score.
+    /// Returns the number of members that sort before this member and score.
     fn place(&self, member: &[u8], score: f64) -> usize {
         let score = ordered(score);
         self.in_order.partition_point_at(score, |element| element.split_at(SCORE) < (&score[..], member))
     }
 
-    /// How many members have a lower score than a member. O(log n).
+    /// Returns the member's rank, which is the number of members that sort before it. O(log n).
     #[must_use]
     pub fn rank(&self, member: &[u8]) -> Option<usize> {
         Some(self.place(member, self.score(member)?))
     }
 
-    /// Gives a member a score, which is a number; the one it had. O(log n).
+    /// Sets a member's score, which must not be NaN, and returns the previous score. O(log n).
     pub fn insert(&mut self, member: &[u8], score: f64) -> Option<f64> {
         let old = self.score(member);
         if let Some(old) = old {
@@ -184,7 +184,7 @@ impl SortedSet {
         old
     }
 
-    /// Removes a member; the score it had. O(log n).
+    /// Removes a member and returns its score. O(log n).
     pub fn remove(&mut self, member: &[u8]) -> Option<f64> {
         let score = self.score(member)?;
         self.in_order.remove(self.place(member, score));
@@ -207,7 +207,7 @@ impl SortedSet {
         if from < to { from..to } else { 0..0 }
     }
 
-    /// How many members have a lower score than this one, or the same where those count too.
+    /// Counts the members with a score below `bound`, or also equal to it if `with_equal` is set.
     fn before_score(&self, bound: ScoreBound, with_equal: bool) -> usize {
         let bound = ordered(bound.score);
         self.in_order.partition_point_at(bound, |element| {
@@ -216,7 +216,7 @@ impl SortedSet {
         })
     }
 
-    /// How many members stand before a bound; `is_upper`: it is the end of a range.
+    /// Counts the members before a bound. `is_upper` is true for the upper bound of a range.
     fn before_member(&self, bound: &LexBound, is_upper: bool) -> usize {
         let (bound, with_equal) = match bound {
             LexBound::Lowest => return 0,
@@ -230,7 +230,7 @@ impl SortedSet {
         })
     }
 
-    /// Removes the members of some ranks. O(k log n).
+    /// Removes the members in a range of ranks. O(k log n).
     pub fn remove_range(&mut self, ranks: Range<usize>) {
         if let Some(scores) = &mut self.scores {
             for element in self.in_order.iter_from(ranks.start).take(ranks.len()) {
@@ -240,13 +240,13 @@ impl SortedSet {
         self.in_order.remove_range(ranks.start, ranks.end);
     }
 
-    /// The scores of all members by hash, for walks and draws; `None`: there are few members.
+    /// Returns the hash from member to score, for scans and random sampling. A small set has none.
     #[must_use]
     pub fn as_fields(&self) -> Option<&Hash> {
         self.scores.as_ref()
     }
 
-    /// Has the hash of scores made, however few members there are.
+    /// Builds the hash of scores, regardless of the set's size.
     pub(super) fn enlarge(&mut self) {
         if self.scores.is_none() {
             let mut scores = Hash::default();

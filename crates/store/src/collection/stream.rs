@@ -1,4 +1,4 @@
-//! A stream: entries by the time at which they were added, and groups of consumers that share them, as Redis's streams.
+//! A stream of entries ordered by insertion time, with consumer groups, like a Redis stream.
 
 pub(crate) mod apply;
 mod formats;
@@ -18,22 +18,22 @@ pub use group::{Claim, Group, Pending};
 const ID: usize = 16;
 const LENGTH: usize = 4;
 
-/// The name of an entry: a time and a number.
+/// The ID of an entry: a timestamp and a sequence number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct StreamId {
     /// Milliseconds since the epoch.
     pub ms: u64,
-    /// The place among the entries of that time.
+    /// The sequence number among entries with the same timestamp.
     pub sequence: u64,
 }
 
 impl StreamId {
-    /// Before all entries.
+    /// The smallest ID.
     pub const MIN: Self = Self { ms: 0, sequence: 0 };
-    /// Behind all entries.
+    /// The largest ID.
     pub const MAX: Self = Self { ms: u64::MAX, sequence: u64::MAX };
 
-    /// The next one; `None` at the end.
+    /// Returns the next ID, or `None` for the largest.
     #[must_use]
     pub fn next(self) -> Option<Self> {
         match self.sequence.checked_add(1) {
@@ -42,7 +42,7 @@ impl StreamId {
         }
     }
 
-    /// The one before; `None` at the beginning.
+    /// Returns the previous ID, or `None` for the smallest.
     #[must_use]
     pub fn previous(self) -> Option<Self> {
         match self.sequence.checked_sub(1) {
@@ -67,7 +67,7 @@ impl std::fmt::Display for StreamId {
     }
 }
 
-/// An entry: its name, and fields with their values.
+/// An entry: its ID, and fields with their values.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct StreamEntry<'s> {
     id: StreamId,
@@ -81,13 +81,13 @@ impl<'s> StreamEntry<'s> {
         Self { id: StreamId::of(id), fields }
     }
 
-    /// Its name.
+    /// Returns the entry's ID.
     #[must_use]
     pub fn id(&self) -> StreamId {
         self.id
     }
 
-    /// Its fields, each with its value behind it.
+    /// Iterates over alternating fields and values.
     pub fn fields(&self) -> impl Iterator<Item = &'s [u8]> + use<'s> {
         let mut rest = self.fields;
         std::iter::from_fn(move || {
@@ -105,16 +105,16 @@ impl std::fmt::Debug for StreamEntry<'_> {
     }
 }
 
-/// Which entries go.
+/// Selects the entries that a trim removes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StreamTrim {
-    /// The oldest, until so many are left.
+    /// The oldest entries, until this many remain.
     Length(u64),
-    /// Those before this one.
+    /// All entries before this ID.
     Before(StreamId),
 }
 
-/// Entries by time, and groups of consumers.
+/// Time-ordered entries and their consumer groups.
 ///
 /// ```
 /// use mnemon_store::collection::{Stream, StreamId};
@@ -130,29 +130,29 @@ pub struct Stream {
     last: StreamId,
     last_deleted: StreamId,
     added: u64,
-    /// Boxed: a stream is the largest type, and every collection takes as much room as that.
+    /// Boxed because `Stream` is the largest variant and so determines the size of every collection.
     groups: Box<OrdMap<Box<[u8]>, Arc<Group>>>,
 }
 
-/// What a stream knows beside its entries and groups.
+/// A stream's state other than its entries and groups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamMetadata {
-    /// The last name that an entry has had.
+    /// The last ID that was assigned.
     pub last: StreamId,
-    /// The highest name of an entry that was deleted.
+    /// The highest ID of a deleted entry.
     pub last_deleted: StreamId,
-    /// How many entries there have been.
+    /// The number of entries ever added.
     pub added: u64,
 }
 
 impl Stream {
-    /// How many entries there are.
+    /// Returns the number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there is no entry. Such a stream is there still.
+    /// Whether the stream has no entries. Such a stream still exists.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -165,43 +165,43 @@ impl Stream {
         self.entries.memory() + groups.sum::<usize>()
     }
 
-    /// What is known beside entries and groups.
+    /// Returns the stream's metadata.
     #[must_use]
     pub fn facts(&self) -> StreamMetadata {
         StreamMetadata { last: self.last, last_deleted: self.last_deleted, added: self.added }
     }
 
-    /// Sets what is known beside entries and groups.
+    /// Sets the stream's metadata.
     pub fn set_metadata(&mut self, facts: StreamMetadata) {
         (self.last, self.last_deleted, self.added) = (facts.last, facts.last_deleted, facts.added);
     }
 
-    /// How many entries stand before one of this name. O(log n).
+    /// Returns the number of entries with a smaller ID. O(log n).
     #[must_use]
     pub fn place(&self, id: StreamId) -> usize {
         let id = id.bytes();
         self.entries.partition_point(|element| element.get(..ID).unwrap_or_default() < &id[..])
     }
 
-    /// The entry at a place. O(log n).
+    /// Returns the entry at an index. O(log n).
     #[must_use]
     pub fn nth(&self, place: usize) -> Option<StreamEntry<'_>> {
         self.entries.get(place).map(StreamEntry::of)
     }
 
-    /// The entry of a name. O(log n).
+    /// Returns the entry with this ID. O(log n).
     #[must_use]
     pub fn get(&self, id: StreamId) -> Option<StreamEntry<'_>> {
         self.nth(self.place(id)).filter(|entry| entry.id == id)
     }
 
-    /// The entries from one name to another. O(log n + entries).
+    /// Iterates over a range of IDs. O(log n + entries).
     pub fn range(&self, ids: RangeInclusive<StreamId>) -> impl Iterator<Item = StreamEntry<'_>> {
         let entries = self.entries.iter_from(self.place(*ids.start())).map(StreamEntry::of);
         entries.take_while(move |entry| entry.id <= *ids.end())
     }
 
-    /// Adds an entry behind all others; whether its name is higher than any before. O(log n).
+    /// Appends an entry. Returns `false` unless its ID is higher than all earlier IDs. O(log n).
     pub fn push(&mut self, id: StreamId, fields: &[&[u8]]) -> bool {
         if id <= self.last {
             return false;
@@ -216,7 +216,7 @@ impl Stream {
         true
     }
 
-    /// Deletes an entry; whether it was there. O(log n).
+    /// Deletes an entry and returns whether it existed. O(log n).
     pub fn remove(&mut self, id: StreamId) -> bool {
         let place = self.place(id);
         let is_there = self.nth(place).is_some_and(|entry| entry.id == id);
@@ -227,7 +227,7 @@ impl Stream {
         is_there
     }
 
-    /// How many entries a trim deletes.
+    /// Returns the number of entries that `trim` would delete.
     #[must_use]
     pub fn trimmed(&self, trim: StreamTrim) -> usize {
         match trim {
@@ -238,7 +238,7 @@ impl Stream {
         }
     }
 
-    /// Deletes old entries; how many. O(k log n).
+    /// Deletes old entries and returns their number. O(k log n).
     pub fn trim(&mut self, trim: StreamTrim) -> usize {
         let count = self.trimmed(trim);
         self.entries.remove_range(0, count);
@@ -256,17 +256,17 @@ impl Stream {
         self.groups.get(name).map(|group| &**group)
     }
 
-    /// Makes a group, or replaces it.
+    /// Creates or replaces a group.
     pub fn put_group(&mut self, name: &[u8], group: Group) {
         self.groups.insert(name.into(), Arc::new(group));
     }
 
-    /// Removes a group; whether it was there.
+    /// Removes a group and returns whether it existed.
     pub fn remove_group(&mut self, name: &[u8]) -> bool {
         self.groups.remove(name).is_some()
     }
 
-    /// Changes a group, with a look at the entries; `None`: there is none.
+    /// Modifies a group with read access to the entries. Returns `None` if the group does not exist.
     pub(crate) fn change_group<R>(
         &mut self,
         name: &[u8],

@@ -1,5 +1,5 @@
-//! Commits of so many operations that they hold their locks for long. A thread that serves many clients asks before it touches such a
-//! table, and serves the others meanwhile.
+//! Tracks commits with enough operations to hold their locks for a long time. A thread that serves many
+//! clients checks before it accesses such a table, and serves other clients instead of blocking.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -8,14 +8,14 @@ use crate::config::Counters;
 use crate::copy::TableReplica;
 use crate::store::Store;
 
-/// So many operations take about a millisecond.
+/// This many operations take about a millisecond.
 const MANY: usize = 4096;
 
-/// A long commit under way; until it is dropped, its tables are held.
+/// A long commit in progress. Its tables are marked as held until it is dropped.
 pub(super) struct LongCommit<'c, 'i>(&'c Counters, &'i [&'c TableReplica]);
 
 impl<'c, 'i> LongCommit<'c, 'i> {
-    /// To be called before the locks are taken. `None`: it is a short one.
+    /// Call this before taking the locks. Returns `None` for a short commit.
     #[inline]
     pub(super) fn begin(counters: &'c Counters, copies: &'i Copies<'c>, ops: usize) -> Option<Self> {
         (ops >= MANY).then(|| {
@@ -38,7 +38,8 @@ impl Drop for LongCommit<'_, '_> {
 }
 
 impl TableReplica {
-    /// Whether a commit of thousands of operations is under way: access to the rows may block for a second or more.
+    /// Whether a commit with thousands of operations is in progress. Access to the rows may then block for a
+    /// second or more.
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.long_commits.load(Relaxed) > 0
@@ -46,7 +47,7 @@ impl TableReplica {
 }
 
 impl Store {
-    /// Whether any copy of the catalog is held: see [`TableReplica::is_held`]. One read of memory.
+    /// Whether any replica in the catalog is held; see [`TableReplica::is_held`]. Costs one atomic load.
     #[must_use]
     pub fn has_long_commits(&self) -> bool {
         self.counters.long_commits.load(Relaxed) > 0

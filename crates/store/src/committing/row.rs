@@ -1,4 +1,5 @@
-//! The way of a commit on one row: one lock, no lists. A plain write takes it, and a transaction that writes the row it has read.
+//! The fast path for single-row commits, with one lock and no lists. It serves plain writes, and transactions
+//! that write the one row they read.
 
 use crate::apply::apply;
 use crate::commit::{Applied, Check, Commit};
@@ -15,7 +16,7 @@ use crate::row_guard::RowGuard;
 use crate::rows::HashedKey;
 use crate::store::{Store, Tables};
 
-/// Whether a commit writes one row, and has read nothing but that row and what holds for its table.
+/// Whether a commit writes one row and checks only that row and table-level properties.
 fn is_on_one_row(commit: &Commit<'_>) -> bool {
     let [op] = &*commit.ops else { return false };
     let Some(key) = op.op.key().filter(|_| !op.op.is_read()) else { return false };
@@ -30,20 +31,20 @@ fn is_on_one_row(commit: &Commit<'_>) -> bool {
         })
 }
 
-/// Whether what was read of a row, or what holds for its table, is still so. A scan takes more than that to tell.
+/// Whether a row check or table-level check still holds. Scan checks cannot be evaluated here.
 pub(super) fn still_holds(check: &Check<'_>, copy: &TableReplica, live: Option<&Row>) -> bool {
     match check {
         Check::Key { version, .. } => live.map_or(0, Row::version) == *version,
         Check::Schema { version, .. } => copy.schema_version() == *version,
         Check::Swapped { clock, .. } => copy.swapped() == *clock,
-        // Asked after the gate, and refused in another way: see [`Check::check_epoch`].
+        // Checked after the gate and rejected with a different error; see [`Check::check_epoch`].
         Check::SchemaEpoch { .. } => true,
         Check::Scan { .. } => false,
     }
 }
 
 impl Store {
-    /// Applies the commit if it is on one row that is in memory; `None`: it is not.
+    /// Applies the commit if it affects a single in-memory row. Returns `None` otherwise.
     #[inline]
     pub(super) fn commit_on_row(
         &self,
@@ -63,7 +64,8 @@ impl Store {
         }))
     }
 
-    /// Applies an operation on a row in memory, if the checks, all of this row or its table, still hold.
+    /// Applies an operation to an in-memory row if the checks still hold. All checks must refer to this row
+    /// or its table.
     pub(crate) fn commit_row(
         &self,
         copy: &TableReplica,
@@ -78,7 +80,7 @@ impl Store {
         let (pending_entry, mut shard) = loop {
             let pending_entry = journal.map_or(Ok(None), |journal| journal.begin_one(copy, time_ms, op))?;
             let shard = copy.shards[copy.shard_of(at)].write();
-            // The table may have moved to the disc since the entry was not written.
+            // The table may have become disk-backed since we decided not to log.
             if pending_entry.is_some() || journal.is_none() || copy.noting().is_none() {
                 break (pending_entry, shard);
             }
@@ -91,7 +93,8 @@ impl Store {
             if let Some(broken) = checks.iter().find(|check| !still_holds(check, copy, live)) {
                 return Err(StoreError::Conflict { table: copy.id(), key: broken.key().map(Into::into) });
             }
-            // A sealed copy is written only by who knows the version of its sealing.
+            // A write-locked replica accepts writes only from a commit that checks the schema version of the
+            // lock.
             if copy.is_write_locked() && !checks.iter().any(|check| matches!(check, Check::Schema { .. })) {
                 return Err(StoreError::WriteLocked(copy.id()));
             }

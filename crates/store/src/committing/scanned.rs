@@ -1,4 +1,4 @@
-//! What a commit's checks of scans find under its locks.
+//! Repeats a commit's scans under its locks to validate them.
 
 use std::ops::Bound;
 
@@ -62,14 +62,14 @@ impl LockSet<'_, '_> {
     }
 }
 
-/// Visits the present rows of a span until `visit` has had enough.
+/// Visits the current rows in a span until `visit` returns `false`.
 fn walk(
     rows: &Versioned,
     from: &Bound<Box<[u8]>>,
     to: &Bound<Box<[u8]>>,
     mut visit: impl FnMut(&Row) -> bool,
 ) -> Result<(), DiscError> {
-    // The bounds are keys; rows of a `set` have no order of keys, so there a check covers them all.
+    // The bounds are keys. A `set` is not ordered by key, so its scan check covers all rows.
     let hashed = match &rows.rows {
         Rows::Hashed(_) => true,
         Rows::DiscOnly(rows) => !rows.is_ordered,
@@ -94,7 +94,7 @@ fn walk(
     }
 }
 
-/// Whether two scans saw the same, in whatever order.
+/// Whether two scans returned the same keys and versions, in any order.
 pub(super) fn same(mut now: Vec<Seen>, seen: &[Seen]) -> bool {
     if now.len() != seen.len() {
         return false;

@@ -1,8 +1,9 @@
-//! Exchanging the rows of two tables, Redis's `SWAPDB`: one step of a commit, however many rows there are.
+//! Swaps the rows of two tables, like Redis's `SWAPDB`. This is one step of a commit, regardless of the
+//! number of rows.
 //!
-//! What must stay true: rows move with their before-images and times to live, shard by shard, under the locks of all shards of
-//! both tables. They keep their versions, so the caller that compares versions also asks when rows were exchanged last
-//! (`Check::Swapped`); and a snapshot of before finds the rows of a table where they are now.
+//! Invariants: rows move shard by shard with their before-images and expiry times, while all shards of both
+//! tables are locked. Rows keep their versions, so a caller that compares versions must also check the last
+//! swap (`Check::Swapped`). An older snapshot follows a table's rows to their current location.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -23,35 +24,35 @@ use crate::snapshot::Retention;
 use crate::store::Store;
 use crate::versioned::Versioned;
 
-/// Exchanges of a copy that are remembered for who has found a key absent.
+/// The number of swaps remembered per replica, for callers that saw a key as absent.
 const REMEMBERED: usize = 16;
 
-/// Where the rows of a copy went.
+/// Records where a swap moved a replica's rows.
 #[derive(Clone, Copy)]
 struct Moved {
-    /// The commit's clock, and which of its exchanges it was.
+    /// The commit's clock and the number of the swap within that commit.
     at: (u64, u32),
     to: TableId,
 }
 
-/// The exchanges of a copy's rows with those of others.
+/// The swap history of a replica.
 #[derive(Default)]
 pub(crate) struct Swaps {
-    /// The clock of the last one; 0: there was none.
+    /// The clock of the last swap, or 0 if there was none.
     last: AtomicU64,
     past: Mutex<Past>,
 }
 
 #[derive(Default)]
 struct Past {
-    /// Those that open snapshots have to know of, and the last few, in their order.
+    /// The swaps that open snapshots need, plus the last few, in order.
     moves: VecDeque<Moved>,
-    /// The clock of the last one that is not remembered any more.
+    /// The clock of the latest swap that was dropped from `moves`.
     forgotten: u64,
 }
 
 impl Past {
-    /// Forgets all but the last few, as long as they are `unneeded`.
+    /// Drops the oldest swaps while they are `unneeded`, always keeping the last few.
     fn shorten(&mut self, unneeded: impl Fn(&Moved) -> bool) {
         while self.moves.len() > REMEMBERED
             && let Some(first) = self.moves.front().filter(|first| unneeded(first))
@@ -63,27 +64,27 @@ impl Past {
 }
 
 impl Swaps {
-    /// The first one after a moment.
+    /// Returns the first swap after `moment`.
     fn after(&self, moment: (u64, u32)) -> Option<Moved> {
         self.past.lock().moves.iter().find(|moved| moved.at > moment).copied()
     }
 
-    /// Notes one, with the locks of all shards held.
+    /// Records a swap. All shards must be locked.
     fn note(&self, moved: Moved, is_seen: bool) {
         let mut past = self.past.lock();
         past.moves.push_back(moved);
-        // Unless it is seen, no snapshot is open that could be older.
+        // If `is_seen` is false, no older snapshot is open.
         past.shorten(|_| !is_seen);
-        // Last: the caller that meets it finds the note.
+        // Store this last, so that a reader that sees the clock also finds the record.
         self.last.store(moved.at.0, Ordering::SeqCst);
     }
 
-    /// Forgets what no open snapshot needs.
+    /// Drops the swaps that no open snapshot needs.
     pub(crate) fn purge(&self, retention: &Retention) {
         self.past.lock().shorten(|moved| !retention.keeps(0, moved.at.0));
     }
 
-    /// The moments of all exchanges after a clock; `None` when some are forgotten.
+    /// Returns the moments of all swaps after `clock`, or `None` if some have been dropped.
     fn since(&self, clock: u64) -> Option<Vec<(u64, u32)>> {
         if self.last.load(Ordering::SeqCst) <= clock {
             return Some(Vec::new());
@@ -95,19 +96,19 @@ impl Swaps {
 }
 
 impl TableReplica {
-    /// The clock of the commit that last exchanged the rows with those of another table; 0: none has. For
-    /// [`crate::Check::Swapped`]; to be asked before the rows are read.
+    /// Returns the clock of the last commit that swapped this table with another, or 0 if none has. Call this
+    /// before reading rows, and use the result in [`crate::Check::Swapped`].
     #[must_use]
     pub fn swapped(&self) -> u64 {
         self.swaps.last.load(Ordering::SeqCst)
     }
 
-    /// Notes that the log told of exchanges up to this clock.
+    /// Records that the log contains swaps up to this clock.
     pub(crate) fn was_swapped(&self, clock: u64) {
         self.swaps.last.fetch_max(clock, Ordering::SeqCst);
     }
 
-    /// Whether the rows of both are kept in the same way, so that they can be exchanged.
+    /// Whether both replicas store their rows in the same way, so that they can be swapped.
     fn is_like(&self, other: &Self) -> bool {
         let plain = |copy: &Self| {
             copy.spec().kind == Kind::Set && !copy.is_bounded() && !copy.is_disc_only() && !copy.has_indexes()
@@ -117,7 +118,8 @@ impl TableReplica {
 }
 
 impl Store {
-    /// Reads a shard of what a copy held at `clock`, the clock of an open snapshot, wherever those rows are now.
+    /// Reads a shard of the rows that a replica held at `clock`, following later swaps. `clock` must belong
+    /// to an open snapshot.
     ///
     /// # Errors
     /// `SnapshotExpired`.
@@ -132,16 +134,16 @@ impl Store {
             let moved = self.moved(copy, (clock, u32::MAX))?;
             let (home, since) = moved.as_ref().map_or((copy, clock), |(home, since)| (&**home, *since));
             let shard = home.shards[number].read();
-            // Nobody exchanges rows while one of their shards is locked.
+            // No swap can happen while one of the shards is locked.
             if home.swapped() <= since {
                 return Ok(read(&shard));
             }
         }
     }
 
-    /// As [`TableReplica::may_have_changed`], of a key that was absent at `clock`, across exchanges: whether a row may have been there since.
-    /// Never `false` when one was; `true` without cause only after many exchanges or removals, or when the rows that went away with
-    /// an exchange got one of this key later.
+    /// Like [`TableReplica::may_have_changed`], but across swaps and for a key that was absent at `clock`:
+    /// returns whether a row may have existed since. There are no false negatives. False positives occur only
+    /// after many swaps or deletions, or if the swapped-out rows later gained this key.
     #[must_use]
     pub fn may_have_been(&self, copy: &TableReplica, key: &[u8], clock: u64) -> bool {
         let Some(moments) = copy.swaps.since(clock) else { return true };
@@ -163,7 +165,8 @@ impl Store {
                 .any(|moment| looks(moment, &|rows| rows.may_have_held(at, moment.0, now_ms)))
     }
 
-    /// Where the rows are that a copy held at a moment, and the clock of their last move; `None`: where they were.
+    /// Returns the replica that now holds the rows that `copy` held at `moment`, and the clock of their last
+    /// move. Returns `None` if they have not moved.
     fn moved(
         &self,
         copy: &TableReplica,
@@ -190,7 +193,7 @@ impl Store {
 }
 
 impl RowLocations<'_> {
-    /// The pairs of copies whose rows a commit exchanges.
+    /// Returns the pairs of replicas that a commit swaps.
     pub(super) fn swaps<'s>(&'s self, commit: &'s Commit<'_>) -> impl Iterator<Item = (usize, usize)> + 's {
         commit.ops.iter().zip(&self.ops).filter_map(|(op, location)| {
             let Op::Swap { with } = op.op else { return None };
@@ -200,8 +203,8 @@ impl RowLocations<'_> {
 }
 
 impl LockSet<'_, '_> {
-    /// Refuses exchanges that cannot be. A checkpoint that sees the commit is to have the rows of both, so both are noted as
-    /// changed before the clock ticks.
+    /// Rejects invalid swaps. A checkpoint that includes the commit must write both tables, so both are
+    /// marked as changed before the clock advances.
     pub(super) fn prepare_swaps(
         &self,
         commit: &Commit<'_>,

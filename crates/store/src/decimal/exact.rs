@@ -1,4 +1,4 @@
-//! Sums of decimal numbers of any size, digit by digit: for those that machine words do not hold.
+//! Arbitrary-precision decimal addition, for numbers that do not fit in machine words.
 
 use std::cmp::Ordering;
 use std::iter::repeat_n;
@@ -6,26 +6,26 @@ use std::iter::repeat_n;
 use crate::decimal::signed;
 use crate::op::OpError;
 
-/// Digits before the point, at most; Redis's floats of 80 bits end shortly after.
+/// Maximum number of digits before the point, just within the range of Redis's 80-bit floats.
 const WHOLE_MAX: usize = 4932;
-/// Zeros behind the point, at most.
+/// Maximum number of leading zeros after the point.
 const ZEROS_MAX: i64 = 4950;
 
-/// A number.
+/// An arbitrary-precision decimal number.
 #[derive(Debug)]
 pub(super) struct Exact {
     negative: bool,
-    /// The least significant first, each 0 to 9. None: zero.
+    /// Digits from 0 to 9, least significant first. Empty for zero.
     digits: Vec<u8>,
-    /// How many of them stand behind the point.
+    /// The number of digits after the point.
     places: usize,
 }
 
 impl Exact {
-    /// Reads digits with or without a point, an exponent, a sign.
+    /// Parses digits with an optional sign, point and exponent.
     ///
     /// # Errors
-    /// `NotANumber`, also when it is too large or too small; `NotFinite` for an infinity.
+    /// `NotANumber` if the text is malformed or out of range, or `NotFinite` for an infinity.
     pub(super) fn parse(text: &[u8]) -> Result<Self, OpError> {
         let (negative, text) = signed(text);
         if text.eq_ignore_ascii_case(b"inf") || text.eq_ignore_ascii_case(b"infinity") {
@@ -62,7 +62,7 @@ impl Exact {
         }
     }
 
-    /// The sum, exactly.
+    /// Returns the exact sum.
     pub(super) fn add(mut self, mut other: Self) -> Self {
         let places = self.places.max(other.places);
         for number in [&mut self, &mut other] {
@@ -87,10 +87,10 @@ impl Exact {
         large
     }
 
-    /// The same number.
+    /// Checks that the number is in range.
     ///
     /// # Errors
-    /// `NotFinite` when it is too large to be read again.
+    /// `NotFinite` if it is too large to be parsed again.
     pub(super) fn checked(self) -> Result<Self, OpError> {
         if self.digits.len() > WHOLE_MAX + self.places { Err(OpError::NotFinite) } else { Ok(self) }
     }
@@ -101,12 +101,12 @@ impl Exact {
         self.digits.truncate(used);
     }
 
-    /// With no more digits behind the point than that; a half goes to the even digit.
+    /// Rounds to at most `places` decimal places, with ties to even.
     pub(super) fn rounded(mut self, places: usize) -> Self {
         let Some(cut) = self.places.checked_sub(places) else { return self };
         let cut_off: Vec<u8> = self.digits.drain(..cut.min(self.digits.len())).collect();
         self.places = places;
-        // A number shorter than what is cut off has zeros there.
+        // If the number has fewer digits than are cut off, the missing ones are zeros.
         let first = if cut_off.len() == cut { cut_off.last().copied().unwrap_or(0) } else { 0 };
         let is_half = first == 5 && cut_off.iter().rev().skip(1).all(|digit| *digit == 0);
         let is_odd = self.digits.first().is_some_and(|digit| digit % 2 == 1);
@@ -127,7 +127,7 @@ impl Exact {
         self.digits.push(1);
     }
 
-    /// As text, without trailing zeros behind the point.
+    /// Formats the number without trailing zeros after the point.
     pub(super) fn text(&self) -> String {
         let digit = |place: usize| char::from(b'0' + self.digits.get(place).copied().unwrap_or(0));
         let whole = (self.places..self.digits.len().max(self.places + 1)).rev().map(digit);
@@ -138,7 +138,7 @@ impl Exact {
     }
 }
 
-/// A sign and digits; a number that is too large to matter stays so.
+/// Parses a signed exponent, saturating at a value far out of range.
 fn exponent(text: &[u8]) -> Option<i64> {
     let (negative, digits) = signed(text);
     let is_number = !digits.is_empty() && digits.iter().all(u8::is_ascii_digit);
@@ -147,7 +147,7 @@ fn exponent(text: &[u8]) -> Option<i64> {
     Some(if negative { -value } else { value })
 }
 
-/// Which of two numbers with as many places is the larger one, whatever their signs.
+/// Compares the magnitudes of two numbers that have the same number of decimal places.
 fn compare(one: &[u8], other: &[u8]) -> Ordering {
     one.len().cmp(&other.len()).then_with(|| one.iter().rev().cmp(other.iter().rev()))
 }
@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Against integers of 128 bits, with the point anywhere.
+        /// Compares against 128-bit integer arithmetic, with the point at any position.
         #[test]
         fn sums_are_those_of_integers(one in -10i128.pow(36)..10i128.pow(36), other in any::<i64>(), places in 0usize..30) {
             let left = Exact::parse(format!("{one}e-{places}").as_bytes()).unwrap();

@@ -1,7 +1,7 @@
-//! Ranges of a map in which no row is, as walks have found out: the next walk does not pass over the same tombstones again.
+//! A cache of key ranges (gaps) that scans have found empty, so that later scans skip the same tombstones.
 //!
-//! What must stay true: no row is in a gap. Walks add one under the lock of the rows, and a row that is written leaves its gap before
-//! that lock is free. What is forgotten costs a walk its way, no more.
+//! Invariant: a gap contains no row. Scans add gaps while holding the row lock, and a write removes its key
+//! from any gap before it releases that lock. Forgetting a gap only makes a scan slower.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -10,17 +10,18 @@ use parking_lot::Mutex;
 
 use crate::rows::{Position, Span};
 
-/// Tombstones in a row that are worth a gap: about as many are read while a jump looks for its place in the tree.
+/// The number of consecutive tombstones that justifies a gap. Seeking in the tree costs about as much as
+/// reading this many.
 pub(crate) const WORTH_A_GAP: usize = 64;
-/// Gaps that a map remembers.
+/// Maximum number of gaps per map.
 const REMEMBERED: usize = 256;
 
-/// The gaps of a map, which do not touch: the first position of each, and the first behind it.
+/// The disjoint, non-adjacent gaps of a map, keyed by inclusive start with an exclusive end.
 #[derive(Debug, Default)]
 pub(crate) struct EmptyRanges(Mutex<BTreeMap<Position, Position>>);
 
 impl EmptyRanges {
-    /// No row is from the first position up to the second.
+    /// Records that `from..to` contains no row.
     pub(crate) fn add(&self, mut from: Position, mut to: Position) {
         if from >= to {
             return;
@@ -40,7 +41,7 @@ impl EmptyRanges {
         insert(&mut gaps, from, to);
     }
 
-    /// A row is written here.
+    /// Removes `key` from its gap because a row is being written there.
     pub(crate) fn fill(&self, key: &[u8]) {
         let mut gaps = self.0.lock();
         let before = gaps.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back();
@@ -61,7 +62,8 @@ impl EmptyRanges {
         self.0.lock().contains_key(position)
     }
 
-    /// Shows the parts of a span that are in no gap, in its direction, until `read` has had enough.
+    /// Passes the parts of `span` that lie outside all gaps to `read`, in scan order, until it returns
+    /// `false`.
     pub(crate) fn between<E>(
         &self,
         span: Span<'_>,
@@ -91,7 +93,7 @@ impl EmptyRanges {
         }
     }
 
-    /// The first gap that a walk of this span meets.
+    /// Returns the first gap that a scan of `span` reaches.
     fn next(&self, span: Span<'_>) -> Option<(Position, Position)> {
         let gaps = self.0.lock();
         if gaps.is_empty() {
@@ -112,13 +114,13 @@ impl EmptyRanges {
 
 fn insert(gaps: &mut BTreeMap<Position, Position>, from: Position, to: Position) {
     if gaps.len() >= REMEMBERED {
-        // Which of them matter is found out soon.
+        // Later scans quickly rediscover the gaps that matter.
         gaps.clear();
     }
     gaps.insert(from, to);
 }
 
-/// The first position behind a key.
+/// The first position after a key.
 pub(crate) fn after(key: &[u8]) -> Position {
     let mut behind = Position::from_slice(key);
     behind.push(0);
@@ -162,7 +164,8 @@ mod tests {
     }
 
     proptest! {
-        /// Single bytes stand for all keys: what is in no gap is shown, once and in order, and nothing that was written is in one.
+        /// With single-byte keys: every key outside the gaps is visited once and in order, and no written key
+        /// is in a gap.
         #[test]
         fn walks_are_shown_all_that_is_in_no_gap(
             steps in prop::collection::vec((any::<bool>(), any::<u8>(), any::<u8>()), 0..60),

@@ -1,8 +1,8 @@
-//! Writing changes of a table to its tree: set aside under the locks, written without them.
+//! Flushes a table's changes to its tree. Changes are frozen under the locks and written without them.
 //!
-//! What must stay true: the log is durable up to the changes before they are, so that a crash never finds a part of a commit
-//! without the rest; a flush that failed is tried again with the same changes before younger ones; a table that was emptied
-//! meanwhile gets nothing of what it held.
+//! Invariants: the log is synced up to the changes before they become durable, so recovery never finds a
+//! partial commit. A failed flush is retried with the same changes before any newer ones. If the table is
+//! cleared during a flush, none of its old contents reappear.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -24,25 +24,25 @@ use crate::rows::{Rows, Span};
 use crate::store::Store;
 
 const SYNC_WITHIN: Duration = Duration::from_secs(60);
-/// Entries of a dropped index that a flush takes along.
+/// The number of entries of a dropped index that one flush deletes.
 const INDEX_TOMBSTONES_A_FLUSH: usize = 10_000;
-/// Tombstones are written before it is due when they free much of a tree that has so many bytes.
+/// Tombstones are flushed early if they free a large part of a tree of at least this size.
 const WORTH_FREEING_BYTES: u64 = 1 << 20;
 
-/// What a flush has done.
+/// The result of a flush.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FlushReport {
-    /// Changed rows, those that are gone included.
+    /// Changed rows, including deleted ones.
     pub rows: u64,
 }
 
-/// What flushes of a table have to remember.
+/// Per-table state that persists between flushes.
 #[derive(Default)]
 pub(super) struct Flushing {
-    /// Set aside and not written yet.
+    /// A frozen batch that has not been written yet.
     waiting: Option<Batch>,
-    /// The generation of the last tree that was made.
+    /// The generation of the most recently created tree.
     newest: u64,
 }
 
@@ -59,23 +59,24 @@ impl Flushing {
 /// All changes of a table up to a clock.
 struct Batch {
     meta: Meta,
-    /// `None`: the table was emptied, or never written.
+    /// `None` if the table was cleared or has never been flushed.
     tree: Option<Arc<dyn RowTree>>,
-    /// In the order of their prefixes.
+    /// Sorted by key prefix.
     parts: Vec<(Holds, Arc<Changes>)>,
 }
 
 impl Store {
-    /// Writes what has changed of a table whose rows are on disc to the disc. Readers and writers go on. Afterwards its tree
-    /// holds all commits that had been applied when this was called. Blocks.
+    /// Flushes the changes of a disk-only table. Afterwards its tree holds all commits applied before this
+    /// call. Blocks the caller, but not readers or writers.
     ///
     /// # Errors
-    /// `DiscFull`, `Disc`: the changes stay in memory and are tried again with the next flush.
+    /// `DiscFull`, `Disc`. The changes stay in memory and the next flush retries them.
     pub fn flush_rows(&self, copy: &TableReplica) -> Result<FlushReport, StoreError> {
         self.flush_up_to(copy, || self.clock())
     }
 
-    /// The same with the clock up to which the copy holds all commits, asked for under its locks.
+    /// Like `flush_rows`. `clock` is called under the locks and returns the clock up to which the replica
+    /// holds all commits.
     pub(super) fn flush_up_to(
         &self,
         copy: &TableReplica,
@@ -104,7 +105,7 @@ impl Store {
         let Flushing { waiting, newest } = flushing;
         let Some(batch) = waiting else { return Ok(()) };
         if !copy.is_set_aside(batch) {
-            // The table was emptied.
+            // The table was cleared.
             *waiting = None;
             return Ok(());
         }
@@ -132,11 +133,11 @@ impl Store {
         Ok(())
     }
 
-    /// Compacts the trees of all tables, as far as that is due. Of a table that has lost much, what waits is written before, so that
-    /// its room on disc is free soon, and not when something else is written. Blocks, for as long as the disc takes.
+    /// Compacts the trees of all tables that are due. A table with many deletions is flushed first, so that
+    /// its disk space is freed without waiting for another write. Blocks on disk I/O.
     ///
     /// # Errors
-    /// `Disc`, `DiscFull` of the first that failed; the others were compacted.
+    /// `Disc` or `DiscFull` from the first table that failed. The other tables are still compacted.
     pub fn compact_rows(&self) -> Result<(), StoreError> {
         let Some(space) = self.space.get() else { return Ok(()) };
         let Some(_at_work) = space.work() else { return Ok(()) };
@@ -151,13 +152,13 @@ impl Store {
 }
 
 impl DiscOnlyTable {
-    /// What is to go of dropped indexes.
+    /// Returns tombstones for the next entries of dropped indexes.
     fn index_tombstones(
         &self,
         tree: &dyn RowTree,
         batch: &Batch,
     ) -> Result<Vec<(Holds, Arc<Changes>)>, DiscError> {
-        // One that was dropped while its last changes wait goes when those are there.
+        // If this batch still has changes for a dropped index, delete its entries in a later flush.
         let is_written =
             |number: &u32| batch.parts.iter().any(|(holds, _)| *holds == Holds::Entries(*number));
         let dead: Vec<u32> = self.dead.lock().iter().copied().filter(|number| !is_written(number)).collect();
@@ -177,7 +178,7 @@ impl DiscOnlyTable {
 }
 
 impl Batch {
-    /// All of it in the order of the tree's keys.
+    /// Iterates over the whole batch in tree key order.
     fn changes<'b>(
         &'b self,
         index_tombstones: &'b [(Holds, Arc<Changes>)],
@@ -194,7 +195,8 @@ impl Batch {
     }
 }
 
-/// What stands under a key of a map. The expiry queue's keys say all.
+/// Encodes the value stored under a map key. Expiry queue entries have no value, because the key is
+/// sufficient.
 fn value(holds: Holds, row: &Row) -> Vec<u8> {
     if holds == Holds::Expiry {
         return Vec::new();
@@ -203,12 +205,13 @@ fn value(holds: Holds, row: &Row) -> Vec<u8> {
 }
 
 impl TableReplica {
-    /// Sets aside what has changed. `None` when nothing has.
+    /// Freezes the pending changes. Returns `None` if there are none.
     fn set_aside(&self, disc_table: &DiscOnlyTable, clock: impl FnOnce() -> u64) -> Option<Batch> {
         let mut shard = self.shards.first()?.write();
         let indexes = Arc::clone(&self.indexes());
         let mut entries: Vec<_> = indexes.iter().map(|index| (index, index.entries.write())).collect();
-        // A commit holds the locks from its tick to its end, so all commits on the table up to here are in.
+        // A commit holds the locks from taking its clock until it ends, so all commits on the table up to
+        // this clock are included.
         let clock = clock();
         let (len, bytes, expiring) = (shard.len(), shard.bytes(), shard.expiring());
         let (rows, expiry) = shard.disc_only_mut()?;
@@ -237,9 +240,9 @@ impl TableReplica {
         Some(Batch { meta, tree, parts })
     }
 
-    /// Whether the tombstones that wait free a large part of the tree.
+    /// Whether the pending tombstones would free a large part of the tree.
     fn has_much_to_free(&self) -> bool {
-        // One that is being loaded is written by who loads it.
+        // A table that is being loaded is flushed by its loader.
         let Some(tree) = self.tree().filter(|tree| self.is_open() && tree.bytes() >= WORTH_FREEING_BYTES)
         else {
             return false;
@@ -263,7 +266,7 @@ impl TableReplica {
         }
     }
 
-    /// What was set aside is in the tree: readers find it there.
+    /// Releases a batch that has been written, so that readers use the tree instead.
     fn put_back(&self, disc_table: &DiscOnlyTable, batch: &Batch, tree: &Arc<dyn RowTree>, generation: u64) {
         let mut freed = Vec::new();
         {
@@ -272,7 +275,7 @@ impl TableReplica {
             let entries: Vec<_> = indexes.iter().map(|index| index.entries.write()).collect();
             let Some((rows, expiry)) = shard.disc_only_mut() else { return };
             if !batch.parts.first().is_some_and(|(_, changes)| rows.is_flushing(changes)) {
-                // Emptied meanwhile: a tree that was made for it counts as none.
+                // The table was cleared during the flush, so any tree created for this batch is ignored.
                 return;
             }
             freed.extend(rows.thaw(tree));
@@ -285,7 +288,7 @@ impl TableReplica {
             disc_table.generation.store(generation, Ordering::SeqCst);
             disc_table.flushed.fetch_max(batch.meta.clock, Ordering::SeqCst);
         }
-        // Freed here, when no lock is held any more.
+        // Free the changes after the locks are released.
         drop(freed);
     }
 }

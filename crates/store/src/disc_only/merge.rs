@@ -1,4 +1,4 @@
-//! Walks over what is in memory and what is on disc, as one.
+//! Scans that merge in-memory changes with the on-disk tree.
 
 use std::convert::Infallible;
 use std::ops::Bound;
@@ -13,12 +13,12 @@ use super::{Change, Changes, DiscOnlyRows, Holds, TreeKey, decode, tree_key};
 use crate::row::Row;
 use crate::rows::{PAGE_ROWS, Position, Span, Walked};
 
-/// Entries of a source that a page passes, tombstones included.
+/// Maximum number of entries, including tombstones, that one page reads from a source.
 const PAGE_ENTRIES: usize = 8 * PAGE_ROWS;
-/// Rows that a page has at least, if there are so many: those of the tree may all have gone since.
+/// Minimum number of rows to read for a page, because the rows in the tree may all have been deleted since.
 const FEW_ROWS: usize = 32;
 
-/// What one source has of a page; tombstones are `None`.
+/// One source's entries for a page. Tombstones are `None`.
 struct Part<V> {
     found: Vec<(Position, Option<V>)>,
     rows: usize,
@@ -26,12 +26,12 @@ struct Part<V> {
 }
 
 impl<V> Part<V> {
-    /// For at most so many rows.
+    /// Creates a part for at most `most` rows.
     fn new(most: usize) -> Self {
         Self { found: Vec::new(), rows: 0, most }
     }
 
-    /// Takes an entry in; whether there is room for another one.
+    /// Adds an entry and returns whether there is room for more.
     fn push(&mut self, position: &[u8], value: Option<V>) -> bool {
         self.rows += usize::from(value.is_some());
         self.found.push((Position::from_slice(position), value));
@@ -42,20 +42,21 @@ impl<V> Part<V> {
         self.rows >= self.most || self.found.len() >= PAGE_ENTRIES
     }
 
-    /// The last position that it covers; `None` when that is all of the span.
+    /// The last position covered, or `None` if the part covers the whole span.
     fn stopped_at(&self) -> Option<&Position> {
         self.found.last().filter(|_| self.is_full()).map(|(position, _)| position)
     }
 }
 
-/// What the tree has of a page. Read without the lock of the rows, so that nobody waits for the disc.
+/// The tree's entries for a page, read ahead without the row lock so that other threads do not wait for the
+/// disk.
 pub(crate) struct Ahead {
     turns: u64,
     most: usize,
     part: Part<Row>,
 }
 
-/// The tree under some rows, as it was when their lock was held.
+/// A handle to a map's tree, captured while the map was locked.
 pub(crate) struct DiscLayer {
     tree: Option<Arc<dyn RowTree>>,
     holds: Holds,
@@ -64,10 +65,10 @@ pub(crate) struct DiscLayer {
 }
 
 impl DiscLayer {
-    /// Reads what the tree has of a page.
+    /// Reads the tree's entries for a page.
     pub(crate) fn read(&self, span: Span<'_>, most: usize) -> Result<Ahead, DiscError> {
         let most = most.clamp(FEW_ROWS, PAGE_ROWS);
-        // Rows of the tree that are in a gap now are gone until the tree changes.
+        // Tree rows that are in a gap now stay deleted until the tree changes.
         let part = part_on_disc(self.tree.as_ref(), self.holds, &self.gaps, span, most, decode)?;
         Ok(Ahead { turns: self.turns, most, part })
     }
@@ -82,8 +83,8 @@ impl DiscOnlyRows {
         DiscLayer { tree, holds: self.holds(), gaps, turns: self.turns }
     }
 
-    /// Visits a page of the span: about `most` rows, at most [`PAGE_ROWS`]. What was read ahead of the same span counts if the tree is
-    /// still the same; else the disc is read.
+    /// Reads one page of the span: about `most` rows, and at most [`PAGE_ROWS`]. Uses `ahead`, which must be
+    /// for the same span, if the tree is unchanged, and reads the disk otherwise.
     pub(crate) fn walk(
         &self,
         span: Span<'_>,
@@ -99,7 +100,7 @@ impl DiscOnlyRows {
         Ok(Walked { found, stopped_at })
     }
 
-    /// The first keys of the span, upwards. What stands there is not read.
+    /// Returns the first keys of the span in ascending order, without decoding their values.
     pub(crate) fn first_keys(&self, span: Span<'_>, most: usize) -> Result<Vec<Position>, DiscError> {
         let mut keys = Vec::new();
         let mut from: Bound<Position> = span.from.map(Position::from_slice);
@@ -117,7 +118,8 @@ impl DiscOnlyRows {
         Ok(keys)
     }
 
-    /// Younger sources hide what older ones have at the same place; the page covers what all of them have covered.
+    /// Merges the sources, with newer ones shadowing older ones. The page covers only the range that every
+    /// source has covered.
     fn merge<V>(
         &self,
         span: Span<'_>,
@@ -137,7 +139,7 @@ impl DiscOnlyRows {
         };
         let mut entries: Vec<_> = parts.into_iter().flatten().flat_map(|part| part.found).collect();
         entries.retain(|(position, _)| is_covered(position));
-        // The youngest of a position stays the first.
+        // The sort is stable, so the newest entry for each position stays first.
         entries.sort_by(|(one, _), (other, _)| if span.reverse { other.cmp(one) } else { one.cmp(other) });
         entries.dedup_by(|later, first| later.0 == first.0);
         self.note_gaps(span, &entries, stopped_at.as_ref());
@@ -170,7 +172,7 @@ impl DiscOnlyRows {
         part
     }
 
-    /// Remembers where a page has passed many tombstones. Its entries are in the direction of the span.
+    /// Records gaps where a page has skipped many tombstones. `entries` are in scan order.
     fn note_gaps<V>(&self, span: Span<'_>, entries: &[(Position, Option<V>)], stopped_at: Option<&Position>) {
         if entries.len() < WORTH_A_GAP {
             return;
@@ -195,20 +197,21 @@ impl DiscOnlyRows {
             tombstones = 0;
         }
         if let Some(last) = last.filter(|_| tombstones >= WORTH_A_GAP) {
-            // What is written behind the last one shall not part the gap, unless it goes on there.
+            // End the gap at the last tombstone so that later keys do not split it, unless another gap starts
+            // at the end of the span.
             let end = empty_ranges::upper(span.to).filter(|end| span.reverse && self.gaps.begins_at(end));
             self.gaps.add(from, end.unwrap_or_else(|| empty_ranges::after(last)));
         }
     }
 }
 
-/// What a key of a tree and its value are, of use to who saves a damaged one.
+/// A tree entry that is useful for salvaging a damaged tree.
 pub(crate) enum Saved {
     Meta(Meta),
     Row(Row),
 }
 
-/// `None` for what can be made anew.
+/// Decodes a tree entry for salvage. Returns `None` for entries that can be rebuilt.
 pub(crate) fn saved_of(key: &[u8], value: &[u8]) -> Option<Saved> {
     if key == META_KEY {
         return Meta::decode(value).ok().map(Saved::Meta);
@@ -217,10 +220,10 @@ pub(crate) fn saved_of(key: &[u8], value: &[u8]) -> Option<Saved> {
     if is_row { decode(value).ok().map(Saved::Row) } else { None }
 }
 
-/// Reads all of a tree, indexes and all.
+/// Reads the whole tree, including indexes.
 ///
 /// # Errors
-/// Of the tree.
+/// Errors from the tree.
 pub(crate) fn check_all(tree: &dyn RowTree) -> Result<(), DiscError> {
     let span = Span { from: Bound::Unbounded, to: Bound::Unbounded, reverse: false };
     tree.walk(span, &mut |_, _| true)
@@ -257,7 +260,7 @@ fn part_on_disc<V>(
     Ok(part)
 }
 
-/// A map's span as one of the tree.
+/// Converts a span of map keys to a span of tree keys.
 fn bounds(holds: Holds, span: Span<'_>) -> (Bound<TreeKey>, Bound<TreeKey>) {
     let own = |key: &[u8]| tree_key(holds, key);
     let from = match span.from {

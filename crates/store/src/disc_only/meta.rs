@@ -1,4 +1,4 @@
-//! What a tree of rows says of itself: the state it holds. Written with every batch, under a key of its own.
+//! The metadata that describes the state of a row tree. It is written with every batch, under a reserved key.
 //!
 //! Layout: a byte for the format, then the postcard form of [`Meta`]; `docs/formats.md` gives its history.
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::encoding;
 
-/// Before all prefixes of maps.
+/// Sorts before all map prefixes.
 pub(crate) const META_KEY: &[u8] = &[0];
 const FORMAT: u8 = 1;
 
@@ -18,11 +18,11 @@ pub(crate) struct Meta {
     /// Commits on the table up to this clock are in the tree, later ones are not.
     pub(crate) clock: u64,
     pub(crate) rows: u64,
-    /// Bytes of the rows, as they would take in memory.
+    /// The size that the rows would have in memory.
     pub(crate) bytes: u64,
     pub(crate) expiring: u64,
     pub(crate) indexes: Vec<IndexMeta>,
-    /// Numbers of indexes that were dropped and whose entries may still be there.
+    /// Numbers of dropped indexes whose entries may still be in the tree.
     pub(crate) dead: Vec<u32>,
     /// The number of the next index.
     pub(crate) next_index: u32,
@@ -32,7 +32,7 @@ pub(crate) struct Meta {
 pub(crate) struct IndexMeta {
     pub(crate) attribute: u16,
     pub(crate) number: u32,
-    /// Whether all rows are in it.
+    /// Whether the index covers all rows.
     pub(crate) is_complete: bool,
 }
 
@@ -41,7 +41,7 @@ impl Meta {
         encoding::append(self, vec![FORMAT]).expect("numbers and lists of them can be encoded")
     }
 
-    /// What a tree says of itself.
+    /// Reads the metadata of a tree.
     pub(crate) fn read(tree: &dyn RowTree) -> Result<Self, DiscError> {
         let broken =
             |what: String| DiscError::Corrupt { file: format!("the rows of {tree:?}"), offset: 0, what };
@@ -49,7 +49,7 @@ impl Meta {
         Self::decode(&bytes).map_err(broken)
     }
 
-    /// From its bytes; else what is wrong with them.
+    /// Decodes the metadata, or returns a description of the problem.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         match bytes.split_first() {
             Some((&FORMAT, meta)) => postcard::from_bytes(meta).map_err(|cause| cause.to_string()),

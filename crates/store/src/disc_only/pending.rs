@@ -1,11 +1,11 @@
-//! Bytes of changes that are not on disc yet: of one table, and of all.
+//! Accounting of unflushed bytes, per table and in total.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
-/// What a table has waiting, which counts among what all have.
+/// A table's unflushed bytes, which are also added to the total.
 #[derive(Debug)]
 pub(crate) struct Pending {
     own: Mutex<Own>,
@@ -15,7 +15,7 @@ pub(crate) struct Pending {
 #[derive(Debug)]
 struct Own {
     bytes: usize,
-    /// They are among those of all.
+    /// Whether `bytes` is included in the total.
     counted: bool,
 }
 
@@ -44,7 +44,7 @@ impl Pending {
         }
     }
 
-    /// From here on they count no more: nobody writes them to the disc, they are gone with the last reader.
+    /// Removes these bytes from the total. They will never be flushed, and are freed with the last reader.
     pub(crate) fn leave(&self) {
         let mut own = self.own.lock();
         if std::mem::take(&mut own.counted) {

@@ -1,4 +1,4 @@
-//! What a table whose rows may exceed the memory has beside them, and the ways to its rows.
+//! The per-table state of a disk-only table, and access to its rows.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -24,24 +24,24 @@ use crate::row::Row;
 use crate::rows::Rows;
 use crate::shard::Shard;
 
-/// Of a table whose rows may exceed the memory.
+/// The state of a disk-only table.
 pub(crate) struct DiscOnlyTable {
     pub(super) trees: Arc<dyn RowTrees>,
     pub(crate) pending: Arc<Pending>,
-    /// One flush at a time.
+    /// Serializes flushes.
     pub(super) flushing: Mutex<Flushing>,
-    /// The generation of the tree that the rows stand over; 0: there is none yet.
+    /// The generation of the current tree, or 0 if there is none yet.
     pub(super) generation: AtomicU64,
     /// The clock of the last flush.
     pub(super) flushed: AtomicU64,
     pub(super) next_index: AtomicU32,
-    /// What is to be said of an index has changed since the last flush.
+    /// Whether index metadata has changed since the last flush.
     pub(super) indexes_changed: AtomicBool,
-    /// Numbers of indexes that are gone.
+    /// Numbers of dropped indexes.
     pub(super) dead: Mutex<Vec<u32>>,
 }
 
-/// A tree that was found at the start.
+/// A tree that was found at startup.
 pub(crate) struct Found {
     pub(crate) tree: Arc<dyn RowTree>,
     pub(crate) generation: u64,
@@ -49,11 +49,11 @@ pub(crate) struct Found {
 }
 
 impl DiscOnlyTable {
-    /// Of a table without rows, or with those of a tree.
+    /// Creates the state for an empty table, or for one with an existing tree.
     pub(crate) fn new(trees: Arc<dyn RowTrees>, pending: Pending, found: Option<&Found>) -> Self {
         let generation = found.map_or(0, |found| found.generation);
         let meta = found.map(|found| &found.meta);
-        // An index whose building was interrupted is begun anew, under another number.
+        // An index whose build was interrupted is rebuilt under a new number.
         let broken = |meta: &Meta| {
             let unfinished = meta.indexes.iter().filter(|index| !index.is_complete);
             meta.dead.iter().copied().chain(unfinished.map(|index| index.number)).collect()
@@ -70,12 +70,12 @@ impl DiscOnlyTable {
         }
     }
 
-    /// Trees that are made from here on have later generations than this.
+    /// Ensures that new trees get a generation greater than `generation`.
     pub(crate) fn begin_after(&self, generation: u64) {
         self.flushing.lock().begin_after(generation);
     }
 
-    /// The tree of this generation cannot be used, and is kept until the table is cleared.
+    /// Marks the tree of this generation as unusable. It is kept until the table is cleared.
     pub(crate) fn keep_broken(&self, generation: u64) {
         self.begin_after(generation);
         self.generation.store(generation, Ordering::SeqCst);
@@ -87,7 +87,7 @@ impl DiscOnlyTable {
         DiscOnlyRows::new(holds, is_ordered, found.map(|found| found.tree.clone()), self.pending.clone())
     }
 
-    /// The entries of a new index, over the tree that the rows stand over.
+    /// Creates the map for a new index, backed by the same tree as `rows`.
     pub(crate) fn entries(&self, rows: &DiscOnlyRows) -> DiscOnlyRows {
         let number = self.next_index.fetch_add(1, Ordering::SeqCst);
         let tree = rows.tree().cloned();
@@ -105,7 +105,7 @@ impl DiscOnlyTable {
         self.generation.load(Ordering::SeqCst)
     }
 
-    /// An index is complete, which the tree is to say with the next flush: a start builds anew what it calls incomplete.
+    /// Marks an index as complete. The next flush records this, because startup rebuilds incomplete indexes.
     pub(crate) fn note_complete(&self, index: &Index) {
         if let Rows::DiscOnly(entries) = &mut index.entries.write().rows {
             entries.set_complete(true);
@@ -113,7 +113,7 @@ impl DiscOnlyTable {
         self.indexes_changed.store(true, Ordering::SeqCst);
     }
 
-    /// What a dropped index has left goes with the next flushes.
+    /// Schedules a dropped index's entries for deletion by later flushes.
     pub(crate) fn mark_index_dropped(&self, index: &Index) {
         if let Rows::DiscOnly(rows) = &index.entries.read().rows
             && let Holds::Entries(number) = rows.holds()
@@ -124,16 +124,16 @@ impl DiscOnlyTable {
     }
 }
 
-/// A key of a commit, and what was found under it before the locks were taken.
+/// A key of a commit, and the result of looking it up before the locks were taken.
 pub(crate) struct LoadedKey<'k> {
-    /// The place of the copy among the commit's.
+    /// The index of the replica in the commit's list.
     pub(crate) copy: usize,
     pub(crate) key: &'k [u8],
     pub(crate) found_row: LoadedRow,
 }
 
 impl TableReplica {
-    /// A copy whose rows are on disc: those of a tree that was found, or none.
+    /// Creates a disk-only replica, either empty or backed by an existing tree.
     pub(crate) fn disc_table(
         id: TableId,
         spec: TableOptions,
@@ -166,18 +166,19 @@ impl TableReplica {
         copy
     }
 
-    /// What a copy has whose rows are on disc.
+    /// Returns the disk-only state, if this is a disk-only table.
     pub(crate) fn disc_only_part(&self) -> Option<&DiscOnlyTable> {
         self.disc_table.as_deref()
     }
 
-    /// Whether the rows are on disc and may exceed the memory.
+    /// Whether the rows are stored on disk and may exceed memory.
     #[must_use]
     pub fn is_disc_only(&self) -> bool {
         self.disc_only_part().is_some()
     }
 
-    /// Bytes that the rows take on disc, what is overwritten and not compacted yet included. 0 for tables in memory.
+    /// Returns the size of the rows on disk, including overwritten data not yet compacted. 0 for in-memory
+    /// tables.
     #[must_use]
     pub fn disc_bytes(&self) -> u64 {
         self.tree().map_or(0, |tree| tree.bytes())
@@ -191,7 +192,7 @@ impl TableReplica {
         }
     }
 
-    /// Looks for a row without holding its lock while the disc is read.
+    /// Looks up a row without holding its lock during the disk read.
     pub(crate) fn load_row(&self, key: &[u8]) -> Result<LoadedRow, StoreError> {
         self.place(key).look(Holds::Rows, key).map_err(|cause| self.read_failed(&cause))
     }
@@ -206,7 +207,7 @@ impl TableReplica {
         }
     }
 
-    /// The present row, and the clock of the last removal.
+    /// Returns the current row and the clock of the last deletion.
     pub(crate) fn get_disc_only(&self, key: &[u8]) -> Result<(Option<Row>, u64), StoreError> {
         let place = {
             let shard = self.shards[0].read();
@@ -229,18 +230,19 @@ impl TableReplica {
         Ok((row, shard.rows.last_removal))
     }
 
-    /// Rows whose time has passed, the earliest first. Only their keys are looked for under the lock.
+    /// Returns expired rows, earliest first. Only their keys are looked up under the lock.
     pub(crate) fn due_disc_only(&self, now_ms: u64, limit: usize) -> Result<Vec<Row>, StoreError> {
         let Some(shard) = self.shards.first() else { return Ok(Vec::new()) };
         let keys = shard.read().due_keys(now_ms, limit).map_err(|cause| self.read_failed(&cause))?;
-        // One that was written since may have got another time to live.
+        // A row that was written since then may have a new expiry time.
         let due = |row: &Row| row.is_expired(now_ms);
         keys.iter()
             .filter_map(|key| self.get_disc_only(key).map(|(row, _)| row.filter(due)).transpose())
             .collect()
     }
 
-    /// Refuses what a tree could not hold. What only looks for a row or takes it away finds none under such a key.
+    /// Rejects keys that are too long for a tree. Operations that cannot create a row are allowed, and simply
+    /// find none.
     ///
     /// # Errors
     /// `KeyTooLong`.
@@ -257,7 +259,7 @@ impl TableReplica {
         }
     }
 
-    /// Refuses a row whose entries of indexes a tree could not hold.
+    /// Rejects a row whose index entries are too long for a tree.
     ///
     /// # Errors
     /// `KeyTooLong`.
@@ -274,7 +276,8 @@ impl TableReplica {
         Err(StoreError::KeyTooLong { table: self.id(), bytes, limit: MAX_KEY_BYTES })
     }
 
-    /// The answer to a read of rows on disc that failed. Where they are damaged, nobody else gets another answer.
+    /// Converts the error of a failed disk read. Corruption marks the replica as damaged, so all other
+    /// callers get the same error.
     pub(crate) fn read_failed(&self, cause: &DiscError) -> StoreError {
         if !cause.is_damage() {
             return StoreError::Disc(cause.to_string());

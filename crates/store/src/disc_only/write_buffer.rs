@@ -1,4 +1,4 @@
-//! Room in memory for changes of rows on disc, of all tables together: who waits for it, and who makes it.
+//! The write buffer shared by all disk-only tables: its memory limit, backpressure on commits, and flushing.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -13,26 +13,28 @@ use crate::copy::TableReplica;
 use crate::error::StoreError;
 use crate::store::Store;
 
-/// How long a commit waits for room while the disc catches up. When the disc fails, it does not wait.
+/// How long a commit waits for buffer space while the disk catches up. It does not wait if the disk has
+/// failed.
 const ROOM_WITHIN: Duration = Duration::from_secs(30);
-/// Commits wait when there is this many times more than is to be written at once; those that only delete at once more.
+/// Commits wait when the buffer exceeds this multiple of the flush threshold. Commits that only delete wait
+/// at the next multiple.
 const WAIT_FROM: usize = 2;
 
-/// Who is told when changes are to be written.
+/// The callback that requests a flush.
 type Flusher = Box<dyn Fn() + Send + Sync>;
 
-/// Rows on disc, of a store that has any.
+/// A store's row trees and the write buffer in front of them.
 pub(crate) struct WriteBuffer {
     pub(crate) trees: Arc<dyn RowTrees>,
     pub(crate) pending: Arc<AtomicUsize>,
-    /// Beyond, changes are written to the disc.
+    /// The flush threshold.
     pending_bytes_max: usize,
     flusher: OnceLock<Flusher>,
     last: Mutex<Option<StoreError>>,
     freed: Condvar,
-    /// Held by who flushes or compacts because it is due.
+    /// Read-locked during background flushes and compactions.
     at_work: RwLock<()>,
-    /// Nobody does any more.
+    /// Set when background flushes and compactions have been stopped.
     pub(super) ended: Arc<AtomicBool>,
 }
 
@@ -41,14 +43,14 @@ impl WriteBuffer {
         self.pending.load(Ordering::Relaxed) > self.pending_bytes_max.saturating_mul(times)
     }
 
-    /// Has those who wait for room look again.
+    /// Wakes the commits that are waiting for buffer space.
     fn tell_waiting(&self) {
-        // Who has looked before there was room waits by now: they look under this lock.
+        // Waiters check under this lock, so any that checked before space was freed is waiting by now.
         drop(self.last.lock());
         self.freed.notify_all();
     }
 
-    /// Begins work on the trees; `None` once that has ended for good.
+    /// Starts background work on the trees. Returns `None` once such work has been stopped.
     pub(crate) fn work(&self) -> Option<RwLockReadGuard<'_, ()>> {
         let at_work = self.at_work.read();
         (!self.has_ended()).then_some(at_work)
@@ -60,8 +62,9 @@ impl WriteBuffer {
 }
 
 impl Store {
-    /// Names where tables on disc only have their rows, and how many bytes of changes may wait in memory before they are
-    /// written there; commits wait at twice as many. To be called before the first such table is made. The first call counts.
+    /// Sets the storage for disk-only tables, and the bytes of changes to buffer in memory before a flush.
+    /// Commits wait at twice that amount. Call this before creating the first disk-only table. Only the first
+    /// call has an effect.
     pub fn set_rows(&self, trees: Arc<dyn RowTrees>, pending_bytes_max: usize) {
         let (pending, flusher) = (Arc::default(), OnceLock::new());
         let space = WriteBuffer {
@@ -74,40 +77,41 @@ impl Store {
             at_work: RwLock::new(()),
             ended: Arc::default(),
         };
-        // A second place would be a mistake of the caller's; rows may be in the first one.
+        // A second call is a caller error. Keep the first storage, which may already hold rows.
         let _ = self.space.set(space);
     }
 
-    /// Whether tables can be kept on disc only.
+    /// Whether disk-only tables are available.
     #[must_use]
     pub fn has_rows_on_disc(&self) -> bool {
         self.space.get().is_some()
     }
 
-    /// Names who is told, by a call that must not block, when [`Store::flush_due`] is to be called. Without anybody, the
-    /// commit that needs room makes it itself. The first call counts.
+    /// Sets a callback, which must not block, that requests a call to [`Store::flush_due`]. Without one, a
+    /// commit that needs space flushes synchronously. Only the first call has an effect.
     pub fn set_flusher(&self, wake: impl Fn() + Send + Sync + 'static) {
         if let Some(space) = self.space.get() {
-            // There is one, as there is one place.
+            // There is only one flusher, as there is only one write buffer.
             let _ = space.flusher.set(Box::new(wake));
         }
     }
 
-    /// Bytes of changes that wait in memory to be written to rows on disc.
+    /// Returns the bytes of unflushed changes to disk-only tables.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {
         self.space.get().map_or(0, |space| space.pending.load(Ordering::Relaxed))
     }
 
-    /// Ends [`Store::flush_due`] and [`Store::compact_rows`] for good, and waits for those that are under way: what they write must
-    /// not meet another store that has opened the same rows. Checkpoints still write. Blocks for a flush at most.
+    /// Permanently disables [`Store::flush_due`] and [`Store::compact_rows`] and waits for running calls, so
+    /// that they cannot interfere with another store that opens the same rows. Checkpoints can still write.
+    /// Blocks for at most one flush.
     pub fn end_rows_work(&self) {
         let Some(space) = self.space.get() else { return };
         space.ended.store(true, Ordering::SeqCst);
         drop(space.at_work.write());
     }
 
-    /// Writes the changes of those tables that have most of them, until few enough wait in memory. Blocks.
+    /// Flushes the tables with the most buffered changes until the buffer is below its threshold. Blocks.
     ///
     /// # Errors
     /// `DiscFull`, `Disc`.
@@ -115,7 +119,7 @@ impl Store {
         let Some(space) = self.space.get() else { return Ok(()) };
         let Some(_at_work) = space.work() else { return Ok(()) };
         while space.is_over(1) {
-            // One that is loaded is written by who loads it.
+            // A table that is being loaded is flushed by its loader.
             let copies = self.copies().into_iter().filter(|copy| !copy.is_loading());
             let most = copies
                 .max_by_key(|copy| copy.disc_only_part().map_or(0, |disc_table| disc_table.pending.own()));
@@ -126,16 +130,18 @@ impl Store {
             space.freed.notify_all();
             flushed?;
             if space.pending.load(Ordering::Relaxed) >= before {
-                // Others write as fast, or what waits is held by readers of an emptied table.
+                // Either writers are keeping pace with the flush, or readers of a cleared table hold the
+                // memory.
                 break;
             }
         }
-        // A checkpoint may have made room, or a move.
+        // A checkpoint or a table move may have freed space.
         space.tell_waiting();
         Ok(())
     }
 
-    /// Counts the changes of a copy that has been moved no more among those that wait: readers hold them, no flush writes them.
+    /// Stops counting a moved replica's changes against the write buffer. Only readers hold them, and they
+    /// will never be flushed.
     pub fn forgo_pending(&self, moved: &TableReplica) {
         if let (Some(space), Some(disc_table)) = (self.space.get(), moved.disc_only_part()) {
             disc_table.pending.leave();
@@ -143,8 +149,8 @@ impl Store {
         }
     }
 
-    /// Writes what has changed of a table that is being loaded, when it is much; it holds all commits up to this clock. On a full
-    /// disc it stays in memory, as it did before the end of the process.
+    /// Flushes a table that is being loaded if the buffer is over its threshold. The table holds all commits
+    /// up to `clock`. If the disk is full, the changes stay in memory, as they did before the restart.
     ///
     /// # Errors
     /// `Disc`.
@@ -158,10 +164,11 @@ impl Store {
         }
     }
 
-    /// Waits until a commit on rows on disc has room. One that clears tables makes some.
+    /// Waits until the write buffer has space for a commit. A commit that clears tables frees space and never
+    /// waits.
     ///
     /// # Errors
-    /// `DiscFull`, `Disc`: nothing was applied.
+    /// `DiscFull`, `Disc`. Nothing was applied.
     pub(crate) fn wait_for_room(&self, purpose: Purpose) -> Result<(), StoreError> {
         let from = match purpose {
             Purpose::Write => WAIT_FROM,
@@ -181,20 +188,20 @@ impl Store {
         }
     }
 
-    /// Sees to it that room is made, after a commit.
+    /// Triggers a flush after a commit if the buffer is over its threshold.
     pub(crate) fn make_rows_room(&self) {
         let Some(space) = self.space.get().filter(|space| space.is_over(1)) else { return };
         match space.flusher.get() {
             Some(wake) => wake(),
-            // The next commit that needs room is told when there is none.
+            // If this fails, the next commit that needs space gets the error.
             None => drop(self.flush_due().and_then(|()| self.compact_rows())),
         }
     }
 
-    /// Where a table on disc only has its rows.
+    /// Returns the storage for disk-only tables.
     ///
     /// # Errors
-    /// `Disc` when there is no place for them.
+    /// `Disc` if none is configured.
     pub(crate) fn space(&self) -> Result<&WriteBuffer, StoreError> {
         let none = || StoreError::Disc("there is no data directory for rows".to_owned());
         self.space.get().ok_or_else(none)

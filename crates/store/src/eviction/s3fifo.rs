@@ -1,28 +1,30 @@
-//! S3-FIFO: three queues that keep a scan from washing out what is really used.
+//! S3-FIFO, a scan-resistant eviction policy with three queues.
 //!
-//! A new row enters the small queue (a tenth of the rows). If nobody reads it again before it reaches the end, it
-//! goes; if somebody does, it moves to the main queue, where each read buys a further round. Names of rows that left
-//! the small queue are remembered as ghosts: a row that comes back soon enters the main queue at once. A scan's
-//! rows are read once, so they pass through the small queue and push nothing else out.
+//! A new row enters the small queue, which holds a tenth of the rows. If it reaches the end without being
+//! read, it is evicted. Otherwise it moves to the main queue, where each read earns it one more pass. Rows
+//! evicted from the small queue are remembered in the ghost queue, and enter the main queue directly if they
+//! return soon. A scan reads each row once, so its rows pass through the small queue without displacing
+//! others.
 //!
-//! The queues hold names, not rows: a row that was deleted leaves its name behind until a walk meets it.
+//! The queues hold row identifiers ("names"), not rows. The name of a deleted row stays until it is next
+//! examined.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
 
 /// The small queue's share of the rows, as a divisor.
 const SMALL_SHARE: usize = 10;
-/// Names kept beyond the rows that exist, before the dead ones are dropped.
+/// Extra names tolerated before the names of deleted rows are pruned.
 const SLACK: usize = 64;
 
-/// What the policy learns of a name it considers.
+/// The state of the row that a name refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Probe {
-    /// No such row any more.
+    /// The row no longer exists.
     Gone,
-    /// The row was written just now: not this one.
+    /// The row was just written and must not be evicted.
     Spared,
-    /// The row was read this often since it was last considered.
+    /// The number of reads since the row was last examined.
     Heat(u8),
 }
 
@@ -48,7 +50,7 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
         *self = Self::new();
     }
 
-    /// Notes a row that is new to the shard.
+    /// Adds a row that is new to the shard.
     pub(crate) fn insert(&mut self, name: T) {
         if self.ghost_count.contains_key(&name) {
             self.main.push_back(name);
@@ -73,9 +75,9 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
         }
     }
 
-    /// The row to give up. `probe` tells of a name whether its row exists and how warm it is; `cool` sets that.
-    /// Spared rows keep their places; when there are no others, there is no victim.
-    /// Amortised O(1): each step takes a name off a queue or spends one of its reads.
+    /// Selects the row to evict. `probe` reports whether a name's row exists and its read count; `cool` sets
+    /// that count. Spared rows keep their queue positions, and there is no victim if all rows are spared.
+    /// Amortised O(1): each step removes a name from a queue or uses up one of its reads.
     pub(crate) fn victim(&mut self, probe: impl Fn(&T) -> Probe, cool: impl Fn(&T, u8)) -> Option<T> {
         let mut spared = [Vec::new(), Vec::new()];
         let victim = self.next_victim(&mut spared, probe, cool);
@@ -85,7 +87,8 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
         victim
     }
 
-    /// Looks for the victim; puts the names of spared rows aside, those of the small queue first.
+    /// Searches for the victim, setting aside the names of spared rows: first the small queue's, then the
+    /// main queue's.
     fn next_victim(
         &mut self,
         [spared_small, spared_main]: &mut [Vec<T>; 2],
@@ -123,13 +126,13 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
         }
     }
 
-    /// Drops the names of rows that are gone, once they outnumber the `live` rows. Amortised O(1) a deletion.
+    /// Drops the names of deleted rows once they outnumber the `live` rows. Amortised O(1) per deletion.
     pub(crate) fn prune(&mut self, live: usize, exists: impl Fn(&T) -> bool) {
         if self.small.len() + self.main.len() <= 2 * live + SLACK {
             return;
         }
         let mut seen = std::collections::HashSet::new();
-        // A key deleted and written again has two names; the older place is the one that counts.
+        // A key that was deleted and written again is queued twice. Keep the older entry.
         let mut keep = |name: &T| exists(name) && seen.insert(name.clone());
         self.main.retain(&mut keep);
         self.small.retain(&mut keep);

@@ -1,4 +1,4 @@
-//! An entry of the journal as bytes: the commit clock, then what was done at it.
+//! The encoding of a journal entry: the commit clock, followed by the commit or schema change.
 //!
 //! Layout: clock (8 bytes, little endian), then the postcard form of [`Entry`]. The order of variants and fields is the
 //! format; `docs/formats.md` gives its history.
@@ -13,39 +13,39 @@ use crate::op::Op;
 use crate::replica::SchemaChange;
 
 const CLOCK_LEN: usize = 8;
-/// Capacity of an entry's bytes from the start: enough for most, so that encoding seldom has to ask for more.
+/// Initial buffer capacity. It fits most entries, so encoding rarely reallocates.
 const USUAL_LEN: usize = 160;
 
-/// What is noted, borrowed from the caller that does it. Has the same form as [`Entry`].
+/// A borrowed entry for encoding. It has the same serialized form as [`Entry`].
 #[derive(Serialize)]
 pub(super) enum EntryRef<'e, 'a> {
     Commit { time_ms: u64, ops: Vec<OpRef<'e, 'a>> },
     Schema(&'e SchemaChange),
 }
 
-/// As [`TableOp`].
+/// A borrowed [`TableOp`].
 #[derive(Serialize)]
 pub(super) struct OpRef<'e, 'a> {
     pub(super) table: TableId,
     pub(super) op: &'e Op<'a>,
 }
 
-/// What was noted.
+/// A decoded journal entry.
 #[derive(Debug, PartialEq, Deserialize)]
 pub(crate) enum Entry<'a> {
     /// Operations that were applied together.
     Commit {
         /// The commit's time.
         time_ms: u64,
-        /// Those on tables that are kept on disc, in order.
+        /// The operations on disk-backed tables, in order.
         #[serde(borrow)]
         ops: Vec<TableOp<'a>>,
     },
-    /// A change of what tables there are.
+    /// A schema change.
     Schema(SchemaChange),
 }
 
-/// The bytes of an entry, with room for the clock.
+/// Encodes an entry, with a placeholder for the clock.
 pub(super) fn encode(entry: &EntryRef<'_, '_>) -> Result<Vec<u8>, StoreError> {
     let mut bytes = Vec::with_capacity(USUAL_LEN);
     bytes.extend_from_slice(&[0; CLOCK_LEN]);
@@ -58,7 +58,7 @@ pub(super) fn set_clock(bytes: &mut [u8], clock: u64) {
     }
 }
 
-/// The clock alone.
+/// Decodes only the clock.
 pub(crate) fn clock(bytes: &[u8]) -> Option<u64> {
     bytes.first_chunk::<CLOCK_LEN>().map(|clock| u64::from_le_bytes(*clock))
 }

@@ -1,4 +1,4 @@
-//! Operations that outlive the request they were made of.
+//! Owned operations, which can outlive the request they were parsed from.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ pub(crate) fn own_all(list: Vec<Bytes<'_>>) -> Vec<Bytes<'static>> {
 }
 
 impl Op<'_> {
-    /// The same with bytes of its own.
+    /// Converts the operation into one that owns its bytes.
     #[must_use]
     pub fn into_owned(self) -> Op<'static> {
         match self {

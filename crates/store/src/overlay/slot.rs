@@ -37,7 +37,7 @@ impl RowSlot for OverlaySlot<'_> {
         self.row.as_ref()
     }
 
-    /// A row that is shared with its table refuses the change by itself.
+    /// If the row is shared with its table, `Row` itself rejects the in-place change.
     fn row_in_place(&mut self) -> Option<&mut Row> {
         self.row.as_mut().filter(|row| !row.is_expired(self.now_ms))
     }

@@ -1,8 +1,8 @@
-//! The way back from the disc, second half: rows of checkpoints, then the entries of the log on top, then the indexes.
+//! Recovery, phase two: loads the checkpoint rows, applies the log entries on top, and builds the indexes.
 //!
-//! What must stay true: a table is opened for readers and writers when all of it is there, not before; applying an entry
-//! again gives what it gave, because commits are deterministic. Entries of different tables need no common order, as an
-//! operation sees nothing but its own row; those of one table are applied in the order of the log.
+//! Invariants: a table opens for readers and writers only when it is fully loaded. Reapplying an entry gives
+//! the original result, because commits are deterministic. Each table's entries are applied in log order.
+//! Different tables need no common order, because an operation sees only its own row.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -26,20 +26,20 @@ use crate::recovery::{LoggedOp, swap};
 use crate::row_image;
 use crate::store::Store;
 
-/// Entries of the log between two looks at whether to stop.
+/// The number of log entries applied between checks of the stop flag.
 const ENTRIES_A_LOOK: usize = 1024;
 
-/// How far the loading of a table is.
+/// The progress of loading a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LoadProgress {
     /// Rows and entries of the log that have been read.
     pub done: u64,
-    /// Of so many.
+    /// The total number of rows and entries.
     pub total: u64,
 }
 
 impl LoadProgress {
-    /// From 0 to 99, as a table of which all is there loads no longer.
+    /// Returns a value from 0 to 99, because a fully loaded table no longer reports progress.
     #[must_use]
     pub fn percent(self) -> u8 {
         let percent = self.done.saturating_mul(100) / self.total.max(1);
@@ -47,13 +47,13 @@ impl LoadProgress {
     }
 }
 
-/// A table could not be brought back.
+/// A failure to load a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LoadFailure {
-    /// Which one; `None` when loading was told to stop.
+    /// The table, or `None` if loading was stopped.
     pub table: Option<TableId>,
-    /// Why, with the file.
+    /// The cause, including the file name.
     pub cause: StoreError,
 }
 
@@ -66,20 +66,20 @@ impl fmt::Display for LoadFailure {
     }
 }
 
-/// What a table still has on the disc.
+/// The data that remains to be loaded for a table.
 pub(crate) struct TableLoad {
     pub(super) copy: Arc<TableReplica>,
     pub(super) checkpoint: Option<CheckpointRef>,
     pub(super) logged: Vec<LoggedOp>,
     pub(super) indexes: BTreeSet<u16>,
-    /// Why its rows on disc cannot be read.
+    /// The error, if the table's on-disk rows cannot be read.
     pub(super) broken: Option<StoreError>,
-    /// Tables with which it has exchanged its rows since the checkpoint: they come back together or not at all.
+    /// The tables it was swapped with since the checkpoint. They are recovered together or not at all.
     pub(super) swapped: Vec<TableId>,
 }
 
 impl TableLoad {
-    /// A table of a snapshot, whose checkpoint holds all of it.
+    /// Creates the load for a table in a snapshot, whose checkpoint contains all its rows.
     pub(crate) fn of_image(
         copy: Arc<TableReplica>,
         checkpoint: Option<CheckpointRef>,
@@ -89,18 +89,18 @@ impl TableLoad {
         Self { copy, checkpoint, logged: Vec::new(), indexes, broken: None, swapped: Vec::new() }
     }
 
-    /// Whether the table has nothing on the disc.
+    /// Whether the table has nothing to load.
     pub(super) fn is_empty(&self) -> bool {
         self.checkpoint.is_none() && self.logged.is_empty() && self.broken.is_none()
     }
 
-    /// Drops indexes on disc that the table does not have any more.
+    /// Drops on-disk indexes that the table no longer has.
     pub(super) fn let_indexes_go(&self, store: &Store) -> Result<(), StoreError> {
         let gone = self.copy.indexed().into_iter().filter(|attribute| !self.indexes.contains(attribute));
         gone.into_iter().try_for_each(|attribute| store.del_index(&self.copy, attribute))
     }
 
-    /// Indexes that are to be built: all those of rows in memory.
+    /// Returns the indexes that must be built. For an in-memory table, that is all of them.
     pub(super) fn missing_indexes(&self) -> impl Iterator<Item = u16> {
         let there = self.copy.indexed();
         self.indexes.iter().copied().filter(move |attribute| !there.contains(attribute))
@@ -111,7 +111,7 @@ impl TableLoad {
         self.apply(store, &self.logged)
     }
 
-    /// Applies some entries. Rows on disc are written there when too many changes wait.
+    /// Applies some entries. A disk-only table is flushed when too many changes are buffered.
     fn apply(&self, store: &Store, entries: &[LoggedOp]) -> Result<(), StoreError> {
         for entry in entries {
             let clock = apply(store, &self.copy, entry)?;
@@ -122,14 +122,14 @@ impl TableLoad {
         Ok(())
     }
 
-    /// Keeps others away from the table until it is loaded.
+    /// Closes the table until it is loaded.
     pub(crate) fn begin(&self) {
         let rows = self.checkpoint.map_or(0, |of| of.entries);
         self.copy.begin_load(rows + self.logged.len() as u64);
     }
 }
 
-/// Tables that are known, and whose rows are still on the disc.
+/// Tables that exist but whose rows have not been loaded yet.
 pub struct Loading {
     disc: Arc<dyn Disc>,
     node: NodeId,
@@ -137,12 +137,12 @@ pub struct Loading {
     stop: Arc<AtomicBool>,
 }
 
-/// Ends a [`Loading`] from another thread.
+/// A handle for stopping a [`Loading`] from another thread.
 #[derive(Clone, Debug)]
 pub struct StopLoading(Arc<AtomicBool>);
 
 impl StopLoading {
-    /// Loading ends within milliseconds; tables that are not done stay closed.
+    /// Stops loading within milliseconds. Unfinished tables stay closed.
     pub fn stop(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -158,18 +158,18 @@ impl Loading {
         self.loads.iter().map(|load| load.copy.id())
     }
 
-    /// What ends the loading before it is done.
+    /// Returns a handle that stops the loading early.
     #[must_use]
     pub fn stopper(&self) -> StopLoading {
         StopLoading(self.stop.clone())
     }
 
-    /// Loads all tables: those of the highest `order` first, of the same order the smallest first, by as many threads as
-    /// there are cores. `loaded` is told of each when it can be used, and when it is found damaged: then it stays closed, and
-    /// the others go on. Blocks.
+    /// Loads all tables with one thread per core: highest `order` first, and smallest first within the same
+    /// order. `loaded` is called for each table when it becomes usable or is found damaged. A damaged table
+    /// stays closed, and loading continues with the others. Blocks.
     ///
     /// # Errors
-    /// That it was stopped, or entries of the log that cannot be applied to a table; tables that were not done stay closed.
+    /// Fails if loading was stopped or a log entry cannot be applied. Unfinished tables stay closed.
     pub fn run(
         self,
         store: &Store,
@@ -177,10 +177,10 @@ impl Loading {
         loaded: impl Fn(TableId) + Sync,
     ) -> Result<(), LoadFailure> {
         let Self { disc, node, mut loads, stop } = self;
-        // One that is not there had never been finished.
+        // A table that no longer exists was never fully created.
         loads.retain(|load| store.copy(load.copy.id()).is_ok());
         let weight = |load: &TableLoad| load.copy.load_progress().map_or(0, |progress| progress.total);
-        // The next one is taken from the end.
+        // Loads are popped from the end.
         loads.sort_by_cached_key(|load| (Reverse(order(load.copy.id())), weight(load)));
         loads.reverse();
         let work = Work {
@@ -218,7 +218,7 @@ struct Reading {
     load: TableLoad,
     checkpoint: Checkpoint,
     next: AtomicUsize,
-    /// Blocks that are not in yet.
+    /// The number of blocks not loaded yet.
     left: AtomicUsize,
     /// Why a block could not be read.
     damage: OnceLock<StoreError>,
@@ -231,17 +231,17 @@ impl Reading {
 }
 
 struct Queue {
-    /// The next one is the last.
+    /// Popped from the end.
     waiting: Vec<TableLoad>,
     reading: Vec<Arc<Reading>>,
 }
 
-/// What a thread does next.
+/// The next task for a loader thread.
 enum Task {
     Block(Arc<Reading>, usize),
-    /// All rows of its checkpoint are there, or it has none.
+    /// Finish a table that has no checkpoint rows left to read.
     Finish(TableLoad),
-    /// Its checkpoint cannot be opened.
+    /// Mark a table as damaged because its checkpoint cannot be opened.
     GiveUp(TableLoad, StoreError),
 }
 
@@ -272,13 +272,13 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
         self.fail(None, StoreError::Disc("loading was stopped".to_owned()));
     }
 
-    /// The first failure is told; the other threads end.
+    /// Records the first failure and stops the other threads.
     fn fail(&self, table: Option<TableId>, cause: StoreError) {
         self.stop.store(true, Ordering::Relaxed);
         self.failure.lock().get_or_insert(LoadFailure { table, cause });
     }
 
-    /// Leaves a table of which the checkpoint cannot be read without rows, closed, and with its entries of the log.
+    /// Leaves a table with an unreadable checkpoint empty and closed, and keeps its log entries.
     fn give_up(&self, load: &TableLoad, cause: &StoreError) -> Result<(), StoreError> {
         let copy = &load.copy;
         copy.clear_unseen(self.store.clock());
@@ -296,7 +296,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
         Ok(())
     }
 
-    /// What is on disc of the tables that have exchanged their rows can be made out only together, so all of it stays.
+    /// The on-disk data of swapped tables can only be interpreted together, so all of it is kept.
     fn give_up_swapped(&self, load: &TableLoad, cause: &StoreError) {
         load.copy.close_for(Damage::of_load(cause, None));
         let others = load.swapped.iter().filter_map(|table| self.store.copy(*table).ok());
@@ -308,7 +308,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
 
     fn next(&self) -> Option<Task> {
         let mut queue = self.queue.lock();
-        // What a damaged table still has in its file is of no account.
+        // Skip the remaining blocks of damaged tables.
         queue.reading.retain(|reading| !reading.is_damaged());
         for reading in &queue.reading {
             let number = reading.next.fetch_add(1, Ordering::Relaxed);
@@ -337,15 +337,16 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
         Some(Task::Block(reading, 0))
     }
 
-    /// Reads a block, unless another one of the table was bad; the thread that ends its last one ends the table.
+    /// Reads a block unless the table is already damaged. The thread that completes the last block finishes
+    /// the table.
     fn block(&self, reading: &Reading, number: usize) -> Result<(), StoreError> {
         if !reading.is_damaged()
             && let Err(cause) = read(reading, number)
         {
-            // The first one is told.
+            // Only the first error is reported.
             let _ = reading.damage.set(cause);
         }
-        // Blocks that nobody begins any more are not waited for.
+        // Do not wait for blocks that will never be started.
         let blocks = reading.checkpoint.blocks();
         let mut ended = 1;
         if reading.is_damaged() {
@@ -360,7 +361,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
         }
     }
 
-    /// The log on top of the rows, the indexes over both; then the table is open.
+    /// Applies the log entries, builds the indexes, and opens the table.
     fn finish(&self, load: &TableLoad) -> Result<(), StoreError> {
         let copy = &load.copy;
         for entries in load.logged.chunks(ENTRIES_A_LOOK) {
@@ -379,7 +380,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
     }
 }
 
-/// Puts the rows of a block in their places.
+/// Inserts the rows of a block.
 fn read(reading: &Reading, number: usize) -> Result<(), StoreError> {
     let block = reading.checkpoint.read_block(number).map_err(failed)?;
     let copy = &reading.load.copy;
@@ -392,7 +393,7 @@ fn read(reading: &Reading, number: usize) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Applies what an entry does to the rows of this table, in whichever table they were, and gives its clock.
+/// Applies an entry's operations on this table's rows, following swaps, and returns the entry's clock.
 fn apply(store: &Store, copy: &TableReplica, logged: &LoggedOp) -> Result<u64, StoreError> {
     let (clock, entry) = entry::decode(&logged.bytes)?;
     if let Entry::Commit { time_ms, ops } = entry {

@@ -1,4 +1,4 @@
-//! Operations that were noted in the log, applied once more.
+//! Replay of logged operations.
 
 use crate::apply::apply;
 use crate::copy::TableReplica;
@@ -11,11 +11,11 @@ use crate::rows::Position;
 use crate::store::Store;
 
 impl Store {
-    /// Applies an operation that was noted in the log once more, at the clock and time of then. For a copy that is being
-    /// loaded, which nobody else uses: no index, no subscriber and no snapshot knows its rows.
+    /// Reapplies a logged operation with its original clock and time. The replica must be loading and
+    /// otherwise unused, so no index, subscriber or snapshot refers to its rows.
     ///
     /// # Errors
-    /// Of rows on disc, whose indexes are on disc as well and kept up to date.
+    /// Errors from disk-only rows. Their indexes are also on disk and are updated during replay.
     pub(crate) fn reapply(
         &self,
         copy: &TableReplica,
@@ -49,7 +49,7 @@ impl Store {
         let mut indexes = lock_indexes(indexes.as_deref());
         let mut guard =
             RowGuard { copy, shard, indexes: &mut indexes, at, context: &mut context, subscribed: false };
-        // What was refused then is refused again: refusals change nothing, so they need not be told.
+        // An operation that failed originally fails again and changes nothing, so ignore the result.
         drop(apply(&mut guard, op));
         shard.release();
         Ok(())
@@ -57,7 +57,7 @@ impl Store {
 }
 
 impl TableReplica {
-    /// Puts a row in its place that comes from the disc.
+    /// Inserts a row loaded from disk.
     pub(crate) fn restore(&self, row: Row) {
         let mut shard = {
             let at = self.at(row.key());
@@ -69,7 +69,7 @@ impl TableReplica {
         self.count(i64::from(old.is_none()), shard.bytes() as i64 - before as i64);
     }
 
-    /// Drops all rows of a copy that nobody else uses.
+    /// Drops all rows of a replica that is not otherwise in use.
     pub(crate) fn clear_unseen(&self, clock: u64) {
         for shard in &self.shards {
             let mut shard = shard.write();
@@ -77,7 +77,7 @@ impl TableReplica {
             drop(shard.clear(None, clock));
         }
         if self.is_disc_only() {
-            // Others have no index yet.
+            // In-memory tables have no indexes yet.
             for index in self.indexes().iter() {
                 drop(index.entries.write().clear(None, clock, 0));
             }

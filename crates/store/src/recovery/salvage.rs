@@ -1,6 +1,7 @@
-//! Bringing back what is intact of a damaged directory: good blocks of checkpoints, and the log up to the first damage.
+//! Recovers the intact parts of a damaged directory: valid checkpoint blocks, and the log up to the first
+//! damage.
 //!
-//! What must stay true: nothing is brought back whose checksum was wrong, and everything that is missing is told.
+//! Invariants: data with a bad checksum is never recovered, and all missing data is reported.
 
 use std::sync::atomic::Ordering;
 
@@ -16,38 +17,38 @@ use crate::event::TableId;
 use crate::row_image;
 use crate::store::Store;
 
-/// What was brought back.
+/// The result of a salvage.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Salvaged {
-    /// The tables, by their numbers.
+    /// The tables, sorted by ID.
     pub tables: Vec<SalvagedTable>,
     /// Entries of the log that were applied.
     pub entries: u64,
-    /// Where the log had to be given up; what stood behind is lost.
+    /// The damage at which log replay stopped. All later entries are lost.
     pub log_damage: Option<DiscError>,
-    /// Checkpoints of tables of which nothing else is known.
+    /// Errors from checkpoints whose table is otherwise unknown.
     pub nameless: Vec<DiscError>,
-    /// Tables on disc only whose rows are damaged, with the generation of those. Not used any more.
+    /// Disk-only tables with damaged trees, and the generations of those trees, which are no longer used.
     pub broken_rows: Vec<(TableId, u64)>,
 }
 
-/// A table that was brought back.
+/// A salvaged table.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct SalvagedTable {
-    /// What is known of it.
+    /// The table's ID and definition.
     pub table: Recovered,
-    /// Rows that are there now.
+    /// The number of rows recovered.
     pub rows: u64,
-    /// Rows of its checkpoint that cannot be read; `None`: nobody knows how many.
+    /// The number of unreadable checkpoint rows, or `None` if it is unknown.
     pub lost_rows: Option<u64>,
-    /// What is wrong with its checkpoint.
+    /// The damage found in its checkpoint.
     pub damage: Vec<DiscError>,
 }
 
 impl Salvaged {
-    /// Whether anything is missing.
+    /// Whether everything was recovered.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.log_damage.is_none()
@@ -57,10 +58,11 @@ impl Salvaged {
 }
 
 impl Store {
-    /// Brings back into this store, which must be empty, what is intact of a directory. Its log is left alone. Blocks.
+    /// Recovers the intact parts of a directory into this store, which must be empty. Does not modify the
+    /// log. Blocks.
     ///
     /// # Errors
-    /// `Encoding` when bytes with a good checksum are not what this version writes.
+    /// `Encoding` if data with a valid checksum is not in a format that this version writes.
     pub fn salvage(&self, salvage: &Salvage) -> Result<Salvaged, StoreError> {
         let mut replay = Replay::default();
         let mut report = Salvaged::default();
@@ -116,7 +118,7 @@ impl Store {
             load.let_indexes_go(self)?;
             load.apply_all(self)?;
             load.missing_indexes().try_for_each(|attribute| self.add_index(&load.copy, attribute))?;
-            // A checkpoint of it has to be made, whatever it holds.
+            // Force a new checkpoint of the table, regardless of its contents.
             load.copy.last_logged.fetch_max(replay.clock.max(1), Ordering::SeqCst);
             let place = damage.iter().position(|(table, ..)| *table == id);
             let (_, lost_rows, damage) =
@@ -127,8 +129,8 @@ impl Store {
         Ok(report)
     }
 
-    /// Takes in the rows of a table on disc only, where they are; of a damaged tree those of its intact blocks, which go into
-    /// a new one. Gives what is wrong.
+    /// Opens the tree of a disk-only table in place. If it is damaged, copies the rows of its intact blocks
+    /// to a new tree and returns the damage.
     fn salvage_tree(&self, image: TableImage, replay: &mut Replay) -> Result<Option<DiscError>, StoreError> {
         let generation = image.rows.unwrap_or(0);
         let table = image.table;
@@ -156,7 +158,7 @@ impl Store {
                     copy.restore(row);
                     self.make_rows_room();
                 }
-                // Indexes and queues are made anew.
+                // Indexes and expiry queues are rebuilt.
                 None => {}
             }
         });
@@ -167,7 +169,8 @@ impl Store {
         Ok(Some(cause))
     }
 
-    /// Puts the rows of good blocks into their table, which is made by what the checkpoint says of it if need be.
+    /// Loads the rows of valid blocks into their table, creating it from the checkpoint's metadata if
+    /// necessary.
     fn salvage_rows(
         &self,
         salvage: &Salvage,

@@ -1,8 +1,9 @@
-//! Exchanges of rows between tables, as the log tells of them.
+//! Replay of table swaps.
 //!
-//! What must stay true: a checkpoint has both tables of an exchange or neither (see `committing/swap.rs`), so what the log has
-//! after it goes with the rows: entries of before are applied to them under the old name, those behind under the new one. Tables
-//! that have exchanged rows since their checkpoints come back together; if one of them cannot be read, all of them are damaged.
+//! Invariants: a checkpoint reflects a swap in both tables or in neither (see `committing/swap.rs`). Later
+//! log entries therefore follow the rows: entries before the swap refer to them by the old table, and entries
+//! after it by the new one. Tables that were swapped since their checkpoints are recovered together. If one
+//! cannot be read, all are marked as damaged.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -19,14 +20,14 @@ use crate::store::Store;
 /// Two tables.
 type Pair = (TableId, TableId);
 
-/// The tables whose rows have changed places since their checkpoints.
+/// The tables that were swapped since their checkpoints.
 #[derive(Default)]
 pub(super) struct SwappedTables {
-    /// In their order.
+    /// The swaps in log order.
     pairs: Vec<Pair>,
-    /// Each table with all those that it came to have to do with, itself included.
+    /// For each table, all tables connected to it by swaps, including itself.
     groups: HashMap<TableId, BTreeSet<TableId>>,
-    /// Tables of whose rows nothing is left, each with the one that had them.
+    /// Tables whose rows are lost, each with the table that used to hold those rows.
     lost: BTreeMap<TableId, TableId>,
 }
 
@@ -41,7 +42,7 @@ impl SwappedTables {
         }
     }
 
-    /// A table was cleared, so nothing of before matters to it.
+    /// Removes a cleared table, which no longer depends on earlier state.
     pub(super) fn leave(&mut self, table: TableId) {
         self.lost.remove(&table);
         for other in self.groups.remove(&table).unwrap_or_default() {
@@ -51,19 +52,19 @@ impl SwappedTables {
         }
     }
 
-    /// The tables with which a table comes back together.
+    /// Returns the tables that must be recovered together with `table`.
     pub(super) fn with(&self, table: TableId) -> Vec<TableId> {
         self.groups.get(&table).into_iter().flatten().copied().collect()
     }
 
-    /// Tables of whose rows nothing is left, and why.
+    /// Returns the tables whose rows are lost, with the cause.
     pub(super) fn lost(&self) -> impl Iterator<Item = (TableId, DiscError)> {
         self.lost.iter().map(|(table, with)| (*table, gone(*with)))
     }
 }
 
 impl Replay {
-    /// Lets what is known of two tables change places, unless their checkpoints hold the commit that did.
+    /// Swaps the replay state of two tables, unless their checkpoints already include the swap.
     pub(super) fn swap_rows(&mut self, pair: Pair, holding: &[TableId]) {
         let (one, other) = pair;
         match (holding.contains(&one), holding.contains(&other)) {
@@ -76,7 +77,7 @@ impl Replay {
                 swap(&mut self.carried, pair);
                 self.swapped.note(pair);
             }
-            // One of them was damaged, and the other one was cleared and written since.
+            // One table was damaged, and the other has since been cleared and written.
             (true, false) => self.lose(other, one),
             (false, true) => self.lose(one, other),
         }
@@ -88,7 +89,7 @@ impl Replay {
     }
 }
 
-/// Why nothing is left of rows that had changed places with those of a table that was cleared and written since.
+/// The error for rows lost because the table they were swapped with has since been cleared and written.
 fn gone(with: TableId) -> DiscError {
     let file = format!("the first checkpoint of table {}", with.0);
     DiscError::Missing { file, what: "it held the rows, before two tables exchanged theirs".to_owned() }
@@ -100,7 +101,7 @@ fn swap<T>(of: &mut HashMap<TableId, T>, (one, other): Pair) {
     of.extend(second.map(|second| (one, second)));
 }
 
-/// The pairs that a commit exchanges.
+/// Returns the pairs of tables that a commit swaps.
 pub(super) fn pairs(ops: &[TableOp<'_>]) -> Vec<Pair> {
     let pair = |op: &TableOp<'_>| match op.op {
         Op::Swap { with } if with != op.table => Some((op.table, with)),
@@ -109,7 +110,7 @@ pub(super) fn pairs(ops: &[TableOp<'_>]) -> Vec<Pair> {
     ops.iter().filter_map(pair).collect()
 }
 
-/// Where rows are after an exchange that were in this table before.
+/// Returns the table that holds the rows of `home` after a swap.
 pub(super) fn moved((one, other): Pair, home: TableId) -> TableId {
     if home == one {
         other
@@ -120,7 +121,7 @@ pub(super) fn moved((one, other): Pair, home: TableId) -> TableId {
     }
 }
 
-/// Why a table cannot be used whose rows had changed places with those of a damaged one.
+/// The error for a table that was swapped with a damaged one.
 pub(super) fn damaged_with(table: TableId, cause: &StoreError) -> StoreError {
     let cause = match cause {
         StoreError::Disc(cause) | StoreError::Encoding(cause) => cause.clone(),
@@ -130,7 +131,7 @@ pub(super) fn damaged_with(table: TableId, cause: &StoreError) -> StoreError {
 }
 
 impl Store {
-    /// Lets the rows of checkpoints change places as the log tells.
+    /// Applies the logged swaps to the salvaged checkpoint rows.
     pub(super) fn swap_salvaged(&self, replay: &Replay) -> Result<(), StoreError> {
         for (one, other) in &replay.swapped.pairs {
             let (one, other) = (self.copy(*one)?, self.copy(*other)?);

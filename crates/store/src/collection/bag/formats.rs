@@ -1,4 +1,4 @@
-//! A bag in files. It has no text form of its own: an export writes each object as a record.
+//! Serialization of bags. A bag has no text form; an export writes each object as a record.
 
 use mnemon_term::Term;
 use serde::{Deserialize, Serialize};

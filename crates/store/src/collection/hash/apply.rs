@@ -1,4 +1,4 @@
-//! What operations do to hashes of `db0`…`db15`, field by field.
+//! Applies field operations to the hashes of `db0`…`db15`.
 
 use crate::apply::{elements, holds};
 use crate::collection::{Collection, Hash};
@@ -11,7 +11,7 @@ fn hash(slot: &impl RowSlot) -> Result<Option<&Hash>, OpError> {
     elements::present(slot)
 }
 
-/// Changes the hash; call it only when `hash(slot)` is no error.
+/// Modifies the hash. Call this only if `hash(slot)` succeeds.
 fn change<R: Default>(
     slot: &mut impl RowSlot,
     change: impl FnOnce(&mut Hash) -> R,
@@ -47,7 +47,8 @@ pub(crate) fn put(
     ))
 }
 
-/// Sets fields of a hash that is there and can be changed where it is, with one look at the row: how many are new.
+/// Sets fields with a single row lookup, if the hash exists and can be updated in place. Returns the number
+/// of new fields.
 fn put_in_place(slot: &mut impl RowSlot, fields: &[(Bytes<'_>, Bytes<'_>)]) -> Option<i64> {
     let put = |collection: &mut Collection| match collection {
         Collection::Hash(hash) => {

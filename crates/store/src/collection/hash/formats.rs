@@ -1,4 +1,4 @@
-//! A hash in files. As text it is a map of its fields, in no order.
+//! Serialization of hashes. The text form is an unordered map of the fields.
 
 use mnemon_term::Term;
 use serde::{Deserialize, Serialize};

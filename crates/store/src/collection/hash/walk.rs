@@ -1,31 +1,32 @@
-//! Walking a hash in parts: from a position on, in bounded steps, or to fields drawn at random.
+//! Incremental access to a hash: cursor-based scans in bounded steps, and random sampling.
 //!
-//! A position of a large hash is the hash of a field, cut to 53 bits so that every client can hold it. Hashes of fields
-//! have fixed seeds, so a position means the same however the hash grows, shrinks or moves to another node.
+//! A position in a large hash is a field's hash, truncated to 53 bits so that every client can represent it.
+//! Field hashes use fixed seeds, so a position stays valid when the hash grows, shrinks or moves to another
+//! node.
 
 use super::{Element, FieldRank, Form, Hash, Rank};
 
-/// Bits of a field's hash that a position leaves out.
+/// The number of low bits of a field's hash that a position omits.
 const CUT: u32 = 11;
 
-/// Some elements of a hash, and where to go on.
+/// One page of a hash scan.
 #[derive(Debug)]
 pub struct HashPage<'a> {
     /// The elements.
     pub elements: Vec<Element<'a>>,
-    /// The position behind them; 0 at the end.
+    /// The position at which to continue, or 0 at the end.
     pub next: u64,
 }
 
 impl Hash {
-    /// Whether the hash has outgrown the page that keeps the order of insertion.
+    /// Whether the hash has outgrown the single page that preserves insertion order.
     #[must_use]
     pub fn is_large(&self) -> bool {
         matches!(self.form, Form::Large(_))
     }
 
-    /// Elements from a position on (0: the beginning): about `count` of a large hash, all of a small one. Elements
-    /// that are there during a whole walk are met at least once. O(count + log n).
+    /// Returns elements starting at `position` (0 for the start): about `count` from a large hash, or all of
+    /// a small one. An element that exists throughout a scan is returned at least once. O(count + log n).
     #[must_use]
     pub fn page(&self, position: u64, count: usize) -> HashPage<'_> {
         let pages = match &self.form {
@@ -39,7 +40,7 @@ impl Hash {
         let mut last = position;
         for element in pages.iter_from(from) {
             let at = FieldRank::bits(element.field(), 0) >> CUT;
-            // Never stops between two elements of one position, else a walk would not get on.
+            // Never stop between two elements with the same position, or the scan would not advance.
             if elements.len() >= count.max(1) && at > last {
                 return HashPage { elements, next: at };
             }
@@ -49,13 +50,13 @@ impl Hash {
         HashPage { elements, next: 0 }
     }
 
-    /// The element that a random number chooses, each with the same chance. `None` when there is none. O(log n).
+    /// Picks an element uniformly, using `random`. Returns `None` if the hash is empty. O(log n).
     #[must_use]
     pub fn draw(&self, random: u64) -> Option<Element<'_>> {
         self.nth(usize::try_from(random.checked_rem(self.len() as u64)?).ok()?)
     }
 
-    /// The element at a place of the order in which the hash shows them. O(log n).
+    /// Returns the element at index `place` in iteration order. O(log n).
     #[must_use]
     pub fn nth(&self, place: usize) -> Option<Element<'_>> {
         match &self.form {

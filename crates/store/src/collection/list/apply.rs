@@ -1,4 +1,4 @@
-//! What operations do to lists of `db0`…`db15`.
+//! Applies operations to the lists of `db0`…`db15`.
 
 use crate::apply::elements::{change as change_elements, number, present};
 use crate::apply::holds;

@@ -1,4 +1,4 @@
-//! A list in files. As text it is `{list, [element, …]}`; an import also takes a plain array.
+//! Serialization of lists. The text form is `{list, [element, …]}`; an import also accepts a plain array.
 
 use mnemon_term::Term;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Changes of lists, as operations carry them. The position of a variant is its tag in the log.
+//! List operations. The position of a variant is its tag in the log.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,13 +6,13 @@ use super::End;
 use crate::encoding;
 use crate::op::{Bytes, When, own, own_all};
 
-/// A change of a list.
+/// An operation on a list.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ListStep<'a> {
     /// Adds elements at an end, one after another. Outcome: `Int`, the new length, or 0 when the condition does not hold.
     Push {
-        /// Where.
+        /// The end to add to.
         end: End,
         /// The elements.
         #[serde(borrow, serialize_with = "encoding::list")]
@@ -20,14 +20,14 @@ pub enum ListStep<'a> {
         /// The condition on the list.
         when: When,
     },
-    /// Takes elements off an end. Outcome: `Elements`.
+    /// Removes elements from an end. Outcome: `Elements`.
     Pop {
-        /// Where.
+        /// The end to remove from.
         end: End,
-        /// How many at most.
+        /// The maximum number of elements.
         count: u64,
     },
-    /// Replaces an element. Outcome: `Changed`; an error when there is no list, or no such position.
+    /// Replaces an element. Outcome: `Changed`. Fails if the list or the position does not exist.
     Set {
         /// Its position; a negative one counts from the end.
         position: i64,
@@ -35,13 +35,13 @@ pub enum ListStep<'a> {
         #[serde(borrow, with = "serde_bytes")]
         element: Bytes<'a>,
     },
-    /// Inserts an element beside the first that equals `pivot`. Outcome: `Int`, the new length; 0 without a list, -1 without a
-    /// pivot.
+    /// Inserts an element next to the first one equal to `pivot`. Outcome: `Int`, the new length; 0 if the
+    /// list does not exist, or -1 if the pivot is not found.
     Insert {
-        /// The element beside which it goes.
+        /// The element to insert next to.
         #[serde(borrow, with = "serde_bytes")]
         pivot: Bytes<'a>,
-        /// Whether before it.
+        /// Whether to insert before the pivot instead of after it.
         before: bool,
         /// The new element.
         #[serde(borrow, with = "serde_bytes")]
@@ -49,17 +49,17 @@ pub enum ListStep<'a> {
     },
     /// Removes elements that equal this one. Outcome: `Int`, their number.
     Remove {
-        /// How many at most, from the head; from the tail if it is negative; 0: all.
+        /// The maximum number to remove, counted from the head, or from the tail if negative. 0 removes all.
         count: i64,
         /// The element.
         #[serde(borrow, with = "serde_bytes")]
         element: Bytes<'a>,
     },
-    /// Removes all but the elements from one position to another. Outcome: `Changed`.
+    /// Keeps only the elements from `start` to `stop`. Outcome: `Changed`.
     Trim {
-        /// The first that stays; a negative one counts from the end.
+        /// The first position to keep. A negative position counts from the end.
         start: i64,
-        /// The last that stays.
+        /// The last position to keep.
         stop: i64,
     },
 }

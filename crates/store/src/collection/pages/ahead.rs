@@ -1,4 +1,4 @@
-//! Bringing elements near the processor before they are asked for: level by level, those of many fields at the same time.
+//! Prefetches elements into the CPU cache, descending the trie one level at a time for many fields at once.
 
 use smallvec::SmallVec;
 
@@ -8,17 +8,17 @@ use super::page::Page;
 use super::rank::Rank;
 use crate::prefetch::{KEYS_MAX, LINE, fetch_line};
 
-/// Fields that are on their way down.
+/// The lookups in progress.
 type Ways<T> = SmallVec<[T; KEYS_MAX]>;
 
 impl<R: Rank> Pages<R> {
-    /// As [`TableReplica::prefetch_fields`](crate::TableReplica::prefetch_fields). O(fields · log n).
+    /// See [`TableReplica::prefetch_fields`](crate::TableReplica::prefetch_fields). O(fields · log n).
     pub(crate) fn prefetch<'f>(&self, fields: impl Iterator<Item = &'f [u8]>) {
         let sought = fields.take(KEYS_MAX).map(Sought::new::<R>);
         let mut ways: Ways<(Sought<'_>, &Branch)> = sought.map(|sought| (sought, &self.root)).collect();
         let mut pages: Ways<(u8, &Page)> = SmallVec::new();
         while !ways.is_empty() {
-            // Each look is at what was fetched by the one before.
+            // Each pass reads the nodes that the previous pass prefetched.
             for (sought, branch) in &ways {
                 fetch_line(std::ptr::from_ref(sought.child_of(branch).0).cast());
             }

@@ -1,8 +1,9 @@
 //! The nodes of the trie: branches and pages.
 //!
-//! A branch looks at six bits of the hash. It has one child for one of their 64 values, or for 2, 4, … 64 of them that
-//! are neighbours: a full page is divided in two by one bit more, and not in 64 by all of them, so pages stay about
-//! two thirds full. Only a page that has one value for itself becomes a branch, one level further down.
+//! A branch consumes six bits of the hash. Each child covers one of the 64 values, or 2, 4, … 64 adjacent
+//! ones. As in extendible hashing, a full page is split in two on one more bit instead of into 64 pages, so
+//! pages stay about two thirds full. Only a page that covers a single value becomes a branch on the next
+//! level.
 
 use smallvec::SmallVec;
 use triomphe::{Arc, ThinArc};
@@ -12,16 +13,17 @@ use super::page::Page;
 use super::rank::{BRANCH_BITS, LEVELS_MAX, ROUND_LEVELS, Rank};
 use super::walk::Elements;
 
-/// Values of the bits that a branch looks at.
+/// The number of values that a branch distinguishes.
 const VALUES: u32 = 1 << BRANCH_BITS;
-/// Elements of a page, at most. With more of them less room is wasted, but more is to be copied under a snapshot.
+/// Maximum number of elements in a page. Larger pages waste less space but cost more to copy under a
+/// snapshot.
 pub(super) const PAGE_ELEMENTS: usize = 16;
-/// Bytes of a page's elements, at most, unless one takes more alone.
+/// Maximum size of a page's elements, unless a single element is larger.
 const PAGE_BYTES: usize = 4096;
-/// A branch that holds no more elements than these becomes a page again.
+/// A branch with at most this many elements collapses into a page.
 const COLLAPSE: u32 = 8;
 
-/// A part of the trie. Its number of elements stands beside it, so that nobody need look into it for that.
+/// A node of the trie. Its element count is stored inline, so reading the count does not follow the pointer.
 #[derive(Clone, Default)]
 pub(super) enum Node {
     #[default]
@@ -31,35 +33,35 @@ pub(super) enum Node {
     Branch(u32, Branch),
 }
 
-/// The children of a branch, with a bit set for the first value of each.
+/// The children of a branch, with a bitmap that marks the first value of each child.
 #[derive(Clone)]
 pub(super) struct Branch(ThinArc<u64, Node>);
 
-/// A field on its way down.
+/// The state of a field lookup as it descends the trie.
 #[derive(Clone, Copy)]
 pub(super) struct Sought<'a> {
     field: &'a [u8],
-    /// Its bits in the round of the level.
+    /// The field's hash bits for the round that `level` belongs to.
     pub(super) bits: u64,
-    /// The level of the branch that it has come to.
+    /// The level of the current branch.
     pub(super) level: u32,
 }
 
-/// What a node stands for: some values of the bits that the branch above it looks at.
+/// The part of the hash space that a node covers: a range of its parent branch's values.
 #[derive(Clone, Copy)]
 pub(super) struct Stand {
     /// The branch's level.
     pub(super) level: u32,
-    /// How many values; a power of two.
+    /// The number of values covered, a power of two.
     pub(super) values: u32,
 }
 
-/// What putting an element did.
+/// The result of inserting an element.
 pub(super) enum Put {
     New,
-    /// There was a value of this length.
+    /// An existing value of this length was replaced.
     Replaced(usize),
-    /// Nothing: the page has to be divided first.
+    /// Nothing was inserted, because the page must be split first.
     Full,
 }
 
@@ -68,7 +70,7 @@ impl<'a> Sought<'a> {
         Self { field, bits: R::bits(field, 0), level: 0 }
     }
 
-    /// The field one level further down, where another round of hashing may begin.
+    /// Descends one level, rehashing the field if that starts a new round.
     pub(super) fn below<R: Rank>(self) -> Self {
         let level = self.level + 1;
         let bits = if level.is_multiple_of(ROUND_LEVELS) {
@@ -80,7 +82,7 @@ impl<'a> Sought<'a> {
     }
 }
 
-/// The value that a branch looks at.
+/// Extracts the six bits that a branch at `level` uses.
 fn value(bits: u64, level: u32) -> u32 {
     (bits << (BRANCH_BITS * (level % ROUND_LEVELS)) >> (64 - BRANCH_BITS)) as u32
 }
@@ -100,7 +102,7 @@ impl Stand {
         self.tag(R::bits(field, self.round()))
     }
 
-    /// Whether a page that stands here can be divided. One that cannot grows.
+    /// Whether a page at this position can be split. Otherwise it grows.
     fn is_divisible(self) -> bool {
         self.values > 1 || self.level + 1 < LEVELS_MAX
     }
@@ -112,7 +114,7 @@ impl Branch {
         Self(ThinArc::from_header_and_iter(1, std::iter::once(child)))
     }
 
-    /// Where the branch is in memory; nothing is read.
+    /// Returns the branch's address without dereferencing it.
     pub(super) fn address(&self) -> *const u8 {
         self.0.heap_ptr().cast()
     }
@@ -125,7 +127,8 @@ impl Branch {
         self.0.header.header
     }
 
-    /// The child for the value that the bits have at this level, and for how many values it is.
+    /// Returns the index of the child for `bits` at this level, and the number of values that the child
+    /// covers.
     pub(super) fn child(&self, bits: u64, level: u32) -> (usize, u32) {
         let up_to = u64::MAX >> (VALUES - 1 - value(bits, level));
         let (before, behind) = (self.starts() & up_to, self.starts() & !up_to);
@@ -133,10 +136,11 @@ impl Branch {
         (before.count_ones() as usize - 1, behind.trailing_zeros() - start)
     }
 
-    /// Changes the children in place, after copying the branch when somebody else holds it.
+    /// Modifies the children in place, first copying the branch if it is shared.
     fn change<T>(&mut self, change: impl FnOnce(&mut [Node]) -> T) -> T {
         if self.0.with_arc(|shared| !shared.is_unique()) {
-            // A copy counts itself with each child. Looking at all counts first has them fetched at the same time.
+            // Cloning increments each child's reference count. Reading all counts first overlaps the cache
+            // misses.
             std::hint::black_box(self.children().iter().map(Node::holders).sum::<usize>());
             self.0 = ThinArc::from_header_and_iter(self.starts(), self.children().iter().cloned());
         }
@@ -161,7 +165,7 @@ impl Branch {
         }
     }
 
-    /// Puts an element; never answers `Full`.
+    /// Inserts an element. Never returns `Full`.
     pub(super) fn put<R: Rank>(&mut self, sought: Sought<'_>, new: &[u8]) -> Put {
         loop {
             let (at, values) = self.child(sought.bits, sought.level);
@@ -174,7 +178,7 @@ impl Branch {
         }
     }
 
-    /// Divides a page that is for several values.
+    /// Splits a page that covers several values.
     fn divide<R: Rank>(&mut self, at: usize, value: u32, stand: Stand) {
         let start = value & !(stand.values - 1);
         let starts = self.starts() | 1 << (start + stand.values / 2);
@@ -187,7 +191,8 @@ impl Branch {
         self.0 = ThinArc::from_header_and_iter(starts, children.into_iter());
     }
 
-    /// Removes an element; returns the length of its value. Copies what is shared even when it is not there.
+    /// Removes an element and returns the length of its value. Copies shared nodes even if the element is
+    /// absent.
     pub(super) fn remove<R: Rank>(&mut self, sought: Sought<'_>) -> Option<usize> {
         let (at, values) = self.child(sought.bits, sought.level);
         let stand = Stand { level: sought.level, values };
@@ -252,7 +257,7 @@ impl Node {
         }
     }
 
-    /// Two pages for one: of the elements whose next bit is 0, and of the others.
+    /// Splits a page in two by the next hash bit of its elements.
     fn halves<R: Rank>(&self, stand: Stand) -> [Self; 2] {
         let elements: SmallVec<[Element<'_>; PAGE_ELEMENTS]> = Elements::of(self).collect();
         let upper = elements.partition_point(|element| stand.tag_of::<R>(element.field) < 0x80);
@@ -261,11 +266,11 @@ impl Node {
         [Self::page::<R>(lower, half), Self::page::<R>(upper, half)]
     }
 
-    /// Makes a branch with one page of a page that is for one value.
+    /// Replaces a page that covers a single value with a branch that contains that page.
     fn deepen<R: Rank>(&mut self, stand: Stand) {
         let below = Stand { level: stand.level + 1, values: VALUES };
         if below.round() > stand.round() {
-            // The order stays; the tags are from another hash now.
+            // The order is unchanged, but the tags now come from the next hash.
             let elements: SmallVec<[Element<'_>; PAGE_ELEMENTS]> = Elements::of(self).collect();
             let page = Self::page::<R>(&elements, below);
             drop(elements);

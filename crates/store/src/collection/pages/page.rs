@@ -1,9 +1,10 @@
 //! A page: some elements packed into one allocation.
 //!
-//! It holds, in this order: a byte of each element's hash (its *tag*), the place of each one's bytes, then the bytes
-//! (length of the field, length of the value, field, value). So finding a field costs the cache line of the tags and
-//! that of the element, and a copy of a page is a copy of bytes. What is too large for that stands in an allocation of
-//! its own. The page keeps the order in which its user put the elements; it knows nothing of hashes.
+//! The layout is: one byte of each element's hash (its *tag*), the offset of each element, and then the
+//! element data (field length, value length, field, value). A lookup therefore touches one cache line for the
+//! tags and one for the element, and copying a page is a plain byte copy. Large elements are stored out of
+//! line, in separate allocations. The page keeps elements in the order that its caller chooses and does not
+//! compute hashes.
 
 use smallvec::SmallVec;
 use triomphe::{Arc, ThinArc};
@@ -11,39 +12,39 @@ use triomphe::{Arc, ThinArc};
 use super::Element;
 use crate::prefetch::fetch_line;
 
-/// The longest field and value, taken together, that stand in the page itself.
+/// Maximum combined size of a field and value that are stored inline.
 const INLINE_MAX: usize = 512;
-/// From so many bytes on everything stands outside: places are of 16 bits.
+/// Beyond this size, all new elements are stored out of line, because offsets have 16 bits.
 const BYTES_MAX: usize = 48 * 1024;
-/// The bytes before an element: two lengths, or [`OUTSIDE`] and a number.
+/// Size of an element's prefix: two lengths, or [`OUTSIDE`] and an index.
 const PREFIX: usize = 4;
-/// Stands for the length of a field when the element is outside of the page.
+/// Replaces the field length when the element is stored out of line.
 const OUTSIDE: u16 = u16::MAX;
-/// Tags are compared eight at once.
+/// Tags are compared eight at a time.
 const TAGS_AT_ONCE: usize = 8;
-/// How far behind the bytes that are asked for others are read as well, which will be needed and are likely on the next
-/// cache line: so both are fetched at the same time.
+/// Distance of an extra read past the requested bytes. That data will be needed and is probably on the next
+/// cache line, so both lines are fetched in parallel.
 const TOUCHED: usize = 48;
-/// Bytes of a page besides the slice: the count of its holders, the slice's length, the header.
+/// Size of a page excluding the slice: the reference count, the slice length and the header.
 const HEADER_BYTES: usize = 16 + size_of::<Header>();
 
-/// The length of the field, then field and value.
+/// An out-of-line element: the field length, then the field and value.
 type Outside = ThinArc<u32, u8>;
 
 #[derive(Clone, Default)]
 struct Header {
     len: u16,
-    /// Room for tags and places; a multiple of [`TAGS_AT_ONCE`].
+    /// Capacity for tags and offsets, a multiple of [`TAGS_AT_ONCE`].
     slots: u16,
-    /// Bytes behind the places that are taken.
+    /// Bytes used in the data area after the offsets.
     used: u16,
-    /// How many of those belong to no element any more.
+    /// Used bytes that no longer belong to any element.
     waste: u16,
     #[allow(clippy::box_collection, reason = "most pages have none, and then it is one word")]
     outside: Option<Box<Vec<Outside>>>,
 }
 
-/// Some elements in one allocation. A clone shares it; a change copies it when it is shared.
+/// Several elements in one allocation. Clones share it, and changes copy on write.
 #[derive(Clone)]
 pub(crate) struct Page(ThinArc<Header, u8>);
 
@@ -53,14 +54,15 @@ impl Default for Page {
     }
 }
 
-/// Where tags may equal this one, as the high bits of bytes; false alarms are rare and harmless.
+/// Compares eight tags at once (SWAR) and sets the high bit of each byte that may equal `tag`. False
+/// positives are rare and harmless.
 fn candidates(tags: [u8; TAGS_AT_ONCE], tag: u8) -> u64 {
     const ONES: u64 = 0x0101_0101_0101_0101;
     let difference = u64::from_le_bytes(tags) ^ (u64::from(tag) * ONES);
     difference.wrapping_sub(ONES) & !difference & (ONES << 7)
 }
 
-/// The size of an allocation that allocators would make of this one anyhow: four sizes between powers of two.
+/// Rounds `bytes` up to the allocator's likely size class, assuming four classes per power of two.
 fn rounded(bytes: usize) -> usize {
     let step = (bytes.next_power_of_two() / 8).max(16);
     bytes.next_multiple_of(step)
@@ -88,17 +90,17 @@ impl Page {
         self.header().len.into()
     }
 
-    /// Bytes that the elements take inside of the page.
+    /// Bytes that the elements occupy in the page.
     pub(crate) fn bytes(&self) -> usize {
         usize::from(self.header().used - self.header().waste)
     }
 
-    /// Bytes that an element will take inside of a page.
+    /// Bytes that an element would occupy in a page.
     pub(crate) fn bytes_for(field: &[u8], value: &[u8]) -> usize {
         if is_inline(field, value) { PREFIX + field.len() + value.len() } else { PREFIX }
     }
 
-    /// Reads what is needed first of a page, so that it is in the cache.
+    /// Returns the reference count, which also loads the page's first cache line.
     pub(crate) fn holders(&self) -> usize {
         ThinArc::strong_count(&self.0)
     }
@@ -111,18 +113,18 @@ impl Page {
         self.header().slots.into()
     }
 
-    /// Bytes of elements there is room for.
+    /// Capacity of the data area in bytes.
     fn capacity(&self) -> usize {
         self.0.slice.len() - 3 * self.slots()
     }
 
-    /// Where the bytes of an element begin, behind the places.
+    /// Returns an element's offset in the data area.
     fn place(&self, at: usize) -> usize {
         let from = self.slots() + 2 * at;
         u16::from_le_bytes([self.0.slice[from], self.0.slice[from + 1]]).into()
     }
 
-    /// The bytes from an element on, its two lengths first.
+    /// Returns an element's two lengths and the bytes that follow them.
     fn stored(&self, at: usize) -> (u16, u16, &[u8]) {
         let bytes = &self.0.slice[3 * self.slots() + self.place(at)..];
         std::hint::black_box(bytes.get(TOUCHED));
@@ -131,7 +133,7 @@ impl Page {
         (length(0), length(2), bytes)
     }
 
-    /// Bytes that an element takes inside of the page.
+    /// Bytes that an element occupies in the page.
     fn span(&self, at: usize) -> usize {
         match self.stored(at) {
             (OUTSIDE, ..) => PREFIX,
@@ -144,7 +146,7 @@ impl Page {
         &all.expect("an element says that it stands there")[usize::from(number)]
     }
 
-    /// The element at a place; below `len`.
+    /// Returns the element at index `at`, which must be below `len`.
     pub(crate) fn get(&self, at: usize) -> Element<'_> {
         let (field, value) = match self.stored(at) {
             (OUTSIDE, number, _) => {
@@ -160,7 +162,8 @@ impl Page {
         (0..self.len()).map(|at| self.get(at))
     }
 
-    /// The first place whose element is not `before`, given that these come first.
+    /// Returns the index of the first element for which `before` is false. All elements for which it is true
+    /// must come first.
     pub(crate) fn partition_point(&self, before: impl Fn(Element<'_>) -> bool) -> usize {
         let (mut from, mut to) = (0, self.len());
         while from < to {
@@ -170,12 +173,12 @@ impl Page {
         from
     }
 
-    /// Where the page is in memory; nothing is read.
+    /// Returns the page's address without dereferencing it.
     pub(super) fn address(&self) -> *const u8 {
         self.0.heap_ptr().cast()
     }
 
-    /// Has the element fetched that probably has this tag.
+    /// Prefetches the first element that probably has this tag.
     pub(super) fn fetch(&self, tag: u8) {
         let tags = self.0.slice[..self.slots()].as_chunks().0;
         let at = tags.iter().enumerate().find_map(|(at, tags)| {
@@ -189,7 +192,7 @@ impl Page {
         }
     }
 
-    /// Where the field is; `tag` is the one it was put in with.
+    /// Returns the index of `field`. `tag` must be the tag it was inserted with.
     pub(crate) fn find(&self, tag: u8, field: &[u8]) -> Option<usize> {
         std::hint::black_box(self.0.slice.get(TOUCHED));
         let tags = self.0.slice[..self.slots()].as_chunks().0;
@@ -209,7 +212,7 @@ impl Page {
         None
     }
 
-    /// Puts a new element before the one that is at `at` now; at most `len`.
+    /// Inserts an element at index `at`, which must be at most `len`.
     pub(crate) fn insert(&mut self, at: usize, tag: u8, field: &[u8], value: &[u8]) {
         let needed = Self::bytes_for(field, value);
         let taken = usize::from(self.header().used) + needed;
@@ -238,7 +241,7 @@ impl Page {
         });
     }
 
-    /// Puts another value in the place of an element's; returns the old one's length.
+    /// Replaces an element's value and returns the length of the old value.
     pub(crate) fn replace(&mut self, at: usize, value: &[u8]) -> usize {
         let old = self.get(at);
         let (field_len, old_len) = (old.field.len(), old.value.len());
@@ -259,7 +262,7 @@ impl Page {
         old_len
     }
 
-    /// Removes an element; returns the length of its value. Gives back memory when little is left.
+    /// Removes an element and returns the length of its value. Shrinks the page if it is mostly empty.
     pub(crate) fn remove(&mut self, at: usize) -> usize {
         let old_len = self.get(at).value.len();
         self.take_out(at);
@@ -287,7 +290,7 @@ impl Page {
         });
     }
 
-    /// Frees what stands outside under a number; the last one gets the number.
+    /// Frees the out-of-line element with this index and moves the last one into its slot.
     fn take_outside(&mut self, number: u16) {
         let last = self.header().outside.as_ref().map_or(0, |all| short(all.len() - 1));
         let moved = (0..self.len()).find(|at| {
@@ -306,7 +309,7 @@ impl Page {
         });
     }
 
-    /// Changes the page in place, after copying it when somebody else holds it.
+    /// Modifies the page in place, first copying it if it is shared.
     fn change<T>(&mut self, change: impl FnOnce(&mut Header, &mut [u8]) -> T) -> T {
         if self.0.with_arc(|shared| !shared.is_unique()) {
             self.0 = ThinArc::from_header_and_slice(self.header().clone(), &self.0.slice);
@@ -320,7 +323,7 @@ impl Page {
         })
     }
 
-    /// A copy without waste, with room for so many more elements and bytes.
+    /// Returns a compacted copy with capacity for `elements` more elements and `bytes` more bytes.
     fn rebuilt(&self, elements: usize, bytes: usize) -> Self {
         let mut page = Builder::with_room(self.len() + elements, self.bytes() + bytes);
         page.header.outside.clone_from(&self.header().outside);
@@ -349,7 +352,7 @@ fn write_inline(room: &mut [u8], field: &[u8], value: &[u8]) {
     room[PREFIX + field.len()..PREFIX + field.len() + value.len()].copy_from_slice(value);
 }
 
-/// A page that is being written from its beginning to its end.
+/// Builds a page sequentially.
 struct Builder {
     header: Header,
     bytes: SmallVec<[u8; 2048]>,
@@ -357,7 +360,7 @@ struct Builder {
 
 impl Builder {
     fn with_room(elements: usize, bytes: usize) -> Self {
-        // A page that grows to many elements shall not be rebuilt for every eight of them.
+        // Add spare slots so that a large page is not rebuilt after every eight insertions.
         let slots = (elements + elements / 16).next_multiple_of(TAGS_AT_ONCE);
         let total = rounded(HEADER_BYTES + 3 * slots + bytes) - HEADER_BYTES;
         let header = Header { slots: short(slots), ..Header::default() };

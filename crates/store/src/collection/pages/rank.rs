@@ -1,30 +1,31 @@
-//! Where a field stands among the others: bits that look random and are the same on every copy.
+//! The rank of a field, which orders it among the others: pseudorandom bits that are the same on every
+//! replica.
 //!
-//! The seeds are fixed, so an attacker can find fields whose first hash is the same. A trie that ran out of bits
-//! there would degrade to a list; this one goes on with the bits of a hash for which nobody can.
+//! The seeds are fixed, so an attacker can find fields whose first hashes collide. A trie that ran out of
+//! bits there would degrade to a list, so this one continues with the bits of a collision-resistant hash.
 
 use std::cmp::Ordering;
 use std::hash::{BuildHasher, Hasher};
 
 use sha2::{Digest, Sha256};
 
-/// Bits of a hash that one branch of the trie looks at.
+/// Hash bits consumed by one branch of the trie.
 pub(super) const BRANCH_BITS: u32 = 6;
-/// Branches, one below the other, that one round of hashing serves.
+/// Trie levels served by one round of hashing.
 pub(super) const ROUND_LEVELS: u32 = 10;
-/// The first round's hash and the four words of a SHA-256.
+/// The number of hashing rounds: one fast hash, then the four words of a SHA-256.
 pub(super) const ROUNDS: u32 = 5;
-/// Branches below one another, at most. Fields that are equal so far down are equal in the whole SHA-256.
+/// Maximum depth of the trie. Fields that still collide at this depth have the same SHA-256.
 pub(super) const LEVELS_MAX: u32 = ROUNDS * ROUND_LEVELS;
-/// The bits of a round; the lowest ones of a hash are left out, because no branch looks at them.
+/// The bits used in a round. The lowest bits of a hash are masked because no branch uses them.
 const ROUND_MASK: u64 = !(u64::MAX >> (BRANCH_BITS * ROUND_LEVELS));
 
-/// How fields are hashed. Tests put another in its place, under which fields collide.
+/// The hash function for fields. Tests substitute one that produces collisions.
 pub(crate) trait Rank {
     /// The field's hash in a round, 0 to 4.
     fn hash(field: &[u8], round: u32) -> u64;
 
-    /// The bits of the field's hash in a round that its place depends on.
+    /// The bits of the field's hash in a round that determine its position.
     fn bits(field: &[u8], round: u32) -> u64 {
         Self::hash(field, round) & ROUND_MASK
     }
@@ -38,7 +39,7 @@ pub(crate) trait Rank {
     }
 }
 
-/// The rank of the product: fast hashing first, then hashing for which nobody finds collisions.
+/// The production hash: a fast hash in the first round, then collision-resistant SHA-256.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FieldRank {}
 

@@ -1,4 +1,4 @@
-//! The trie against a map of the standard library, with good hashes and with hashes that collide.
+//! Tests the trie against a standard library map, with good hashes and with colliding ones.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Few hashes in the first round, more in the next ones.
+/// Produces few distinct hashes in the first round, and more in later rounds.
 enum Colliding {}
 
 impl Rank for Colliding {
@@ -48,7 +48,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 fn field(key: u16) -> Vec<u8> {
     let mut field = key.to_be_bytes().to_vec();
     field.rotate_left(1);
-    // Some fields stand outside of their page for their own length.
+    // Some fields are long enough to be stored out of line regardless of their value.
     field.resize(2 + if key.is_multiple_of(97) { 600 } else { usize::from(key % 5) }, b'f');
     field
 }
@@ -141,7 +141,7 @@ fn fields_of_one_hash_are_told_apart_by_the_next_round() {
             shared.push((pages.clone(), at as usize + 1));
         }
     }
-    // Each page is a small one although all fields collide in two rounds of hashing.
+    // Pages stay small although all fields collide in two rounds of hashing.
     assert!(pages.root.depth() > 2 * rank::ROUND_LEVELS);
     assert!(shared.iter().all(|(pages, len)| pages.iter().count() == *len));
     assert!((0..10_000_u32).all(|at| pages.get(&[&[3][..], &at.to_be_bytes()].concat()).is_some()));

@@ -1,4 +1,4 @@
-//! Going through the trie: all of it, from a hash on, or to the element with a number.
+//! Trie traversal: over all elements, from a given hash, or to the element at an index.
 
 use std::slice::Iter;
 
@@ -12,10 +12,10 @@ use super::rank::{ROUND_LEVELS, Rank};
 /// The elements of a part of the trie, in the order of their ranks.
 #[derive(Clone, Default)]
 pub(crate) struct Elements<'a> {
-    /// What is left of the branches that lead to the page.
+    /// The unvisited children of each branch on the path to the current page.
     above: SmallVec<[Iter<'a, Node>; 5]>,
     page: Option<&'a Page>,
-    /// The next element's place in the page.
+    /// The index of the next element in the page.
     at: usize,
 }
 
@@ -26,7 +26,7 @@ impl<'a> Elements<'a> {
         elements
     }
 
-    /// Those of one page.
+    /// Iterates over the elements of one page.
     pub(crate) fn of_page(page: &'a Page) -> Self {
         Self { page: Some(page), ..Self::default() }
     }
@@ -56,7 +56,7 @@ impl<'a> Elements<'a> {
                 Some(Node::Empty) | None => return elements,
             }
         }
-        // All that is down there has the same hash.
+        // All elements below this branch have the same first-round hash.
         elements.above.push(branch.children().iter());
         elements
     }
@@ -83,7 +83,7 @@ impl<'a> Iterator for Elements<'a> {
     }
 }
 
-/// The element before which there are `number` others.
+/// Returns the element at index `number`.
 pub(super) fn nth(root: &Branch, mut number: u32) -> Option<Element<'_>> {
     let mut children = root.children();
     loop {

@@ -1,8 +1,8 @@
-//! Where the elements of a page begin: numbers that rise.
+//! The start offsets of a page's elements, in ascending order.
 
 use std::ops::{AddAssign, Range, SubAssign};
 
-/// Offsets of two bytes each, as most pages are short; of four in a page that has an element behind a very long one.
+/// Offsets take two bytes because most pages are short, or four if an element follows a very long one.
 #[derive(Clone)]
 pub(super) enum Offsets {
     Short(Vec<u16>),
@@ -15,15 +15,15 @@ impl Default for Offsets {
     }
 }
 
-/// Makes room for more, with little left over.
+/// Reserves capacity for `more` items with little slack.
 pub(super) fn reserve<T>(buffer: &mut Vec<T>, more: usize) {
     if buffer.capacity() - buffer.len() < more {
         buffer.reserve_exact(more + buffer.len() / 8);
     }
 }
 
-/// Gives back memory, all but that for so many more. The buffer is allocated anew: asked to shrink one, an allocator may leave it as
-/// large as it is, and mimalloc does until half of it is free.
+/// Shrinks the buffer, keeping capacity for `spare` more items. It allocates a new buffer because an
+/// allocator may ignore a request to shrink; mimalloc does so until half of the block is free.
 pub(super) fn shrink<T: Copy>(buffer: &mut Vec<T>, spare: usize) {
     if buffer.capacity() > buffer.len() + spare {
         let mut smaller = Vec::with_capacity(buffer.len() + spare);
@@ -32,7 +32,7 @@ pub(super) fn shrink<T: Copy>(buffer: &mut Vec<T>, spare: usize) {
     }
 }
 
-/// A number that fits, as who asks has made sure of.
+/// Narrows an offset. The caller has checked that it fits.
 fn fitted<T: TryFrom<usize> + Default>(offset: usize) -> T {
     T::try_from(offset).unwrap_or_default()
 }
@@ -64,7 +64,7 @@ impl Offsets {
         }
     }
 
-    /// Adds offsets behind all others. Elements are shorter than 4 GiB: a request is.
+    /// Appends offsets. Elements are shorter than 4 GiB because requests are.
     pub(super) fn extend(&mut self, more: impl ExactSizeIterator<Item = usize>) {
         match self {
             Self::Short(offsets) => reserve(offsets, more.len()),
@@ -73,7 +73,7 @@ impl Offsets {
         more.for_each(|offset| self.insert(self.len(), offset, 0));
     }
 
-    /// Inserts an offset at a place up to the end, and moves those behind it by so much.
+    /// Inserts an offset at index `place`, which may be the end, and adds `by` to the later offsets.
     pub(super) fn insert(&mut self, place: usize, offset: usize, by: usize) {
         let highest =
             if place < self.len() { self.get(self.len() - 1).unwrap_or_default() + by } else { offset };
@@ -88,17 +88,17 @@ impl Offsets {
         }
     }
 
-    /// Removes the offsets at some places that are there, and moves those behind them back by so much.
+    /// Removes the offsets at `places`, which must exist, and subtracts `by` from the later offsets.
     pub(super) fn remove(&mut self, places: Range<usize>, by: usize) {
         match self {
-            // If nothing is behind them, there may be more to move by than would fit.
+            // If no offsets follow, `by` may not fit in 16 bits.
             Self::Short(offsets) if places.end == offsets.len() => offsets.truncate(places.start),
             Self::Short(offsets) => remove(offsets, places, fitted(by)),
             Self::Long(offsets) => remove(offsets, places, fitted(by)),
         }
     }
 
-    /// Gives back memory, all but that for so many more.
+    /// Shrinks the buffer, keeping capacity for `spare` more offsets.
     pub(super) fn shrink(&mut self, spare: usize) {
         match self {
             Self::Short(offsets) => shrink(offsets, spare),

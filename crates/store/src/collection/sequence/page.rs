@@ -1,4 +1,4 @@
-//! A page of a sequence: its elements one behind the other in one buffer.
+//! A page of a sequence, which stores its elements contiguously in one buffer.
 
 use std::sync::Arc;
 
@@ -6,9 +6,9 @@ use super::Edge;
 use super::offsets::{Offsets, reserve, shrink};
 use crate::prefetch::fetch_all;
 
-/// Bytes that a page takes before it is divided; one element may be longer.
+/// The size at which a page is split. A single element may be larger.
 pub(super) const BYTES: usize = 2_048;
-/// Elements of a page at most, however short they are.
+/// Maximum number of elements per page, regardless of their size.
 const ELEMENTS: usize = 256;
 
 #[derive(Clone, Default)]
@@ -16,8 +16,8 @@ pub(super) struct Page {
     /// Where each element begins.
     starts: Offsets,
     bytes: Vec<u8>,
-    /// Elements at the front that were removed, and whose bytes are still there: a queue loses one after the other, and moving the
-    /// rest each time would cost more than all else that is done for it.
+    /// The number of removed elements whose bytes remain at the front. A queue pops from the front
+    /// repeatedly, and shifting the rest each time would dominate the cost.
     gone: usize,
 }
 
@@ -26,7 +26,7 @@ impl Page {
         self.starts.len() - self.gone
     }
 
-    /// Where an element begins; for the place behind the last one: where that ends.
+    /// Returns the start offset of an element, or the end of the data if `place` is one past the last.
     fn start(&self, place: usize) -> usize {
         self.starts.get(self.gone + place).unwrap_or(self.bytes.len())
     }
@@ -57,7 +57,7 @@ impl Page {
         from
     }
 
-    /// Inserts an element; gives the page that has to stand behind this one then, if it was full.
+    /// Inserts an element. If the page splits, returns its new right sibling.
     pub(super) fn insert(
         page: &mut Arc<Self>,
         place: usize,
@@ -73,7 +73,8 @@ impl Page {
         if edge != Edge::Inside
             && let Some(full) = Arc::get_mut(page)
         {
-            // It mostly stays as it is. One that a snapshot has as well is not copied for that.
+            // The full page will rarely change again, so trim it, unless that means copying a page shared
+            // with a snapshot.
             full.shrink(0);
         }
         match edge {
@@ -100,14 +101,15 @@ impl Page {
         page
     }
 
-    /// Where a page is divided: about the middle of its bytes, with an element on either side if there are two.
+    /// Returns the split point: near the middle by size, with an element on each side if there are at least
+    /// two.
     fn middle(&self) -> usize {
         let half = self.start(0) + self.size() / 2;
         // An element ends where the next one begins.
         let before_half = (1..=self.len()).take_while(|next| self.start(*next) <= half).count();
         match before_half {
             0 => 1,
-            // Short elements have no middle in bytes.
+            // If the elements are too short to split by size, split by count.
             all if all == self.len() => (all / 2).max(1),
             middle => middle,
         }
@@ -157,7 +159,7 @@ impl Page {
         }
     }
 
-    /// Gives back memory, all but room for so many percent more.
+    /// Shrinks the buffers, keeping `percent` percent of spare capacity.
     fn shrink(&mut self, percent: usize) {
         self.close_gap();
         let spare = self.bytes.len() * percent / 100;
@@ -173,7 +175,7 @@ impl Page {
         self.gone = 0;
     }
 
-    /// Takes the elements of the page behind this one, if both together are half full at most.
+    /// Merges the next page into this one if the result is at most half full.
     pub(super) fn take_over(page: &mut Arc<Self>, next: &Self) -> bool {
         let fits = page.size() + next.size() <= BYTES / 2 && page.len() + next.len() <= ELEMENTS / 2;
         if fits {

@@ -1,4 +1,4 @@
-//! A sequence against a vector, and the shape of its tree.
+//! Tests a sequence against a vector and checks the shape of its tree.
 
 use super::*;
 
@@ -38,7 +38,7 @@ fn random_changes_do_what_they_do_to_a_vector() {
         let mut kept = Vec::new();
         for step in 0..4_000 {
             let len = model.len();
-            // It grows first and shrinks then.
+            // The sequence grows at first and then shrinks.
             match next(20) {
                 0..2 => sequence.insert(0, &[&[1], b"first"]),
                 2..5 => sequence.insert(len, &[&vec![2; next(40)]]),
@@ -64,7 +64,7 @@ fn random_changes_do_what_they_do_to_a_vector() {
                 }
                 _ => continue,
             }
-            // What was inserted, and where, shows by comparing.
+            // Find the inserted element by comparing with the model.
             let at = (0..len).find(|at| sequence.get(*at) != Some(&model[*at])).unwrap_or(len);
             model.insert(at, sequence.get(at).unwrap().to_vec());
             if step % 500 == 0 {

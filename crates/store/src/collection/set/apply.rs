@@ -1,4 +1,4 @@
-//! What operations do to sets of `db0`…`db15`.
+//! Applies operations to the sets of `db0`…`db15`.
 
 use crate::apply::elements::{change as change_elements, present};
 use crate::collection::Set;

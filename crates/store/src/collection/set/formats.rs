@@ -1,4 +1,4 @@
-//! A set in files. As text it is `{set, [member, …]}`.
+//! Serialization of sets. The text form is `{set, [member, …]}`.
 
 use mnemon_term::Term;
 use serde::{Deserialize, Serialize};

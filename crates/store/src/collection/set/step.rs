@@ -1,23 +1,23 @@
-//! Changes of sets, as operations carry them. The position of a variant is its tag in the log.
+//! Set operations. The position of a variant is its tag in the log.
 
 use serde::{Deserialize, Serialize};
 
 use crate::encoding;
 use crate::op::{Bytes, own_all};
 
-/// A change of a set.
+/// An operation on a set.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum SetStep<'a> {
-    /// Adds members. Outcome: `Int`, how many are new.
+    /// Adds members. Outcome: `Int`, the number of new members.
     Add(#[serde(borrow, serialize_with = "encoding::list")] Vec<Bytes<'a>>),
-    /// Removes members. Outcome: `Int`, how many were there.
+    /// Removes members. Outcome: `Int`, the number removed.
     Remove(#[serde(borrow, serialize_with = "encoding::list")] Vec<Bytes<'a>>),
-    /// Takes members at random. Outcome: `Elements`.
+    /// Removes random members. Outcome: `Elements`.
     Pop {
-        /// How many at most.
+        /// The maximum number of members.
         count: u64,
-        /// What decides which: the same number takes the same ones of equal sets.
+        /// The random seed. The same seed picks the same members from equal sets.
         seed: u64,
     },
 }

@@ -1,4 +1,4 @@
-//! What operations do to sorted sets of `db0`…`db15`.
+//! Applies operations to the sorted sets of `db0`…`db15`.
 
 use crate::apply::elements::{change as change_elements, number, present};
 use crate::apply::holds;
@@ -6,7 +6,7 @@ use crate::collection::{End, SortedSet};
 use crate::op::{OpError, Outcome, ScoreWhen, Scores, SortedSetStep, When};
 use crate::row_slot::RowSlot;
 
-/// Whether a member is to get this score instead of the one it has.
+/// Whether the conditions allow replacing the member's `old` score with `new`.
 fn is_wanted(new: f64, old: Option<f64>, when: When, score: ScoreWhen) -> bool {
     let is_better = |old: f64| match score {
         ScoreWhen::Always => true,
@@ -74,7 +74,7 @@ pub(crate) fn change(slot: &mut impl RowSlot, step: &SortedSetStep<'_>) -> Resul
     }
 }
 
-/// Gives members scores, one after another: a member may be named twice.
+/// Sets scores in order, because a member may be listed more than once.
 fn add(slot: &mut impl RowSlot, members: &Scores<'_>, when: When, score: ScoreWhen) -> Outcome {
     let set: Option<&SortedSet> = present(slot).ok().flatten();
     let changes = |set: Option<&SortedSet>, new: f64, member: &[u8]| {
@@ -99,7 +99,7 @@ fn add(slot: &mut impl RowSlot, members: &Scores<'_>, when: When, score: ScoreWh
     Outcome::Integers(vec![Some(added), Some(changed)])
 }
 
-/// Changes the set, and tells those who wait of so many new members.
+/// Modifies the set and wakes a blocked client if `change` reports new members.
 fn put(slot: &mut impl RowSlot, change: impl FnOnce(&mut SortedSet) -> usize) {
     let added = change_elements(slot, change);
     if added > 0 {

@@ -1,4 +1,4 @@
-//! A sorted set in files. As text it is `{zset, [[member, score], …]}`.
+//! Serialization of sorted sets. The text form is `{zset, [[member, score], …]}`.
 
 use mnemon_term::Term;
 use serde::{Deserialize, Serialize};
@@ -51,7 +51,7 @@ impl Formats for SortedSet {
     }
 }
 
-/// A score as a number; the infinities, which are none here, as text.
+/// Converts a score to a float term. Infinities are not valid floats in terms, so they become text.
 fn score_term(score: f64) -> Term {
     Term::float(score).unwrap_or_else(|_| if score > 0.0 { "inf".into() } else { "-inf".into() })
 }

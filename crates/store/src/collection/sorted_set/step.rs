@@ -1,4 +1,4 @@
-//! Changes of sorted sets, as operations carry them. The position of a variant is its tag in the log.
+//! Sorted set operations. The position of a variant is its tag in the log.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +9,7 @@ use crate::op::{Bytes, When, own, own_all};
 /// Members with their scores.
 pub type Scores<'a> = Vec<(f64, Bytes<'a>)>;
 
-/// The condition on a new score of a member that has one already.
+/// The condition for replacing the score of an existing member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScoreWhen {
     /// Set it in any case.
@@ -20,11 +20,12 @@ pub enum ScoreWhen {
     Lower,
 }
 
-/// A change of a sorted set.
+/// An operation on a sorted set.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum SortedSetStep<'a> {
-    /// Gives members scores. Outcome: `Integers`, how many members are new, and how many others have another score now.
+    /// Sets the scores of members. Outcome: `Integers`, the number of new members and the number of existing
+    /// members whose score changed.
     Add {
         /// The members.
         #[serde(borrow, serialize_with = "encoding::scores")]
@@ -34,27 +35,28 @@ pub enum SortedSetStep<'a> {
         /// The condition on its score.
         score: ScoreWhen,
     },
-    /// Adds to a member's score, which is 0 when there is none. Outcome: `Score`, `None` when a condition did not hold.
+    /// Adds to a member's score, starting from 0 for a new member. Outcome: `Score`, `None` if a condition
+    /// does not hold.
     Increment {
         /// The member.
         #[serde(borrow, with = "serde_bytes")]
         member: Bytes<'a>,
-        /// What is added.
+        /// The amount to add.
         by: f64,
         /// The condition on the member.
         when: When,
         /// The condition on its score.
         score: ScoreWhen,
     },
-    /// Removes members. Outcome: `Int`, how many were there.
+    /// Removes members. Outcome: `Int`, the number removed.
     Remove(#[serde(borrow, serialize_with = "encoding::list")] Vec<Bytes<'a>>),
-    /// Removes members that stand side by side. Outcome: `Int`, how many.
+    /// Removes a contiguous range of members. Outcome: `Int`, the number removed.
     RemoveSpan(Span),
-    /// Takes members off an end, the outermost first. Outcome: `Members`.
+    /// Removes members from an end, outermost first. Outcome: `Members`.
     Pop {
-        /// Where.
+        /// The end to remove from.
         end: End,
-        /// How many at most.
+        /// The maximum number of members.
         count: u64,
     },
 }

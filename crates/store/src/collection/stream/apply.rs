@@ -1,4 +1,4 @@
-//! What operations do to streams of `db0`…`db15`.
+//! Applies operations to the streams of `db0`…`db15`.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::collection::{Claim, Group, Stream, StreamId};
 use crate::op::{Claimed, Entries, Entry, GroupStep, NewId, OpError, Outcome, StreamStep};
 use crate::row_slot::RowSlot;
 
-/// The name that a new entry gets.
+/// Returns the ID for a new entry.
 fn named(id: NewId, last: StreamId, now_ms: u64) -> Result<StreamId, OpError> {
     let first_at =
         |ms: u64| if ms == 0 { StreamId { ms, sequence: 1 } } else { StreamId { ms, sequence: 0 } };
@@ -94,7 +94,7 @@ fn change_group(
         let is_there = group.is_some();
         if is_there {
             change_elements(slot, |stream: &mut Stream| stream.remove_group(name));
-            // Who waits for it is to hear that it is gone.
+            // Wake blocked readers so that they see that the group is gone.
             slot.wake_all();
         }
         return if slot.row().is_none() { Err(OpError::Missing) } else { Ok(Outcome::Changed(is_there)) };
@@ -104,7 +104,8 @@ fn change_group(
         let next = group.last.next().zip(stream);
         next.is_some_and(|(next, stream)| stream.place(next) < stream.len())
     };
-    // What would change nothing is no write, and a consumer that gets nothing new is not heard of.
+    // A step that would change nothing is not a write, and a read with no new entries does not update the
+    // consumer's last-seen time.
     let unchanged = match step {
         GroupStep::Acknowledge(ids) if ids.iter().all(|id| !group.pending.contains_key(id)) => {
             Some(Outcome::Int(0))
@@ -127,7 +128,7 @@ fn change_group(
     outcome.ok_or(OpError::NoGroup)
 }
 
-/// Does a step on a group that is there.
+/// Runs a step on an existing group.
 fn run(group: &mut Group, entries: &Stream, step: &GroupStep<'_>, now_ms: u64) -> Outcome {
     match step {
         GroupStep::Create { .. } | GroupStep::Destroy => Outcome::Changed(false),
@@ -171,7 +172,7 @@ fn run(group: &mut Group, entries: &Stream, step: &GroupStep<'_>, now_ms: u64) -
     }
 }
 
-/// An entry as an outcome; without fields when it was deleted.
+/// Copies an entry for an outcome. A deleted entry has no fields.
 fn copied(entries: &Stream, id: StreamId) -> Entry {
     (id, entries.get(id).map(|entry| entry.fields().map(Box::from).collect()))
 }
@@ -197,7 +198,7 @@ fn give(
     new.into_iter().map(|id| copied(entries, id)).collect()
 }
 
-/// What a consumer has not acknowledged.
+/// Redelivers the entries that a consumer has not acknowledged.
 fn give_again(
     group: &mut Group,
     entries: &Stream,
@@ -217,7 +218,7 @@ fn give_again(
     ids.into_iter().map(|id| copied(entries, id)).collect()
 }
 
-/// Claims an entry. One that was deleted is nobody's any more.
+/// Claims an entry. A deleted entry is removed from the pending list instead.
 fn claimed(
     group: &mut Group,
     entries: &Stream,
@@ -241,7 +242,7 @@ fn claim_any(
     now_ms: u64,
 ) -> Outcome {
     let count = usize::try_from(count).unwrap_or(usize::MAX);
-    // As many are looked at as Redis looks at, so that one call takes no longer than others may wait.
+    // Examine as many entries as Redis does, which bounds how long one call can block others.
     let looked_at: Vec<StreamId> =
         group.pending.range(from..).take(count.saturating_mul(10)).map(|(id, _)| *id).collect();
     let (mut taken, mut deleted, mut next) = (Vec::new(), Vec::new(), None);

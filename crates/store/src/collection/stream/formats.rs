@@ -1,4 +1,5 @@
-//! A stream in files. As text it is `{stream, [["1-0", [field, value, …]], …]}`, without its consumer groups.
+//! Serialization of streams. The text form is `{stream, [["1-0", [field, value, …]], …]}` and omits consumer
+//! groups.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -74,7 +75,7 @@ struct GroupImage {
     name: Vec<u8>,
     last: StreamId,
     consumers: Vec<(serde_bytes::ByteBuf, u64)>,
-    /// Each with the place of its consumer, the time and how often it was given.
+    /// Pending entries, each with its consumer's index, delivery time and delivery count.
     pending: Vec<(StreamId, u32, u64, u64)>,
 }
 

@@ -1,4 +1,4 @@
-//! A group of consumers: which entries it has had, and who has not acknowledged which.
+//! A consumer group: its last delivered entry and each consumer's unacknowledged entries.
 
 use std::sync::Arc;
 
@@ -7,43 +7,43 @@ use serde::{Deserialize, Serialize};
 
 use super::StreamId;
 
-/// What an entry that waits for its acknowledgement takes, and a consumer beside its name.
+/// Estimated size of a pending entry, and of a consumer excluding its name.
 const PENDING_BYTES: usize = 64;
 
-/// An entry that a consumer has and has not acknowledged.
+/// An entry that was delivered to a consumer and is not yet acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pending {
-    /// Who has it.
+    /// The consumer that owns the entry.
     pub consumer: Arc<[u8]>,
-    /// When it was given last, in milliseconds since the epoch.
+    /// The time of the last delivery, in milliseconds since the epoch.
     pub given_ms: u64,
-    /// How often it was given.
+    /// The number of deliveries.
     pub count: u64,
 }
 
 /// A group of consumers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
-    /// The last entry that the group was given.
+    /// The ID of the last entry delivered to the group.
     pub last: StreamId,
-    /// What was given and not acknowledged.
+    /// Entries that were delivered and not acknowledged.
     pub pending: OrdMap<StreamId, Pending>,
-    /// The consumers, each with the time at which it was heard of last.
+    /// The consumers and their last-seen times.
     pub consumers: OrdMap<Arc<[u8]>, u64>,
 }
 
-/// How entries are claimed.
+/// Options for claiming entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    /// Only entries that were given so long ago, in milliseconds.
+    /// Claim only entries that have been idle for at least this many milliseconds.
     pub idle_ms: u64,
-    /// The time to note instead of now.
+    /// The delivery time to record instead of the current time.
     pub given_ms: Option<u64>,
-    /// How often to say that they were given; else once more.
+    /// The delivery count to record. By default, the count is incremented.
     pub count: Option<u64>,
-    /// Also entries that nobody has.
+    /// Also claim entries that are not pending.
     pub force: bool,
-    /// Only their names are wanted, which is not giving them.
+    /// Return only IDs, which does not count as a delivery.
     pub only_ids: bool,
 }
 
@@ -53,7 +53,7 @@ impl Group {
         consumers + self.pending.len() * PENDING_BYTES
     }
 
-    /// Notes that a consumer was heard of; its name.
+    /// Updates a consumer's last-seen time and returns its shared name.
     pub fn hear(&mut self, consumer: &[u8], now_ms: u64) -> Arc<[u8]> {
         let name =
             self.consumers.get_key_value(consumer).map_or_else(|| consumer.into(), |(name, _)| name.clone());
@@ -61,7 +61,8 @@ impl Group {
         name
     }
 
-    /// Gives an entry that somebody has to a consumer, if the conditions hold. One that gets nothing is not heard of.
+    /// Transfers a pending entry to a consumer if the conditions hold. Otherwise the consumer's last-seen
+    /// time is not updated.
     pub(crate) fn claim(&mut self, id: StreamId, consumer: &[u8], claim: &Claim, now_ms: u64) -> bool {
         let known = self.pending.get(&id);
         let is_wanted = match known {

@@ -1,4 +1,4 @@
-//! Changes of streams, as operations carry them. The position of a variant is its tag in the log.
+//! Stream operations. The position of a variant is its tag in the log.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,102 +6,103 @@ use super::{Claim, StreamId, StreamMetadata, StreamTrim};
 use crate::encoding;
 use crate::op::{Bytes, When, own, own_all};
 
-/// The name of a new entry.
+/// How to choose the ID of a new entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NewId {
-    /// The time of the commit, and the first free number.
+    /// The commit time with the first free sequence number.
     Now,
-    /// The first free number of this time.
+    /// This timestamp with the first free sequence number.
     At(u64),
-    /// This one.
+    /// This exact ID.
     Given(StreamId),
 }
 
-/// A change of a stream.
+/// An operation on a stream.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum StreamStep<'a> {
     /// Adds an entry. Outcome: `Id`, `None` when the condition does not hold.
     Add {
-        /// Its name.
+        /// The entry's ID.
         id: NewId,
-        /// Its fields, each with its value behind it.
+        /// Alternating fields and values.
         #[serde(borrow, serialize_with = "encoding::list")]
         fields: Vec<Bytes<'a>>,
-        /// What goes for it.
+        /// How to trim the stream afterwards.
         trim: Option<StreamTrim>,
         /// The condition on the stream.
         when: When,
     },
-    /// Deletes entries. Outcome: `Int`, how many were there.
+    /// Deletes entries. Outcome: `Int`, the number deleted.
     Delete(Vec<StreamId>),
-    /// Deletes old entries. Outcome: `Int`, how many.
+    /// Deletes old entries. Outcome: `Int`, the number deleted.
     Trim(StreamTrim),
-    /// Sets what the stream knows beside its entries. Outcome: `Changed`.
+    /// Sets the stream's metadata. Outcome: `Changed`.
     SetMetadata(StreamMetadata),
     /// Changes a group. Outcome: that of the step.
     Group {
         /// Its name.
         #[serde(borrow, with = "serde_bytes")]
         name: Bytes<'a>,
-        /// What is done.
+        /// The operation on the group.
         step: GroupStep<'a>,
     },
 }
 
-/// A change of a group of consumers.
+/// An operation on a consumer group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum GroupStep<'a> {
-    /// Makes the group. Outcome: `Changed`; an error when there is one, or no stream.
+    /// Creates the group. Outcome: `Changed`. Fails if the group exists or the stream does not.
     Create {
-        /// The last entry that it is to have had; `None`: that of the stream.
+        /// The group's initial last-delivered ID. `None` means the stream's last ID.
         last: Option<StreamId>,
-        /// Make the stream if there is none.
+        /// Create the stream if it does not exist.
         with_stream: bool,
     },
-    /// Sets the last entry that the group has had. Outcome: `Changed`.
+    /// Sets the group's last-delivered ID. Outcome: `Changed`.
     SetLast(Option<StreamId>),
     /// Removes the group. Outcome: `Changed`.
     Destroy,
-    /// Makes a consumer. Outcome: `Changed`, whether it is new.
+    /// Creates a consumer. Outcome: `Changed`, whether it is new.
     AddConsumer(#[serde(borrow, with = "serde_bytes")] Bytes<'a>),
-    /// Removes a consumer with what it has not acknowledged. Outcome: `Int`, how many entries that were.
+    /// Removes a consumer and its pending entries. Outcome: `Int`, the number of pending entries removed.
     RemoveConsumer(#[serde(borrow, with = "serde_bytes")] Bytes<'a>),
-    /// Gives entries to a consumer. Outcome: `Entries`.
+    /// Delivers entries to a consumer. Outcome: `Entries`.
     Read {
-        /// Who.
+        /// The consumer.
         #[serde(borrow, with = "serde_bytes")]
         consumer: Bytes<'a>,
-        /// Those behind this one that it has not acknowledged; `None`: entries that the group has not had.
+        /// Redeliver the consumer's pending entries after this ID. `None` delivers entries that are new to
+        /// the group.
         behind: Option<StreamId>,
-        /// How many at most.
+        /// The maximum number of entries.
         count: u64,
-        /// They need no acknowledgement.
+        /// Whether to treat the entries as already acknowledged.
         acknowledged: bool,
     },
-    /// Forgets entries that were dealt with. Outcome: `Int`, how many.
+    /// Removes processed entries from the pending list. Outcome: `Int`, the number removed.
     Acknowledge(Vec<StreamId>),
-    /// Gives entries that others have to a consumer. Outcome: `Entries`.
+    /// Transfers pending entries from other consumers to this one. Outcome: `Entries`.
     Claim {
-        /// Who.
+        /// The new owner.
         #[serde(borrow, with = "serde_bytes")]
         consumer: Bytes<'a>,
         /// The entries.
         ids: Vec<StreamId>,
         /// The conditions.
         claim: Claim,
-        /// The group has had entries up to this one at least.
+        /// Raises the group's last-delivered ID to at least this ID.
         last: Option<StreamId>,
     },
-    /// The same with entries that were given long ago. Outcome: `Claimed`.
+    /// Like `Claim`, but searches for idle pending entries. Outcome: `Claimed`.
     ClaimAny {
-        /// Who.
+        /// The new owner.
         #[serde(borrow, with = "serde_bytes")]
         consumer: Bytes<'a>,
-        /// From this one on.
+        /// The ID at which the search starts.
         from: StreamId,
-        /// How many at most.
+        /// The maximum number of entries.
         count: u64,
         /// The conditions.
         claim: Claim,
