@@ -1,4 +1,4 @@
-//! The group's time while the system clock is set, is wrong for a moment, or goes on from before a restart.
+//! Group time when the system clock is set or briefly wrong, and after a restart.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,7 +20,7 @@ fn start() -> (Arc<MachineClock>, GroupTime) {
     (machine, time)
 }
 
-/// Lets time pass in which expired rows are deleted at once, and gives what has been found.
+/// Advances time, with expired rows deleted immediately, and returns the clock events.
 fn run(machine: &MachineClock, time: &GroupTime, for_ms: u64) -> Vec<ClockEvent> {
     let look = |_| {
         machine.pass(100);
@@ -117,7 +117,7 @@ fn a_clock_set_to_the_epoch_is_followed_too() {
     assert_eq!((time.now_ms(), time.monotonic_ms()), (20_000, START + 3_620_000));
 }
 
-/// What an embedder wrote before clocks had a monotonic reading.
+/// A clock without a monotonic reading, as embedders wrote before `Clock` had one.
 struct Stepping(AtomicU64);
 
 impl Clock for Stepping {

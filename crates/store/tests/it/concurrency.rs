@@ -1,4 +1,5 @@
-//! Many threads on one store: what they did must be what its clock says, and snapshots must show just that.
+//! Many threads on one store: their commits must be equivalent to serial execution in clock order, and
+//! snapshots must reflect that order.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -20,10 +21,10 @@ use crate::watcher::Watcher;
 const TABLE: TableId = TableId(3);
 const WRITERS: u64 = 3;
 const COMMITS: u64 = 2_500;
-/// Few, so that threads meet.
+/// Kept small so that threads contend.
 const HOT_KEYS: u64 = 12;
 
-/// What a snapshot showed: its clock and its rows by key.
+/// The contents of a snapshot: its clock and its rows by key.
 type Shown = (u64, BTreeMap<Vec<u8>, ModelRow>);
 
 fn key(number: u64) -> Vec<u8> {
@@ -45,14 +46,14 @@ fn op(random: &mut Random) -> Op<'static> {
     let hot = random.below(HOT_KEYS);
     match random.below(20) {
         0..10 => put(hot, random),
-        // Rows that stay, so that the table grows while it is read.
+        // These rows are never deleted individually, so the table grows while it is read.
         10..15 => put(100 + random.below(4_000), random),
         15..19 => Op::Delete { key: key(hot).into(), cause: Cause::Delete, version: 0 },
         _ => Op::Get { key: key(hot).into() },
     }
 }
 
-/// A commit of several rows, on the condition that some have not changed since they were read.
+/// Commits several rows, on the condition that some keys are unchanged since they were read.
 fn checked(triple: &Triple, copy: &TableReplica, random: &mut Random) -> bool {
     let checks: Vec<Check<'static>> = (0..random.below(3))
         .map(|_| {
@@ -100,13 +101,14 @@ fn rows(
     let mut rows = Vec::new();
     while let Some(page) = scan.next_page(store, copy, Some(at)).expect("an open snapshot") {
         rows.extend(page.rows.iter().map(|row| (row.key().to_vec(), ModelRow::of(row))));
-        // Gives writers a chance between two pages, on one core too.
+        // Let writers run between pages, even on a single core.
         std::thread::yield_now();
     }
     rows
 }
 
-/// Reads snapshots in all ways until the writers are done. Whatever the way, a snapshot shows one state.
+/// Reads snapshots by key, scan and index until the writers finish. Every access path must see the same
+/// state.
 fn read(
     store: &Store,
     copy: &TableReplica,
@@ -135,7 +137,7 @@ fn read(
                 let mut found: BTreeMap<_, _> = BTreeMap::new();
                 let first = first.expect("a first page").rows;
                 found.extend(first.iter().map(|row| (row.key().to_vec(), ModelRow::of(row))));
-                // The index may be dropped meanwhile; else it must lead to the same rows.
+                // Unless the index is dropped concurrently, it must return the same rows.
                 if copy.indexed().contains(&1)
                     && let Some(rest) = rest(store, copy, &mut through_index, &snapshot)
                 {
@@ -171,7 +173,7 @@ fn rest(
     }
 }
 
-/// Adds and drops an index again and again, and frees images, while the others work.
+/// Repeatedly adds and drops an index, and purges before-images, while the other threads run.
 fn tend(triple: &Triple, done: &AtomicBool) {
     let (table, attribute) = (TABLE, 1);
     while !done.load(Ordering::SeqCst) {
@@ -220,7 +222,7 @@ fn race(kind: Kind, watched: bool, seed: &Seed) {
             })
             .collect();
         let ended = writers.into_iter().map(|writer| writer.join()).collect::<Vec<_>>();
-        // Also when a writer has failed, or the others would go on forever.
+        // Set this even if a writer failed, or the other threads would never stop.
         done.store(true, Ordering::SeqCst);
         for thread in
             ended.into_iter().chain(readers.into_iter().map(|reader| reader.join())).chain([tender.join()])
@@ -260,7 +262,7 @@ fn commits_of_many_threads_are_equivalent_to_the_order_of_their_clocks() {
     }
 }
 
-/// Notes whether batches come in the order of their clocks.
+/// Records whether batches arrive in clock order.
 #[derive(Default)]
 struct Ascending {
     last: AtomicU64,
@@ -275,7 +277,7 @@ impl Sink for Ascending {
     }
 }
 
-/// Plain writes of many threads, each with rows of its own; the clocks they were told.
+/// Runs plain writes on several threads, each with separate rows, and returns the commit clocks.
 fn tick(store: &Store, copy: &TableReplica) -> Vec<u64> {
     std::thread::scope(|threads| {
         let writers: Vec<_> = (0..WRITERS)

@@ -1,4 +1,4 @@
-//! Lists, sets and sorted sets, said a second time and plainly.
+//! A simple reference model of lists, sets and sorted sets.
 
 use std::collections::BTreeSet;
 
@@ -10,14 +10,14 @@ use crate::model::{Answer, Value};
 use crate::streams;
 
 type Bytes = Vec<u8>;
-/// The new value, if there is one to be written, and the answer.
+/// The new value, if one is to be written, and the result.
 pub(crate) type Changed = Result<(Option<Value>, Answer), OpError>;
 
 fn int(count: usize) -> Answer {
     Answer::Int(count as i64)
 }
 
-/// What an operation makes of a value.
+/// Applies an operation to a value.
 pub(crate) fn changed(op: &Op<'_>, present: Option<Value>, now_ms: u64) -> Changed {
     match (op, present) {
         (Op::ChangeList { step, .. }, None) => list(step, None),

@@ -1,4 +1,4 @@
-//! Rows that change places between tables, against a plain model: what is there now, and what open snapshots see.
+//! Tests table swaps against a simple model, for both the current state and open snapshots.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -141,7 +141,7 @@ fn exchanged_tables_are_as_the_model_now_and_in_every_snapshot() {
 fn who_has_read_a_table_is_told_that_its_rows_were_exchanged() {
     let machine = Machine::new(4);
     let on = |place: usize, op| TableOp { table: TABLES[place], op };
-    // Both rows have one version, so that alone does not tell them apart.
+    // Both rows have the same version, so the version alone cannot distinguish them.
     machine.commit(Vec::new(), vec![on(0, put(1, 10)), on(1, put(1, 11))]).unwrap();
     let version = machine.triple.store().clock();
     let read = |clock| {
@@ -173,14 +173,14 @@ fn an_absence_is_told_from_one_in_between_across_an_exchange() {
     machine.commit(Vec::new(), vec![swap_rows(), swap_rows()]).unwrap();
     assert!(may(1), "it came and went");
     assert!(!may(2));
-    // What is removed in the one table before it changes places was never in the other one.
+    // A row deleted from one table before the swap never existed in the other.
     machine.commit(Vec::new(), vec![on(1, put(3, 1))]).unwrap();
     let clock = store.clock();
     machine.commit(Vec::new(), vec![on(1, delete(3))]).unwrap();
     machine.commit(Vec::new(), vec![swap_rows()]).unwrap();
     assert!(!store.may_have_been(&machine.copy(0), &3u64.to_be_bytes(), clock));
     assert!(store.may_have_been(&machine.copy(1), &3u64.to_be_bytes(), clock));
-    // What is written and taken away was.
+    // A row that was written and then swapped away did exist.
     let clock = store.clock();
     machine.commit(Vec::new(), vec![on(0, put(4, 1))]).unwrap();
     machine.commit(Vec::new(), vec![swap_rows()]).unwrap();

@@ -1,5 +1,5 @@
-//! The numeric tags of operations and the bytes of values, which logs, checkpoints and backups hold. A new variant gets the next
-//! number here; nothing else in this file ever changes.
+//! Pins the numeric tags of operations and the encoding of values, as stored in logs, checkpoints and
+//! backups. Add each new variant here with the next number. Nothing else in this file may change.
 
 use mnemon_store::bits::{BitAction, Overflow};
 use mnemon_store::collection::{End, LexBound, Span, StreamTrim};
@@ -7,7 +7,7 @@ use mnemon_store::op::{GroupStep, ListStep, NewId, ScoreWhen, SetStep, SortedSet
 use mnemon_store::{Cause, Check, Collection, ExpireWhen, Expiry, Op, When, row_image};
 use serde::de::{Deserialize, Deserializer, Error as _, Visitor, value::Error};
 
-/// Fails with the variants of an enum, each behind the number that serde gives it.
+/// A deserializer whose error lists an enum's variants, each with the tag that serde assigns to it.
 struct Tags;
 
 impl<'de> Deserializer<'de> for Tags {
@@ -64,7 +64,7 @@ fn operations_keep_their_tags() {
     assert_tags::<When>("0:Always 1:Absent 2:Present");
 }
 
-/// Of each type a value with one element; the first byte is the tag.
+/// A one-element value of each type. The first byte is the tag.
 const IMAGES: [(&str, &[u8]); 6] = [
     ("hash", &[0, 0, 1, 1, b'f', 1, b'v']),
     ("bag", &[1, 1, 1, b'o']),

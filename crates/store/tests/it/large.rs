@@ -1,4 +1,5 @@
-//! Rows of large values are built before the locks of their commit are taken. All ends as it does with short values.
+//! Rows with large values are built before their commit takes its locks. The results must be the same as for
+//! short values.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ const KEYS: [&[u8]; 3] = [b"a", b"b", b"c"];
 const SHORT: usize = 32;
 const LARGE: usize = 80 << 10;
 
-/// What a row is, whatever the length of its value: version, expiry, the byte that the value is made of.
+/// A row, independent of its value's length: key, version, expiry, and the byte that the value repeats.
 type Shown = Option<(Vec<u8>, u64, Option<u64>, u8)>;
 
 struct Side {
@@ -22,7 +23,7 @@ struct Side {
     copy: Arc<TableReplica>,
     time: Arc<ManualClock>,
     snapshots: Vec<Snapshot>,
-    /// A value for each byte. The same memory is written to several keys.
+    /// One value per byte. The same buffer is written to several keys.
     values: Vec<Vec<u8>>,
 }
 
@@ -43,7 +44,7 @@ impl Side {
         })
     }
 
-    /// What came of a commit of these operations, and what is there then, now and in snapshots.
+    /// Commits the operations and describes their outcomes, the current rows, and the rows in each snapshot.
     fn commit(&self, ops: &[Step]) -> String {
         let ops = ops.iter().map(|step| TableOp { table: TABLE, op: step.op(&self.values) }).collect();
         let commit = Commit { time_ms: self.store.now_ms(), checks: Vec::new(), ops, with_before: false };

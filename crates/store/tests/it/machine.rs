@@ -1,4 +1,4 @@
-//! Runs steps against the engine and the model side by side, and compares all there is to see after each.
+//! Runs steps against both the engine and the model, and compares all observable state after each step.
 
 use std::sync::Arc;
 
@@ -16,9 +16,9 @@ use crate::walk::{Indexes, Opened, Route, Walk};
 use crate::watcher::Watcher;
 
 pub(crate) const TABLE: TableId = TableId(7);
-/// Rows that a bounded table may hold.
+/// Maximum number of rows in a bounded table.
 const BOUND: u64 = 30;
-/// Bytes of changes of rows on disc that stay in memory.
+/// The write buffer size for disk-only rows.
 const PENDING_BYTES: usize = 900;
 
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +28,7 @@ pub(crate) struct Shape {
     pub(crate) watched: bool,
     pub(crate) bounded: bool,
     pub(crate) on_disc: bool,
-    /// Commits are answered later.
+    /// Whether commit results are delayed.
     pub(crate) late: bool,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct Machine {
     pub(crate) shape: Shape,
     time: Arc<ManualClock>,
     triple: Arc<Triple>,
-    /// Where commits go: the triple, or a late replica over it.
+    /// The replica that receives commits: the triple, or a delaying wrapper around it.
     replica: Arc<dyn Replica>,
     copy: Arc<TableReplica>,
     pub(crate) model: Model,
@@ -64,7 +64,7 @@ impl Machine {
         }));
         let replica: Arc<dyn Replica> =
             if shape.late { Arc::new(Late::from_the_start(triple.clone())) } else { triple.clone() };
-        // Rows on disc have no bounds; a few bytes of changes are all that stays in memory.
+        // Disk-only tables have no bounds, and keep only a few bytes of changes in memory.
         let max_entries = (shape.bounded && !shape.on_disc).then_some(BOUND);
         let spec = TableOptions { max_entries, disc_only: shape.on_disc, ..TableOptions::new(shape.kind) };
         if shape.on_disc {
@@ -156,7 +156,7 @@ impl Machine {
         }
     }
 
-    /// One operation the short way.
+    /// Commits one operation through the fast path.
     fn one(&mut self, op: &Op<'_>) {
         let answer = block_on(self.replica.commit_one(&self.copy, self.now_ms, op));
         if self.sealed && !op.is_read() {
@@ -203,7 +203,7 @@ impl Machine {
         }
     }
 
-    /// Deletes expired rows as tables do: what the first store's queues say is due, in commits.
+    /// Deletes expired rows as tables do, by committing a delete for each row that is due in the first store.
     fn expire(&mut self) {
         if self.sealed {
             return;
@@ -298,7 +298,7 @@ impl Machine {
         }
     }
 
-    /// All there is to see, in the engine and in the model.
+    /// Compares all observable state of the engine and the model.
     fn compare(&mut self) {
         let store = self.triple.store();
         assert_eq!(store.clock(), self.clock);

@@ -1,4 +1,5 @@
-//! The store against a plain model, over a replica that encodes every commit and applies it three times.
+//! Tests the store against a simple model, through a replica that encodes every commit and applies it three
+//! times.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -30,7 +31,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use step::{Content, step};
 
-/// Held for writing by tests that set threads against each other, so that those really meet; for reading by others.
+/// Concurrency tests take this for writing, so that their threads get all cores and really contend. Other
+/// tests take it for reading.
 static CORES: RwLock<()> = RwLock::new(());
 
 fn config(count: u32) -> ProptestConfig {

@@ -1,4 +1,4 @@
-//! What operations do, said a second time and plainly: maps that are copied, loops that look at everything.
+//! A simple reference model of all operations, built from copied maps and exhaustive loops.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,11 +17,11 @@ use crate::streams::ModelStream;
 pub(crate) enum Value {
     Bytes(Vec<u8>),
     Hash(BTreeMap<Vec<u8>, Vec<u8>>),
-    /// In the order they were added.
+    /// In insertion order.
     Bag(Vec<Vec<u8>>),
     List(Vec<Vec<u8>>),
     Set(BTreeSet<Vec<u8>>),
-    /// In the order of the scores.
+    /// In score order.
     SortedSet(Vec<(Vec<u8>, f64)>),
     Stream(ModelStream),
 }
@@ -59,7 +59,7 @@ impl ModelRow {
         self.expires_at.is_none_or(|at_ms| at_ms > now_ms)
     }
 
-    /// The values of an attribute, each once; 1 and 1.0 are one.
+    /// Returns the distinct values of an attribute. 1 and 1.0 are the same value.
     fn values(&self, attribute: u16) -> Vec<Term> {
         let bodies: Vec<&[u8]> = match &self.value {
             Value::Bytes(body) => vec![body],
@@ -80,7 +80,7 @@ impl ModelRow {
     }
 }
 
-/// Rows by key, those included that have expired and were not met since.
+/// Rows by key, including expired rows that have not been deleted yet.
 pub(crate) type Rows = BTreeMap<Vec<u8>, ModelRow>;
 
 pub(crate) fn live(rows: &Rows, now_ms: u64) -> Rows {
@@ -88,7 +88,7 @@ pub(crate) fn live(rows: &Rows, now_ms: u64) -> Rows {
     alive.map(|(key, row)| (key.clone(), row.clone())).collect()
 }
 
-/// What an index holds: values in order, under each the keys in order.
+/// Returns the expected entries of an index, sorted by value and then by key.
 pub(crate) fn index(rows: &Rows, attribute: u16) -> Vec<(Term, Vec<u8>)> {
     let mut entries: Vec<(Term, Vec<u8>)> = rows
         .iter()
@@ -112,7 +112,7 @@ pub(crate) enum Answer {
     Score(Option<f64>),
     Id(Option<StreamId>),
     Entries(Entries),
-    /// Where to go on, what was claimed, and what was deleted.
+    /// The next ID, the claimed entries, and the deleted IDs.
     Claimed(StreamId, Entries, Vec<StreamId>),
 }
 
@@ -151,7 +151,7 @@ pub(crate) struct Model {
 }
 
 impl Model {
-    /// The row that is there for an operation at this time.
+    /// Returns the row that an operation at this time would see.
     pub(crate) fn get(&self, key: &[u8], now_ms: u64) -> Option<&ModelRow> {
         self.rows.get(key).filter(|row| row.is_live(now_ms))
     }
@@ -211,7 +211,7 @@ impl Model {
                     Ok(answer)
                 }
                 None => {
-                    // The last field took the row along, or nothing was to be done.
+                    // Either fields are being deleted, which may delete the row, or there is nothing to do.
                     let count = match op {
                         Op::FieldDelete { fields, .. } => self.delete_fields(key, fields, version),
                         _ => 0,
@@ -248,7 +248,7 @@ impl Model {
         };
         if self.kind != Kind::Bag {
             self.write(key, version, expires_at, Value::Bytes(body.to_vec()));
-            // What stood there is told to those who ask.
+            // The old row is returned only on request.
             return Ok(Answer::Put(true, present.filter(|_| *over_bytes_only)));
         }
         let mut objects = objects(present);
@@ -260,7 +260,7 @@ impl Model {
         Ok(Answer::Put(new, None))
     }
 
-    /// Writes into a string, unless nothing was to be written.
+    /// Writes into a string, unless the operation writes nothing.
     fn write_part(
         &mut self,
         op: &Op<'_>,
@@ -352,7 +352,7 @@ impl Model {
         now_ms: u64,
     ) -> bool {
         let Some(mut row) = present else { return false };
-        // No expiry counts as one that never comes.
+        // A missing expiry counts as infinitely late.
         let old = row.expires_at.unwrap_or(u64::MAX);
         let Some(new) = at_ms else {
             if row.expires_at.is_none() {
@@ -392,7 +392,7 @@ fn objects(row: Option<ModelRow>) -> Vec<Vec<u8>> {
     }
 }
 
-/// The value that an operation on a string, hash or counter leaves; `None`: none of its own.
+/// Returns the value after an operation on a string, hash or counter, or `None` if it writes no new value.
 fn changed(op: &Op<'_>, present: Option<Value>) -> Result<Option<(Value, Answer)>, OpError> {
     let text = |value: Option<Value>| match value {
         None => Ok(None),
@@ -470,7 +470,7 @@ fn changed(op: &Op<'_>, present: Option<Value>) -> Result<Option<(Value, Answer)
     })
 }
 
-/// The order of the rows in a walk backwards or forwards.
+/// Puts the rows in the order of a forward or reverse scan.
 pub(crate) fn directed<T>(mut rows: Vec<T>, reverse: bool) -> Vec<T> {
     if reverse {
         rows.reverse();
@@ -478,12 +478,12 @@ pub(crate) fn directed<T>(mut rows: Vec<T>, reverse: bool) -> Vec<T> {
     rows
 }
 
-/// What subscribers are told of a deletion with this cause.
+/// Whether an event with this cause reports a deletion.
 pub(crate) fn is_deletion(cause: Cause) -> bool {
     matches!(cause, Cause::Delete | Cause::Expired | Cause::Evicted)
 }
 
-/// Whether a value lies where an index check looks.
+/// Whether a value matches the one that an index check looks up.
 pub(crate) fn equal(one: &Term, other: TermRef<'_>) -> bool {
     one.view().compare(other) == Ordering::Equal
 }

@@ -1,4 +1,4 @@
-//! Sums of numbers that are text, said plainly.
+//! A simple reference model of arithmetic on decimal text.
 
 use mnemon_store::OpError;
 
@@ -6,14 +6,14 @@ pub(crate) fn integer(text: Option<&[u8]>) -> Result<i64, OpError> {
     let Some(text) = text else { return Ok(0) };
     let number: i64 =
         std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()).ok_or(OpError::NotAnInteger)?;
-    // Only what the number itself would be written as.
+    // Accept only the canonical form of the number.
     (number.to_string().as_bytes() == text).then_some(number).ok_or(OpError::NotAnInteger)
 }
 
-/// Digits behind the point that sums are computed with here.
+/// The number of decimal places in this model's sums.
 const DIGITS: usize = 12;
 
-/// A decimal number as a multiple of the last digit; `None`: it has too many for this model.
+/// Parses a decimal number as a fixed-point integer. Returns `None` if it has too many digits for this model.
 fn scaled(text: &[u8]) -> Result<Option<i128>, OpError> {
     let text = std::str::from_utf8(text).map_err(|_| OpError::NotANumber)?;
     let (negative, digits) = text.strip_prefix('-').map_or((false, text), |rest| (true, rest));

@@ -1,5 +1,5 @@
-//! A commit on one row takes a shorter way than others. Both ways end alike: in what is answered, in rows and indexes, in what
-//! snapshots see and subscribers are told.
+//! A single-row commit takes a fast path. It must match the general path in its results, rows, indexes,
+//! snapshots and events.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ impl Side {
         Self { store, copy, inbox, time, snapshots: Vec::new() }
     }
 
-    /// What came of a commit, and what snapshots see and subscribers were told.
+    /// Commits and describes the result, the snapshot contents and the published events.
     fn commit(&self, checks: Vec<Check<'static>>, op: Op<'static>) -> String {
         let ops = vec![TableOp { table: TABLE, op }];
         let commit = Commit { time_ms: self.store.now_ms(), checks, ops, with_before: false };
@@ -48,7 +48,7 @@ impl Side {
         format!("{answer:?} {seen:?} {:?}", self.inbox.take())
     }
 
-    /// Does what happens beside commits.
+    /// Performs a background event between commits.
     fn happen(&mut self, event: u64, step: u64) {
         match event {
             0..=9 => self.time.advance(event),
@@ -86,7 +86,7 @@ fn op(random: &mut Random, number: u64, now_ms: u64) -> Op<'static> {
     }
 }
 
-/// Checks of the row and the table: mostly what is so.
+/// Generates checks of the row and the table, most of which hold.
 fn checks(random: &mut Random, side: &Side, number: u64) -> Vec<Check<'static>> {
     let off_by = |random: &mut Random| u64::from(random.chance(15));
     let mut checks = Vec::new();
@@ -98,7 +98,7 @@ fn checks(random: &mut Random, side: &Side, number: u64) -> Vec<Check<'static>> 
         checks.push(Check::Swapped { table: TABLE, clock: side.copy.swapped() + off_by(random) });
     }
     if random.chance(80) {
-        // Now and then of another row, which the short way is not for.
+        // Occasionally check another row, which the fast path does not handle.
         let number = if random.chance(10) { (number + 1) % KEYS } else { number };
         let seen = side.store.get(&side.copy, &key(number)).map_or(0, |row| row.version());
         let key = key(number).to_vec().into();
@@ -114,7 +114,7 @@ fn compare(random: &mut Random, kind: Kind, indexed: bool) {
         let number = random.below(KEYS);
         let checks = checks(random, &short, number);
         let op = op(random, number, short.store.now_ms());
-        // A check of another table's schema holds, and makes the commit one of several tables.
+        // A check of another table's schema always holds, but forces the multi-table path.
         let mut more = checks.clone();
         let version = long.store.copy(OTHER).unwrap().schema_version();
         more.push(Check::Schema { table: OTHER, version });

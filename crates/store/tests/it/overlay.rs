@@ -1,4 +1,4 @@
-//! An overlay shows what a commit of the same operations leaves, and changes no stored row.
+//! An overlay must predict the result of committing the same operations, without changing any stored row.
 
 use mnemon_store::{
     Commit, Kind, ManualClock, Op, Outcome, Overlay, Row, Store, StoreConfig, TableId, TableOp, TableOptions,

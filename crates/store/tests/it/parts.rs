@@ -1,11 +1,12 @@
-//! Writing parts and bits of strings, said plainly: bits are a list of booleans, numbers have more digits than needed.
+//! A simple reference model of range and bit writes on strings, using a list of booleans and oversized
+//! integers.
 
 use mnemon_store::Op;
 use mnemon_store::bits::{BitAction, BitField, BitStep, Overflow};
 
 use crate::model::Answer;
 
-/// What an operation leaves of a string, if it writes, and what it answers.
+/// Returns the string after an operation, if it writes, and the operation's result.
 pub(crate) fn written(op: &Op<'_>, mut body: Vec<u8>) -> (Option<Vec<u8>>, Answer) {
     match op {
         Op::SetRange { part, .. } if part.is_empty() => (None, Answer::Int(body.len() as i64)),
@@ -79,7 +80,7 @@ fn fitted(step: &BitStep, wanted: i128) -> Option<i128> {
     match step.overflow {
         _ if fits => Some(wanted),
         Overflow::Wrap => Some((wanted - least).rem_euclid(size) + least),
-        // As Redis does, which subtracts in 64 bits: what lies further below than that is taken for too great.
+        // Match Redis, which subtracts in 64 bits and so treats values further below than that as too large.
         Overflow::Saturate if is_set && greatest - wanted > i128::from(i64::MAX) => Some(greatest),
         Overflow::Saturate => Some(if wanted < least { least } else { greatest }),
         Overflow::Fail => None,

@@ -1,4 +1,5 @@
-//! Commits in a log on a disc that loses power: what was synced is there again, and the rest up to some commit, whole.
+//! Power failure tests: every synced commit is recovered, followed by a prefix of the unsynced commits, each
+//! in full.
 
 mod cold;
 mod damage;
@@ -29,12 +30,12 @@ use crate::step::{Content, START_MS, Step, step};
 use node::{Node, seen};
 
 const TABLE: TableId = TableId(7);
-/// Bytes of changes of rows on disc that stay in memory.
+/// The write buffer size for disk-only rows.
 const PENDING_BYTES: usize = 1_500;
 const SYNC_WITHIN: Duration = Duration::from_secs(20);
 
-/// Runs steps, loses power, and comes back: the state is that of some moment not before the last sync. With rows in memory, and
-/// on disc only.
+/// Runs steps, simulates a power failure and recovers. The recovered state must be one from the last sync or
+/// later. Tests both in-memory and disk-only tables.
 fn crash_after(kind: Kind, steps: &[Step], syncs: &[bool], fate: Fate) {
     [false, true].into_iter().for_each(|disc_only| crash_over(kind, disc_only, steps, syncs, fate));
 }
@@ -58,9 +59,9 @@ fn crash_over(kind: Kind, disc_only: bool, steps: &[Step], syncs: &[bool], fate:
     let (found, found_trees) = (disc.restart(fate), trees.restart());
     let again = Node::start_over(&found, &found_trees, 3).unwrap();
     let now_ms = node.store().now_ms();
-    // Time goes on where it was, so that what had expired stays so.
+    // Restore the previous time, so that expired rows stay expired.
     again.time.advance(now_ms - START_MS);
-    // Earlier states show rows that have expired since.
+    // Earlier states contain rows that have expired since.
     let live = |rows: &[Row]| {
         let live = rows.iter().filter(|row| !row.is_expired(now_ms));
         live.map(|row| format!("{row:?}")).collect::<Vec<_>>()
@@ -146,7 +147,7 @@ fn put(number: u32) -> Op<'static> {
 
 #[test]
 fn a_power_cut_at_any_step_of_the_disc_loses_nothing_that_was_synced() {
-    // How many steps the script takes without faults, to stop at each of them.
+    // A run without faults counts the script's steps, so that a failure can be injected at each.
     let run = |disc_only: bool, stop: Option<u64>| {
         let (disc, trees) = (FaultyDisc::new(), MemoryTrees::default());
         let mut acknowledged = 0;
@@ -226,8 +227,8 @@ fn a_full_disc_refuses_writes_and_takes_them_again_when_there_is_room() {
     assert_eq!(again.copy().len(), written as usize + 1);
 }
 
-/// A clock that lets somebody commit at the moment at which it is read: a checkpoint reads it after it has noted its place
-/// in the log and before its snapshot is taken.
+/// A clock that runs commits at the moment it is read. A checkpoint reads it after recording its log position
+/// and before taking its snapshot.
 #[derive(Default)]
 struct Interrupting {
     store: OnceLock<Arc<LocalReplica>>,
@@ -258,7 +259,7 @@ impl Interrupting {
     }
 }
 
-/// What, applied a second time, is seen.
+/// Operations that are not idempotent, so applying one twice is detectable.
 fn unrepeatable() -> Vec<Op<'static>> {
     let key = |name: &'static str| name.as_bytes().into();
     vec![
@@ -302,7 +303,8 @@ fn an_entry_that_a_checkpoint_contains_already_is_not_applied_again() {
             local.store().checkpoint(&mut directory).unwrap();
             assert!(clock.armed.lock().is_empty(), "a checkpoint reads the clock");
         }
-        // The window is what this is about: the entries stand behind the place, and the checkpoint holds them.
+        // Check that the test hit the window: the entries are past the log position, and the checkpoint
+        // contains them.
         let manifest = directory.manifest();
         assert!(manifest.log_from < log.next() - 1, "entries stand behind the place of the checkpoint");
         assert_eq!(manifest.checkpoints[0].clock, local.store().clock(), "and are in it");
@@ -314,7 +316,7 @@ fn an_entry_that_a_checkpoint_contains_already_is_not_applied_again() {
     }
 }
 
-/// Counters show what is applied twice or not at all.
+/// Counters reveal commits that are applied twice or not at all.
 #[test]
 fn checkpoints_beside_writers_neither_lose_nor_repeat_a_commit() {
     let disc = FaultyDisc::new();
@@ -323,7 +325,7 @@ fn checkpoints_beside_writers_neither_lose_nor_repeat_a_commit() {
     let (threads, each) = (3, 400);
     let Node { local, directory, log, .. } = &mut node;
     let local = &*local;
-    // Held for writing to look at a moment at which nobody writes.
+    // Taking this for writing pauses all writers.
     let gate = RwLock::new(());
     let gate = &gate;
     std::thread::scope(|scope| {
@@ -332,7 +334,7 @@ fn checkpoints_beside_writers_neither_lose_nor_repeat_a_commit() {
                 scope.spawn(move || {
                     let copy = local.store().copy(TABLE).unwrap();
                     for turn in 0..each {
-                        // Each thread has a counter of its own, and all share a few.
+                        // Each thread has a private counter, and all threads share a few more.
                         let keys = [format!("own{number}"), format!("shared{}", turn % 3)];
                         let ops = keys.map(|key| {
                             let op = Op::Increment { key: key.into_bytes().into(), by: 1 };
@@ -371,7 +373,7 @@ fn a_table_takes_the_place_of_another_at_one_moment_whenever_the_power_goes() {
             over_bytes_only: false,
         },
     };
-    // In memory, from there to the disc alone, from there to memory.
+    // `kept` selects in-memory or disk-only storage for the old and the new table.
     let run = |disc: &FaultyDisc, trees: &MemoryTrees, kept: [bool; 2]| -> Result<(), StoreError> {
         let mut node = Node::start_over(disc, trees, 8)?;
         let spec = |place: usize| TableOptions { disc_only: kept[place], ..spec() };
@@ -411,7 +413,7 @@ fn a_table_takes_the_place_of_another_at_one_moment_whenever_the_power_goes() {
             let defined = |copy: &Arc<TableReplica>| (copy.id(), copy.len());
             let mut found: Vec<_> = node.store().copies().iter().map(defined).collect();
             found.sort_unstable();
-            // Without a definition the new one is nobody's table: the catalog drops it.
+            // The new table has no definition yet, so the catalog would drop it.
             match found.as_slice() {
                 [] | [(TABLE, _)] | [(TABLE, 1), (NEW, _)] => old += 1,
                 [(NEW, 1)] => new += 1,

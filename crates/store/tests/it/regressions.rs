@@ -1,4 +1,4 @@
-//! Bugs that were, each as small as it can be told.
+//! Minimal regression tests for fixed bugs.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ fn commit(triple: &Triple, ops: impl IntoIterator<Item = Op<'static>>) {
     triple.commit(&commit).ready().expect("local").expect("nothing to check");
 }
 
-/// A row that its own commit replaced again hid the row that the snapshot should see.
+/// A row that was overwritten within its own commit shadowed the row that the snapshot should see.
 #[test]
 fn a_snapshot_sees_the_row_that_a_commit_cleared_and_wrote_twice() {
     for kind in [Kind::Set, Kind::OrderedSet] {
@@ -49,7 +49,7 @@ fn a_snapshot_sees_the_row_that_a_commit_cleared_and_wrote_twice() {
     }
 }
 
-/// A read cleared an expired row away where it happened to hold a lock for writing, which depends on the shards.
+/// A read deleted an expired row if it happened to hold the write lock, which depends on the sharding.
 #[test]
 fn a_read_leaves_an_expired_row_to_be_counted() {
     let (triple, copy, time) = table(Kind::Set);
@@ -63,7 +63,7 @@ fn a_read_leaves_an_expired_row_to_be_counted() {
     triple.assert_equal();
 }
 
-/// Images of a cleared table went on counting after they had been dropped, and closed later snapshots.
+/// Before-images of a cleared table were still counted after being dropped, which closed later snapshots.
 #[test]
 fn images_of_a_cleared_table_are_not_counted_once_they_are_gone() {
     let time = Arc::new(ManualClock::at(1_000));
@@ -82,7 +82,7 @@ fn images_of_a_cleared_table_are_not_counted_once_they_are_gone() {
     assert_eq!(after.check(), Ok(()));
 }
 
-/// A scan of hashed rows says where it stands also when it stands between two shards.
+/// A scan of hashed rows must report its position even between two shards.
 #[test]
 fn a_scan_between_two_shards_knows_where_it_stands() {
     let (triple, copy, _) = table(Kind::Set);

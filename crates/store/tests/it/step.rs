@@ -13,19 +13,19 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-/// When the tests begin.
+/// The clock time at the start of each test.
 pub(crate) const START_MS: u64 = 1_000;
 
-/// What a table holds.
+/// The kind of data in a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Content {
-    /// Strings and hashes, as `db0`…`db15` do.
+    /// Strings and hashes, as in `db0`…`db15`.
     Strings,
-    /// The same, most of them two streams.
+    /// Like `Strings`, but mostly operations on two streams.
     Streams,
-    /// Records, one a key.
+    /// Records, one per key.
     Records,
-    /// Records, any number a key.
+    /// Records, any number per key.
     Objects,
 }
 
@@ -35,7 +35,7 @@ impl Content {
     }
 }
 
-/// A check of a commit. Its truth is looked up in the model; a false one is made wrong on purpose.
+/// A check in a commit. Its value is taken from the model, and deliberately falsified if `truth` is false.
 #[derive(Clone, Debug)]
 pub(crate) enum CheckStep {
     Key { key: Vec<u8>, truth: bool },
@@ -48,14 +48,14 @@ pub(crate) enum CheckStep {
 pub(crate) enum Step {
     One(Op<'static>),
     Commit(Vec<CheckStep>, Vec<Op<'static>>),
-    /// Many rows at once, so that pages, segments and splits come into play.
+    /// Many rows at once, to exercise pages, segments and splits.
     Bulk {
         first: u16,
         count: u16,
         delete: bool,
     },
     Advance(u64),
-    /// Deletes what has expired, as the maintenance of tables does.
+    /// Deletes expired rows, as table maintenance does.
     Expire,
     Maintain,
     AddIndex(u16),
@@ -77,7 +77,7 @@ pub(crate) enum Step {
     AdvanceWalk(usize),
 }
 
-/// A key of the few that steps fight over.
+/// Generates one of the few keys that steps contend for.
 fn key() -> impl Strategy<Value = Vec<u8>> {
     (0..10u8).prop_map(|number| format!("k{number}").into_bytes())
 }
@@ -94,7 +94,7 @@ fn when() -> impl Strategy<Value = When> {
     prop_oneof![3 => Just(When::Always), 1 => Just(When::Absent), 1 => Just(When::Present)]
 }
 
-/// A record that few others equal, some without a second attribute.
+/// Builds a record that equals few others. Some records lack the second attribute.
 pub(crate) fn record(key: &[u8], number: i64, text: u8) -> Vec<u8> {
     let mut terms = vec![Term::from(key.to_vec())];
     terms.push(match number {
@@ -154,7 +154,7 @@ fn any_kind(content: Content) -> impl Strategy<Value = Op<'static>> {
         4 => (key(), 0..6u64).prop_map(|(key, version)| Op::Delete {
             key: key.into(),
             cause: Cause::Delete,
-            // Mostly any version; now and then one that some row may have.
+            // Usually match any version, and occasionally one that a row may have.
             version: version.saturating_sub(3),
         }),
         2 => row.prop_map(|(key, body)| Op::DeleteObject { key: key.into(), body: body.into() }),
@@ -202,7 +202,7 @@ fn of_strings() -> impl Strategy<Value = Op<'static>> {
             fields: pairs.into_iter().map(|(field, value)| (field.into(), value.into())).collect(),
             when,
         }),
-        // So many fields that the hash becomes a tree.
+        // Enough fields to turn the hash into a tree.
         key().prop_map(|key| Op::FieldPut {
             key: key.into(),
             fields: (0..140u8).map(|at| (vec![b'g', at].into(), vec![at].into())).collect(),
@@ -228,7 +228,7 @@ fn of_strings() -> impl Strategy<Value = Op<'static>> {
 fn of_elements() -> impl Strategy<Value = Op<'static>> {
     let element = || (0..6u8).prop_map(|number| vec![b'e', number].into());
     let elements = || vec(element(), 1..5);
-    // So many that they fill several pages.
+    // Enough elements to fill several pages.
     let many =
         || Just((0..200u8).map(|number| vec![b'm'; 5 + usize::from(number) / 4].into()).collect::<Vec<_>>());
     let elements = move || prop_oneof![6 => elements(), 1 => many()];
@@ -289,7 +289,7 @@ fn bit_step() -> impl Strategy<Value = BitStep> {
     )
 }
 
-/// A hash of so many fields. A sparse one has lost most of those that made it a tree, and stays one.
+/// Builds a hash with `count` fields. A sparse hash then loses most of them, but stays a tree.
 fn collection(count: u8, sparse: bool) -> Arc<Collection> {
     let mut hash = Hash::default();
     for at in 0..count {

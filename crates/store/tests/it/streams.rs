@@ -1,4 +1,4 @@
-//! Streams with their groups of consumers, said a second time and plainly.
+//! A simple reference model of streams and their consumer groups.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -23,11 +23,11 @@ pub(crate) struct ModelStream {
 struct ModelGroup {
     last: StreamId,
     pending: BTreeMap<StreamId, Given>,
-    /// When each was heard of last.
+    /// The last-seen time of each consumer.
     consumers: BTreeMap<Bytes, u64>,
 }
 
-/// An entry that somebody has not acknowledged.
+/// A delivered entry that has not been acknowledged.
 #[derive(Clone, Debug, PartialEq)]
 struct Given {
     to: Bytes,
@@ -55,7 +55,7 @@ impl ModelStream {
         }
     }
 
-    /// The name of a new entry, which is higher than all before.
+    /// Returns the ID for a new entry, which must be higher than all earlier IDs.
     fn name(&self, id: NewId, now_ms: u64) -> Result<StreamId, OpError> {
         let last = self.facts.last;
         let id = match id {
@@ -90,7 +90,7 @@ impl ModelStream {
     }
 }
 
-/// What a step makes of a stream; without a value, nothing is written.
+/// Applies a step to a stream. If no value is returned, nothing is written.
 pub(crate) fn changed(step: &StreamStep<'_>, present: Option<ModelStream>, now_ms: u64) -> Changed {
     let is_there = present.is_some();
     let mut stream = present.unwrap_or_default();
@@ -163,7 +163,7 @@ fn in_group(
 }
 
 impl ModelGroup {
-    /// Whether the step is a write, and its answer.
+    /// Returns whether the step is a write, and its result.
     fn run(&mut self, stream: &ModelStream, step: &GroupStep<'_>, now_ms: u64) -> (bool, Answer) {
         match step {
             GroupStep::SetLast(last) => {
@@ -223,7 +223,8 @@ impl ModelGroup {
         }
     }
 
-    /// Whether an entry was claimed; `None`: it is not in the stream any more, and so nobody's.
+    /// Returns whether an entry was claimed, or `None` if it was deleted from the stream and so is no longer
+    /// pending.
     fn claim(
         &mut self,
         stream: &ModelStream,

@@ -1,4 +1,4 @@
-//! Checks of commits, true or wrong on purpose, as the model knows them.
+//! Builds commit checks from the model, either correct or deliberately wrong.
 
 use std::ops::Bound;
 
@@ -10,7 +10,7 @@ use crate::machine::{Machine, TABLE};
 use crate::model::{equal, index, live};
 use crate::step::CheckStep;
 
-/// Why a commit must be refused.
+/// The error with which a commit must be rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ExpectedError {
     Conflict,
@@ -19,7 +19,7 @@ pub(crate) enum ExpectedError {
 }
 
 impl Machine {
-    /// A check, and how it must fail.
+    /// Returns a check and its expected result.
     pub(crate) fn check(&self, check: &CheckStep) -> (Check<'static>, Result<(), ExpectedError>) {
         let table = TABLE;
         let result = |truth: bool| if truth { Ok(()) } else { Err(ExpectedError::Conflict) };
@@ -28,7 +28,8 @@ impl Machine {
                 let present = self.model.get(key, self.now_ms).map_or(0, |row| row.version);
                 let version = match (*truth, present) {
                     (true, present) => present,
-                    // That a row is not there, half of the time; else that it is another.
+                    // Half of the false checks claim that the row is absent, and the rest claim another
+                    // version.
                     (false, present) if present % 2 == 1 => 0,
                     (false, present) => present + 1,
                 };
@@ -40,7 +41,7 @@ impl Machine {
                 (Check::Schema { table, version }, result(*truth))
             }
             CheckStep::Rows { from, to, truth } => {
-                // Rows without an order can be checked only all together.
+                // Unordered rows can only be checked as a whole.
                 let (from, to) = if self.shape.kind == Kind::OrderedSet {
                     let key = |number: u8| -> Box<[u8]> { format!("k{number}").into_bytes().into() };
                     (Bound::Included(key(*from)), Bound::Excluded(key(*to)))
@@ -82,7 +83,7 @@ impl Machine {
     }
 }
 
-/// What was seen, or something a little else.
+/// Returns `seen`, slightly altered unless `truth` is set.
 fn falsified(mut seen: Vec<Seen>, truth: bool) -> Vec<Seen> {
     if !truth {
         match seen.pop() {

@@ -1,4 +1,4 @@
-//! Walks that go on while the table changes: in the present and in snapshots.
+//! Scans that continue while the table changes, over the current state and over snapshots.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -13,14 +13,14 @@ pub(crate) struct Opened {
     pub(crate) rows: Rows,
     pub(crate) deadline_ms: u64,
     pub(crate) expired: bool,
-    /// A name that outlives its place in the list.
+    /// An ID that stays stable when the snapshot moves in the list.
     pub(crate) number: usize,
 }
 
-/// The clocks from which on indexes serve, by attribute.
+/// The clock from which each index is usable, by attribute.
 pub(crate) type Indexes = BTreeMap<u16, u64>;
 
-/// A walk of which some pages have been read.
+/// A scan in progress.
 pub(crate) struct Walk {
     scan: Scan,
     index: Option<u16>,
@@ -28,20 +28,20 @@ pub(crate) struct Walk {
     since: Option<u64>,
     reverse: bool,
     ordered: bool,
-    /// The snapshot it walks; `None`: the present.
+    /// The snapshot being scanned, or `None` for the current state.
     pub(crate) snapshot: Option<usize>,
     seen: Vec<(Vec<u8>, ModelRow)>,
     began_ms: u64,
-    /// In the present: keys that were there when the walk began and have been ever since.
+    /// For a scan of the current state: the keys that have existed continuously since it began.
     staying: BTreeSet<Vec<u8>>,
 }
 
-/// What a walk is to do.
+/// The parameters of a scan.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Route {
     pub(crate) index: Option<u16>,
     pub(crate) reverse: bool,
-    /// Whether the rows have an order of their own.
+    /// Whether the rows are ordered by key.
     pub(crate) ordered: bool,
     pub(crate) snapshot: Option<usize>,
 }
@@ -64,12 +64,12 @@ impl Walk {
         }
     }
 
-    /// To be told the rows after every step.
+    /// Call this with the current rows after every step.
     pub(crate) fn note(&mut self, present: &Rows, now_ms: u64) {
         self.staying.retain(|key| present.get(key).is_some_and(|row| row.is_live(now_ms)));
     }
 
-    /// Reads a page; whether the walk has ended. `opened`: the snapshot that it walks.
+    /// Reads a page and returns whether the scan has ended. `opened` is the snapshot being scanned.
     pub(crate) fn advance(
         &mut self,
         (store, copy): (&Store, &TableReplica),
@@ -78,7 +78,7 @@ impl Walk {
     ) -> bool {
         let page = self.scan.next_page(store, copy, opened.map(|opened| &opened.snapshot));
         if matches!(page, Ok(None)) {
-            // All pages had been read before; what has happened since does not matter.
+            // All pages had already been read, so later events do not matter.
             self.finish(opened, store.now_ms());
             return true;
         }
@@ -93,7 +93,7 @@ impl Walk {
                 return true;
             }
             if self.since != indexes.get(&attribute).copied() {
-                // Another index than the one the walk began on.
+                // The index was recreated after the scan began.
                 return true;
             }
         }
@@ -127,12 +127,12 @@ impl Walk {
                     assert!(seen.contains(&key), "a walk missed {name}, which stayed");
                 }
             }
-            // Rows move in an index while it is walked; the snapshot's walks tell whether it is right.
+            // Rows move within an index during a scan, so only snapshot scans can verify it.
             None => {}
         }
     }
 
-    /// Compares all that was seen with a snapshot's rows. What expired during the walk may be missing.
+    /// Compares all scanned rows with a snapshot's rows. Rows that expired during the scan may be missing.
     fn compare_with(&self, rows: &Rows, now_ms: u64) {
         let at_first = live(rows, self.began_ms);
         let keys: Vec<Vec<u8>> = match self.index {

@@ -1,4 +1,4 @@
-//! A subscriber that knows the table by its events alone.
+//! A subscriber that reconstructs the table from its events alone.
 
 use std::sync::Arc;
 
@@ -7,12 +7,12 @@ use parking_lot::Mutex;
 
 use crate::model::{ModelRow, Rows, Value, is_deletion};
 
-/// Takes what the store publishes.
+/// Collects the batches that the store publishes.
 #[derive(Default)]
 pub(crate) struct Inbox(Mutex<Vec<Batch>>);
 
 impl Inbox {
-    /// What has been published since the last look.
+    /// Returns the batches published since the last call.
     pub(crate) fn take(&self) -> Vec<Batch> {
         std::mem::take(&mut *self.0.lock())
     }
@@ -33,7 +33,7 @@ pub(crate) struct Watcher {
 }
 
 impl Watcher {
-    /// Follows the events that have come. Each must tell what stood there before as it was told earlier.
+    /// Applies the received events. Each event's old row must match the state built from earlier events.
     pub(crate) fn follow(&mut self) {
         for batch in self.inbox.take() {
             assert!(batch.clock > self.clock, "events left out of the clock's order");

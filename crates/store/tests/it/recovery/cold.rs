@@ -1,4 +1,4 @@
-//! Rows on disc that cannot be read or written: what is refused, what goes on, and what is there afterwards.
+//! Read and write failures on disk-only rows: which operations fail, which continue, and what survives.
 
 use std::io::ErrorKind;
 use std::ops::Bound;
@@ -27,7 +27,7 @@ fn record(number: u32) -> Op<'static> {
     Op::Put { key: key(number).into(), body: body.into(), expiry, when, over_bytes_only: false }
 }
 
-/// A node with this many rows on disc, none of which is in memory.
+/// Returns a node with this many disk-only rows, none of which is in memory.
 fn on_disc(rows: u32) -> (FaultyDisc, MemoryTrees, Node) {
     let (disc, trees) = (FaultyDisc::new(), MemoryTrees::default());
     let mut node = Node::start_over(&disc, &trees, 1).unwrap();
@@ -68,7 +68,7 @@ fn a_commit_whose_rows_cannot_be_read_is_refused_and_not_applied() {
     assert_eq!(scan(&again), Ok(51));
 }
 
-/// A scan held its table's lock while it read a page from the disc.
+/// Regression: a scan held its table's lock while it read a page from disk.
 #[test]
 fn no_writer_waits_for_a_page_that_is_read_from_the_disc() {
     let (_disc, trees, node) = on_disc(50);
@@ -93,7 +93,8 @@ fn no_writer_waits_for_a_page_that_is_read_from_the_disc() {
     }
 }
 
-/// It waited for half a minute, and was refused: nobody told it, and what the moved rows had counted was never written.
+/// Regression: the writer waited for 30 s and then failed. It was never woken, and the moved rows still
+/// counted against the buffer although they were never flushed.
 #[test]
 fn who_waits_for_room_goes_on_when_the_rows_that_took_it_have_moved() {
     let (_disc, _trees, node) = on_disc(0);
@@ -190,7 +191,7 @@ fn what_a_dropped_index_has_left_goes_and_is_none_of_the_next_ones() {
     assert!(trees.ingested() > 3);
 }
 
-/// The tree went on calling it incomplete until something else was written, so that each start built it anew.
+/// Regression: the tree marked the index as incomplete until the next write, so every startup rebuilt it.
 #[test]
 fn an_index_that_was_complete_is_not_built_again_by_a_start() {
     let (disc, trees, mut node) = on_disc(0);

@@ -1,4 +1,4 @@
-//! A table whose checkpoint is damaged: the others serve, and nothing of it is lost that is intact.
+//! A table with a damaged checkpoint: the other tables stay available, and none of its intact data is lost.
 
 use super::*;
 
@@ -20,7 +20,7 @@ impl Node {
         local.store().checkpoint(directory).map(drop)
     }
 
-    /// Adds one to a counter, which shows what is applied twice.
+    /// Increments a counter, which reveals commits that are applied twice.
     fn count(&self, table: TableId, number: u32) -> Result<(), StoreError> {
         let op = Op::Increment { key: number.to_be_bytes().to_vec().into(), by: 1 };
         self.local.commit_one(&self.table(table), START_MS, &op).ready().unwrap().map(drop)
@@ -34,7 +34,7 @@ impl Node {
     }
 }
 
-/// Three tables with rows in checkpoints and as many commits in the log; one of these is of two tables.
+/// Creates three tables with rows in checkpoints and as many commits in the log. One commit spans two tables.
 fn filled() -> (FaultyDisc, Vec<String>) {
     let disc = FaultyDisc::new();
     let mut node = start(&disc).unwrap();
@@ -59,7 +59,7 @@ fn filled() -> (FaultyDisc, Vec<String>) {
     (disc.restart(Fate::Kept), rows)
 }
 
-/// Flips a byte in the checkpoint of the table; done twice, it is as it was. Gives the file.
+/// Flips a bit in the table's checkpoint and returns the file name. A second call restores the file.
 fn flip(disc: &FaultyDisc) -> String {
     let of = format!("table-{:016x}-", BROKEN.0);
     let file = disc.names().into_iter().find(|name| name.starts_with(&of));
@@ -88,7 +88,7 @@ fn the_other_tables_serve_and_the_damaged_one_names_its_file() {
         assert_eq!((broken.len(), broken.is_loading(), node.store().closed_copies()), (0, false, 1));
         let segments = || disc.names().iter().filter(|name| name.starts_with("log-")).count();
         for _ in 0..6 {
-            // More than a segment.
+            // Write more than one segment.
             (0..300).for_each(|number| node.count(TABLES[0], number).unwrap());
             node.checkpoint().unwrap();
         }
@@ -97,7 +97,7 @@ fn the_other_tables_serve_and_the_damaged_one_names_its_file() {
         assert!(disc.names().contains(&file), "round {round}: what is left of the table stays");
         node.workers.close().unwrap();
     }
-    // The caller that mends the file finds all of it: nothing of the log is missing, or there twice.
+    // Repairing the file recovers the whole table, with no log entry missing or duplicated.
     flip(&disc);
     let node = start(&disc).unwrap();
     assert_eq!(TABLES.map(|table| node.rows(table)).to_vec(), rows);
@@ -148,7 +148,7 @@ fn a_damaged_table_that_is_cleared_is_used_again_also_after_a_crash() {
         node.count(BROKEN, 5).unwrap();
         node.sync();
         let seen = node.rows(BROKEN);
-        // The file is as broken as before, and nobody reads it.
+        // The file is still damaged, but it is no longer read.
         let crashed = disc.restart(Fate::Lost);
         assert!(crashed.names().contains(&file));
         let again = start(&crashed).unwrap();

@@ -1,4 +1,4 @@
-//! Tables on disc whose rows change places, and the power that goes, or a checkpoint that is damaged.
+//! Swaps of disk-backed tables, combined with power failures and damaged checkpoints.
 
 use mnemon_sim::{Random, Seed};
 
@@ -35,7 +35,7 @@ pub(super) fn commit(node: &Node, ops: Vec<TableOp<'_>>) {
     let commit = Commit { time_ms: START_MS, checks: Vec::new(), ops, with_before: false };
     loop {
         match node.local.commit(&commit).ready().unwrap() {
-            // The disc was full a moment ago.
+            // The disk was full a moment ago.
             Err(StoreError::DiscFull(_)) => std::thread::yield_now(),
             answer => return drop(answer.unwrap()),
         }
@@ -46,7 +46,7 @@ fn swap_rows(one: usize, other: usize) -> TableOp<'static> {
     TableOp { table: TABLES[one], op: Op::Swap { with: TABLES[other] } }
 }
 
-/// Adds one to a counter, which shows what is applied twice, or to the wrong rows.
+/// Increments a counter, which reveals commits that are applied twice or to the wrong rows.
 fn count(place: usize, number: u64) -> TableOp<'static> {
     let key = number.to_be_bytes().to_vec().into();
     TableOp { table: TABLES[place], op: Op::Increment { key, by: 1 } }
@@ -74,7 +74,7 @@ fn after_a_power_cut_tables_are_exchanged_or_not_and_nothing_in_between() {
             for _ in 0..random.below(25) {
                 match random.below(10) {
                     0 => {
-                        // On a disc that is nearly full, some tables are written and others are not.
+                        // On a nearly full disk, only some tables are written.
                         let room = random.below(2_000);
                         disc.set_capacity((room < 1_000).then(|| full::used(&disc) + room));
                         let made = node.perform(&Step::Maintain);
@@ -130,7 +130,7 @@ fn tables_that_were_exchanged_are_damaged_together_until_they_are_cleared() {
     disc.put(&file, bytes);
     let damaged = |node: &Node| TABLES.map(|table| node.store().copy(table).unwrap().damage().is_some());
     for _ in 0..3 {
-        // What checkpoints of the damaged state leave does not make it worse.
+        // Checkpoints of the damaged state must not make it worse.
         let mut node = start(&disc).unwrap();
         assert_eq!(damaged(&node), [true, true, false]);
         assert!(
@@ -144,7 +144,7 @@ fn tables_that_were_exchanged_are_damaged_together_until_they_are_cleared() {
         node.workers.close().unwrap();
         disc = disc.restart(Fate::Kept);
     }
-    // Mended, nothing is missing.
+    // After the file is repaired, nothing is missing.
     disc.put(&file, intact);
     let node = start(&disc).unwrap();
     assert_eq!(damaged(&node), [false; 3]);

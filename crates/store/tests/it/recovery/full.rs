@@ -1,4 +1,4 @@
-//! Checkpoints on a disc that is full.
+//! Checkpoints on a full disk.
 
 use mnemon_sim::Seed;
 
@@ -12,15 +12,15 @@ pub(super) fn used(disc: &FaultyDisc) -> u64 {
     disc.names().iter().filter_map(|name| disc.bytes(name)).map(|bytes| bytes.len() as u64).sum()
 }
 
-/// Waits until the disc holds the segments in use and the spare ones, and none that the preparer is still to remove: room that
-/// comes back later would let a checkpoint on a full disc succeed.
+/// Waits until the disk holds only the segments in use and the spares. If the preparer freed space later, a
+/// checkpoint on the full disk could succeed.
 fn wait_for_preparer(node: &Node, disc: &FaultyDisc) {
     let is_done = || {
         let names = disc.names();
         let count = |start: &str| names.iter().filter(|name| name.starts_with(start)).count();
         let bytes = names.iter().find(|name| name.starts_with("log-")).and_then(|name| disc.bytes(name));
         let in_use = node.log.status().bytes / bytes.map_or(1, |bytes| bytes.len() as u64);
-        // One for writes, and one for what frees room.
+        // One spare is for writes, and one for entries that free space.
         count("log-") as u64 == in_use && count("spare-") >= 2
     };
     let settled = (0..1_000_000).any(|_| {
@@ -34,7 +34,7 @@ fn wait_for_preparer(node: &Node, disc: &FaultyDisc) {
 fn a_checkpoint_on_a_full_disc_frees_what_was_deleted_and_then_writes_the_rest() {
     let seed = Seed::of("a_checkpoint_on_a_full_disc_frees_what_was_deleted_and_then_writes_the_rest");
     let mut random = seed.random(0);
-    // Compressed, it is as long.
+    // Random bytes do not compress.
     let mut put = |place: usize, number: u64| {
         let body: Vec<u8> = (0..ROW_BYTES).map(|_| random.next() as u8).collect();
         let (key, body) = (number.to_be_bytes().to_vec().into(), body.into());

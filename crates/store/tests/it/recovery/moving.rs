@@ -1,4 +1,4 @@
-//! Tables that move between RAM and disc, and the power that goes meanwhile.
+//! Power failures while tables move between RAM and disk.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread;
@@ -7,24 +7,24 @@ use mnemon_store::{SchemaJob, StorageChange};
 
 use super::*;
 
-/// What those above the store say of the table in its three lives.
+/// The table's definition in each of its three phases.
 const IN_RAM: &[u8] = b"in ram";
 const ON_DISC: &[u8] = b"on disc";
 const IN_RAM_AGAIN: &[u8] = b"in ram again";
-/// Rows that each life of the table adds.
+/// The number of rows that each phase adds.
 const ROWS: u32 = 4;
 
-/// How far the script came, as the caller that ran it knows.
+/// The progress of the script, as acknowledged to its caller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Known {
     #[default]
     Nothing,
     Created,
-    /// The move to the disc has begun.
+    /// The move to disk has started.
     Coming,
-    /// On disc, and this many rows that were written there are durable.
+    /// The table is on disk, and this many rows written there are durable.
     OnDisc(u32),
-    /// The move back has begun.
+    /// The move back to RAM has started.
     Leaving,
     InRamAgain,
 }
@@ -52,7 +52,7 @@ impl Node {
         local.store().change_storage(directory, change, &SchemaJob::default()).map(drop)
     }
 
-    /// Lives through all of it, or up to the step at which the disc stops.
+    /// Runs the whole script, or stops at the step where the disk fails.
     fn live(&mut self, known: &mut Known) -> Result<(), StoreError> {
         self.create_in_ram()?;
         *known = Known::Created;
@@ -72,7 +72,7 @@ impl Node {
     }
 }
 
-/// The table after a crash is in one of its lives, whole, and not in one before the last that was told.
+/// Checks that the recovered table is entirely in one phase, and no earlier than the last acknowledged one.
 fn check(again: &Node, known: Known) {
     let Ok(copy) = again.store().copy(TABLE) else {
         assert_eq!(known, Known::Nothing, "the table is gone");
@@ -82,7 +82,7 @@ fn check(again: &Node, known: Known) {
     let rows = TableState::of(again.store(), &copy).rows().len();
     let rows = u32::try_from(rows).unwrap();
     match (copy.disc(), definition.unwrap()) {
-        // The creation had not been finished, or it had.
+        // The table's creation may or may not have finished.
         (None, b"" | IN_RAM) => {
             assert!(known <= Known::Coming, "a move that was told of is undone: {known:?}");
             assert_eq!(rows, 0, "rows of a table in ram came back");
@@ -156,7 +156,8 @@ fn a_move_that_the_disc_refuses_leaves_the_table_in_ram_and_in_use() {
     assert_eq!(TableState::of(again.store(), &again.copy()).rows().len(), 3 * ROWS as usize);
 }
 
-/// Writes numbers until it is told to stop, as plain operations or as commits of several.
+/// Writes consecutive numbers until `done` is set, through either the single-operation or the general commit
+/// path.
 fn write(local: &LocalReplica, next: &AtomicU32, done: &AtomicBool, plainly: bool) {
     let copy = local.store().copy(TABLE).unwrap();
     while !done.load(Ordering::Relaxed) {

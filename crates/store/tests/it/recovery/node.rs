@@ -1,4 +1,4 @@
-//! A store over a data directory, as the tests start it.
+//! A test fixture that starts a store on a data directory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ impl Node {
         Self::start_over(disc, &MemoryTrees::default(), shards)
     }
 
-    /// The same with rows on disc.
+    /// Like `start`, with existing disk-only rows.
     pub(super) fn start_over(
         disc: &FaultyDisc,
         rows: &MemoryTrees,
@@ -40,7 +40,7 @@ impl Node {
         Self::start_with(disc, rows, shards, PENDING_BYTES)
     }
 
-    /// The same with so many bytes of changes of rows that stay in memory.
+    /// Like `start_over`, with a write buffer of `pending_bytes`.
     pub(super) fn start_with(
         disc: &FaultyDisc,
         rows: &MemoryTrees,
@@ -57,7 +57,7 @@ impl Node {
         Ok(Self { local: LocalReplica::new(store), directory, log, workers, time, found })
     }
 
-    /// One whose damaged tables keep the others from nothing.
+    /// Like `start`, but damaged tables do not prevent the others from loading.
     pub(super) fn start_despite_damage(disc: &FaultyDisc, shards: usize) -> Result<Self, StoreError> {
         let (time, store) = empty(shards);
         let directory = directory(disc)?;
@@ -87,7 +87,7 @@ impl Node {
         self.store().copy(TABLE).unwrap()
     }
 
-    /// Does a step that writes; others are passed over.
+    /// Performs a step that writes, and ignores other steps.
     pub(super) fn perform(&mut self, step: &Step) -> Result<(), StoreError> {
         let time_ms = self.store().now_ms();
         match step {
@@ -108,7 +108,7 @@ impl Node {
                     answer => answer,
                 }
             }
-            // Stands for a checkpoint here.
+            // Here this step means a checkpoint.
             Step::Maintain => {
                 let Self { local, directory, .. } = self;
                 local.store().checkpoint(directory).map(drop)
@@ -140,7 +140,7 @@ fn disc_error(cause: DiscError) -> StoreError {
     StoreError::Disc(cause.to_string())
 }
 
-/// What readers see.
+/// Describes the state that readers see.
 pub(super) fn seen(store: &Store) -> String {
     let copy = store.copy(TABLE).unwrap();
     let state = TableState::of(store, &copy);

@@ -1,4 +1,4 @@
-//! Rows on disc that were removed: neither readers nor the disc are left with them.
+//! Deleted disk-only rows must neither slow down readers nor keep using disk space.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -10,7 +10,7 @@ use mnemon_term::{Record, Term, TermRef};
 use super::*;
 
 const MANY: u32 = 5_000;
-/// Entries that are passed when nothing is in the way.
+/// An upper bound on the entries visited when scans skip the tombstones.
 const FEW: u64 = 200;
 
 fn key_of(number: u32) -> Vec<u8> {
@@ -28,7 +28,7 @@ fn delete(number: u32) -> Op<'static> {
     Op::Delete { key: key_of(number).into(), cause: Cause::Delete, version: 0 }
 }
 
-/// A node with a table on disc only that is written when the test says so.
+/// Returns a node with a disk-only table that is flushed only on request.
 fn jobs(count: u32) -> (MemoryTrees, Node) {
     let trees = MemoryTrees::default();
     let mut node = Node::start_with(&FaultyDisc::new(), &trees, 1, usize::MAX).unwrap();
@@ -55,7 +55,7 @@ fn keys(node: &Node, mut scan: Scan) -> Vec<Vec<u8>> {
     keys
 }
 
-/// Each look passed all that had ever been taken from the queue.
+/// Regression: every scan visited all entries that had ever been deleted from the queue.
 #[test]
 fn looks_at_an_emptied_queue_pass_what_was_taken_from_it_once() {
     for is_written in [false, true] {
@@ -77,7 +77,7 @@ fn looks_at_an_emptied_queue_pass_what_was_taken_from_it_once() {
     }
 }
 
-/// Who looked for jobs of a state passed all that had ever had it.
+/// Regression: a lookup of jobs by state visited all jobs that had ever been in that state.
 #[test]
 fn looks_for_a_value_that_all_rows_have_left_pass_them_once() {
     let (trees, mut node) = jobs(MANY);
@@ -114,7 +114,7 @@ fn rows_that_come_and_go_between_two_flushes_leave_nothing_on_disc() {
     assert!(more < 100, "{more} bytes more");
 }
 
-/// It was not free until something else was written, for hours if need be.
+/// Regression: the space was not freed until the next write, which could take hours.
 #[test]
 fn the_room_of_removed_rows_is_free_without_another_write() {
     let (_, mut node) = jobs(0);
@@ -160,7 +160,7 @@ fn change() -> impl Strategy<Value = Change> {
 proptest! {
     #![proptest_config(config(40))]
 
-    /// Many rows go at once, so that walks learn where none are.
+    /// Deletes many rows at once, so that scans record empty ranges.
     #[test]
     fn walks_show_all_rows_wherever_others_were_removed(changes in prop::collection::vec(change(), 1..40)) {
         let (_, mut node) = jobs(600);

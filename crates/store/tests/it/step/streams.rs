@@ -1,4 +1,4 @@
-//! Changes of streams, most of which meet entries, groups and consumers that are there.
+//! Generates stream operations, most of which refer to existing entries, groups and consumers.
 
 use mnemon_store::collection::{Claim, StreamId, StreamMetadata, StreamTrim};
 use mnemon_store::op::{Bytes, GroupStep, NewId, StreamStep};
@@ -10,7 +10,7 @@ use proptest::sample::select;
 
 use super::START_MS;
 
-/// Mostly one that an entry of the time of the tests may have.
+/// Generates an ID, usually one that an entry created during the test may have.
 fn id() -> impl Strategy<Value = StreamId> {
     prop_oneof![
         30 => (START_MS..START_MS + 30, 0..4_u64).prop_map(|(ms, sequence)| StreamId { ms, sequence }),
@@ -77,7 +77,7 @@ fn group_step() -> impl Strategy<Value = GroupStep<'static>> {
     ]
 }
 
-/// A change of a stream under one of these keys.
+/// Generates an operation on a stream under one of these keys.
 pub(super) fn change(key: impl Strategy<Value = Vec<u8>>) -> impl Strategy<Value = Op<'static>> {
     let facts = (id(), id(), 0..50_u64).prop_map(|(last, last_deleted, added)| StreamMetadata {
         last,
