@@ -1,4 +1,4 @@
-//! The checksum of files and values: CRC-64 as Redis has it.
+//! The checksum of files and values: Redis's CRC-64.
 
 use crc::{CRC_64_REDIS, Crc, Digest, Table};
 
@@ -11,7 +11,7 @@ pub(crate) fn of(bytes: &[u8]) -> u64 {
     CRC.checksum(bytes)
 }
 
-/// A checksum that grows with the bytes.
+/// Returns an incremental checksum.
 pub(crate) fn growing() -> Digest<'static, u64, Tables> {
     CRC.digest()
 }

@@ -1,4 +1,4 @@
-//! The forms in which Redis keeps small collections in one piece: listpacks, ziplists, sets of integers and zipmaps.
+//! Redis's compact encodings of small collections: listpacks, ziplists, intsets and zipmaps.
 
 use std::borrow::Cow;
 
@@ -20,7 +20,7 @@ impl<'a> Element<'a> {
         }
     }
 
-    /// The number that the element is or says.
+    /// Returns the element as an integer, parsing it if it is text.
     pub(crate) fn number(self) -> Result<i64> {
         match self {
             Self::Int(number) => Ok(number),
@@ -53,10 +53,10 @@ pub(crate) fn ziplist(list: &[u8]) -> Elements<'_> {
     Elements { rest: list.get(10..).unwrap_or_default(), next: next_of_ziplist }
 }
 
-/// An element and what stands behind it.
+/// An element and the remaining bytes.
 type Next<'a> = Result<(Element<'a>, &'a [u8])>;
 
-/// Elements one after another. One that makes no sense is an error, and the last.
+/// An iterator over elements. A malformed element yields an error and ends the iteration.
 pub(crate) struct Elements<'a> {
     rest: &'a [u8],
     next: fn(&'a [u8]) -> Next<'a>,
@@ -70,7 +70,7 @@ impl<'a> Iterator for Elements<'a> {
             return None;
         }
         let next = (self.next)(self.rest);
-        // After an error there is nothing.
+        // End the iteration after an error.
         self.rest = next.as_ref().map_or(&[0xff], |(_, rest)| rest);
         Some(next.map(|(element, _)| element))
     }
@@ -103,16 +103,16 @@ fn next_of_listpack(all: &[u8]) -> Next<'_> {
         }
         _ => Element::Int(int(own)),
     };
-    // How long the element is stands behind it as well, for readers that go backwards.
+    // Each element is followed by its length, for backward traversal.
     let back = backwards(head + length);
     Ok((element, part(behind, back)?.1))
 }
 
-/// How many bytes tell the length of an element of a listpack behind it.
+/// Returns the size of the length field (backlen) that follows a listpack element.
 pub(crate) fn backwards(length: usize) -> usize {
     match length {
         0..128 => 1,
-        // One less than would fit, as Redis has it.
+        // As in Redis, these limits are one less than would fit.
         128..16_383 => 2,
         16_383..2_097_151 => 3,
         2_097_151..268_435_455 => 4,
@@ -142,7 +142,7 @@ fn next_of_ziplist(all: &[u8]) -> Next<'_> {
     Ok((if is_text { Element::Bytes(own) } else { Element::Int(int(own)) }, behind))
 }
 
-/// The members of a set of integers.
+/// Returns the members of an intset.
 pub(crate) fn intset(mut set: &[u8]) -> Result<impl Iterator<Item = i64>> {
     let width = u32::from_le_bytes(set.array()?) as usize;
     let count = u32::from_le_bytes(set.array()?) as usize;
@@ -152,7 +152,7 @@ pub(crate) fn intset(mut set: &[u8]) -> Result<impl Iterator<Item = i64>> {
     Ok(set.chunks(width).map(int))
 }
 
-/// The fields of a zipmap, each with its value: how Redis before 2.6 kept small hashes.
+/// Returns the fields and values of a zipmap, the encoding of small hashes before Redis 2.6.
 pub(crate) fn zipmap(mut map: &[u8]) -> Result<Vec<(&[u8], &[u8])>> {
     map.byte()?;
     let mut pairs = Vec::new();

@@ -1,4 +1,4 @@
-//! What can be wrong with bytes that should be Redis's.
+//! Errors from decoding Redis data.
 
 use std::io;
 
@@ -6,19 +6,19 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RdbError {
-    /// The checksum is another one, or the version newer than what is known here.
+    /// The checksum does not match, or the version is newer than supported.
     #[error("the checksum or the version is wrong")]
     Checksum,
-    /// The bytes make no sense.
+    /// The data is malformed.
     #[error("the data is damaged: {0}")]
     Damaged(&'static str),
-    /// The file does not begin as an RDB file does.
+    /// The file does not start with an RDB header.
     #[error("this is no RDB file")]
     NotRdb,
-    /// The file is of a version that is newer than what is known here.
+    /// The file's format version is newer than supported.
     #[error("the file has version {0} of the format, and versions up to {max} are read", max = crate::VERSION_MAX)]
     Version(u16),
-    /// A value that has no counterpart.
+    /// The value has no equivalent in Mnemon.
     #[error("there is no counterpart of {0}")]
     Unsupported(&'static str),
     /// The file or connection cannot be read.
@@ -26,5 +26,5 @@ pub enum RdbError {
     Io(#[from] io::Error),
 }
 
-/// Short for results of this crate.
+/// The result type of this crate.
 pub(crate) type Result<T> = std::result::Result<T, RdbError>;

@@ -1,10 +1,10 @@
-//! Where a value ends, without decoding it.
+//! Finds the end of a value without decoding it.
 
 use crate::error::{RdbError, Result};
 use crate::input::Input;
 use crate::kind::Kind;
 
-/// Goes past a value.
+/// Skips a value.
 pub(crate) fn pass(input: &mut impl Input, kind: Kind) -> Result<()> {
     match kind {
         Kind::String
@@ -62,7 +62,7 @@ pub(crate) fn pass(input: &mut impl Input, kind: Kind) -> Result<()> {
     }
 }
 
-/// Goes past elements, whose number stands before them.
+/// Skips a count and that many elements.
 fn pass_all<I: Input>(input: &mut I, each: impl Fn(&mut I) -> Result<()>) -> Result<()> {
     for _ in 0..input.number()? {
         each(input)?;
@@ -72,7 +72,7 @@ fn pass_all<I: Input>(input: &mut I, each: impl Fn(&mut I) -> Result<()>) -> Res
 
 fn pass_score_text(input: &mut impl Input) -> Result<()> {
     let length = input.byte()?;
-    // 253 to 255 stand for what is no number and the infinities.
+    // 253 to 255 encode NaN and the infinities.
     if length < 253 { input.take_bytes(length.into()).map(drop) } else { Ok(()) }
 }
 
@@ -81,7 +81,8 @@ fn pass_stream(input: &mut impl Input, version: u8) -> Result<()> {
         input.pass_string()?;
         input.pass_string()
     })?;
-    // The length and the last name; then the first name, the highest that was deleted, and how many there have been.
+    // The length and the last ID. Version 2 adds the first ID, the highest deleted ID, and the number of
+    // entries ever added.
     for _ in 0..if version >= 2 { 8 } else { 3 } {
         input.number()?;
     }
@@ -103,7 +104,8 @@ fn pass_stream(input: &mut impl Input, version: u8) -> Result<()> {
     if version >= 4 { pass_producers(input) } else { Ok(()) }
 }
 
-/// Goes past what a stream knows of messages that may come twice: how long and how many it remembers, and by producer their names.
+/// Skips a stream's deduplication state: how long and how many message IDs it remembers, and the IDs for each
+/// producer.
 pub(crate) fn pass_producers(input: &mut impl Input) -> Result<()> {
     input.number()?;
     input.number()?;
@@ -119,7 +121,7 @@ pub(crate) fn pass_producers(input: &mut impl Input) -> Result<()> {
     input.number().map(drop)
 }
 
-/// Goes past what a module has written, behind its name.
+/// Skips the module data that follows a module ID.
 pub(crate) fn pass_module(input: &mut impl Input) -> Result<()> {
     loop {
         match input.number()? {

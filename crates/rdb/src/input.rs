@@ -1,13 +1,13 @@
-//! Lengths and strings, from bytes that are there or from a file.
+//! Reads lengths and strings from a byte slice or a file.
 
 use std::borrow::Cow;
 use std::io::Read;
 
 use crate::error::{RdbError, Result};
 
-/// Bytes one after another.
+/// A sequential source of bytes.
 pub(crate) trait Input {
-    /// The next bytes. Allocates no more than there are.
+    /// Reads the next `count` bytes. Never allocates more than the input contains.
     fn take_bytes(&mut self, count: u64) -> Result<&[u8]>;
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
@@ -18,7 +18,7 @@ pub(crate) trait Input {
         Ok(u8::from_le_bytes(self.array()?))
     }
 
-    /// A length, or how a string is encoded that has none.
+    /// Reads a length, or the marker of a specially encoded string.
     fn length(&mut self) -> Result<Length> {
         let first = self.byte()?;
         let low = first & 0x3f;
@@ -32,7 +32,7 @@ pub(crate) trait Input {
         }))
     }
 
-    /// A number.
+    /// Reads a length-encoded number.
     fn number(&mut self) -> Result<u64> {
         match self.length()? {
             Length::Plain(number) => Ok(number),
@@ -40,7 +40,7 @@ pub(crate) trait Input {
         }
     }
 
-    /// A string.
+    /// Reads a string.
     fn string(&mut self) -> Result<Cow<'_, [u8]>> {
         let number = match self.length()? {
             Length::Plain(length) => return self.take_bytes(length).map(Cow::Borrowed),
@@ -56,7 +56,7 @@ pub(crate) trait Input {
         Ok(number.to_string().into_bytes().into())
     }
 
-    /// Goes past a string without decoding it.
+    /// Skips a string without decoding it.
     fn pass_string(&mut self) -> Result<()> {
         let length = match self.length()? {
             Length::Plain(length) => length,
@@ -74,10 +74,10 @@ pub(crate) trait Input {
 
 const ENDS: RdbError = RdbError::Damaged("it ends too early");
 
-/// What stands before a string or a list.
+/// The prefix of a string or list.
 pub(crate) enum Length {
     Plain(u64),
-    /// A string that is a number, or is compressed.
+    /// A string that is encoded as an integer or compressed.
     Encoded(u8),
 }
 
@@ -90,7 +90,7 @@ impl Input for &[u8] {
     }
 }
 
-/// What is read of a file is kept until it is cleared.
+/// A reader that keeps all bytes read until they are cleared.
 pub(crate) struct Kept<R> {
     pub(crate) from: R,
     pub(crate) bytes: Vec<u8>,
@@ -104,12 +104,12 @@ impl<R: Read> Input for Kept<R> {
     }
 }
 
-/// The longest string that Redis has.
+/// Redis's maximum string length.
 const STRING_MAX: usize = 512 << 20;
-/// The longest match that LZF writes takes three bytes for so many.
+/// LZF's maximum compression ratio: its longest match encodes this many bytes per input byte.
 const RATIO_MAX: usize = 88;
 
-/// Undoes LZF: pieces that stand as they are, and references to what came before.
+/// Decompresses LZF, which consists of literal runs and back-references.
 fn unpacked(mut packed: &[u8], length: u64) -> Result<Vec<u8>> {
     const WRONG: RdbError = RdbError::Damaged("a compressed string does not have the length that it should");
     let length = usize::try_from(length).map_err(|_| WRONG)?;
@@ -131,7 +131,7 @@ fn unpacked(mut packed: &[u8], length: u64) -> Result<Vec<u8>> {
             if count <= back {
                 out.extend_from_within(from..from + count);
             } else {
-                // The reference reaches into what it writes.
+                // The reference overlaps its own output.
                 for place in from..from + count {
                     out.push(out.get(place).copied().unwrap_or_default());
                 }
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn references_may_reach_into_what_they_write() {
-        // "ab", then ten bytes from two before.
+        // "ab", then ten bytes copied from a distance of two.
         let packed = [1, b'a', b'b', 7 << 5, 1, 1];
         assert_eq!(unpacked(&packed, 12).unwrap(), b"abababababab");
         assert!(unpacked(&packed, 11).is_err() && unpacked(&packed, 13).is_err());

@@ -1,9 +1,9 @@
-//! The types of values, by the byte that stands before each.
+//! Value types, identified by the byte that precedes each value.
 
 use crate::VALKEY;
 use crate::error::{RdbError, Result};
 
-/// How a value is written.
+/// The encoding of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     String,
@@ -11,7 +11,7 @@ pub(crate) enum Kind {
     Set,
     /// Scores as text.
     SortedSetText,
-    /// Scores as bytes.
+    /// Scores as binary doubles.
     SortedSet,
     Hash,
     HashZipmap,
@@ -21,24 +21,24 @@ pub(crate) enum Kind {
     HashZiplist,
     /// A list of ziplists.
     ListZiplists,
-    /// A list of listpacks and of long elements.
+    /// A list of listpacks and large plain elements.
     ListPacks,
     HashListpack,
     SortedSetListpack,
     SetListpack,
-    /// The number tells what is known of groups and consumers.
+    /// A stream. The version determines which metadata, including that of groups and consumers, is stored.
     Stream(u8),
-    /// Fields with expiries; whether the first of these stands before them.
+    /// A hash with per-field expiry. The flag is set if the earliest expiry precedes the fields.
     HashExpiring(bool),
-    /// Valkey's: the expiry stands behind each field and value.
+    /// Valkey's hash with per-field expiry, which follows each field and value.
     HashExpiringValkey,
-    /// The same as a listpack.
+    /// Like `HashExpiring`, as a listpack.
     HashListpackExpiring(bool),
     Module,
 }
 
 impl Kind {
-    /// The type that a byte stands for in this version of the format.
+    /// Decodes a type byte for this version of the format.
     pub(crate) fn of(byte: u8, version: u16) -> Result<Self> {
         Ok(match byte {
             22 if version >= VALKEY => Self::HashExpiringValkey,

@@ -1,11 +1,13 @@
-//! Redis's way to write values: the files that `SAVE` makes (RDB), and what `DUMP` answers and `RESTORE` takes.
+//! Redis's serialization format: the RDB files that `SAVE` writes, and the payloads of `DUMP` and `RESTORE`.
 //!
-//! A file is a head, then for each key its expiry, type, name and value, and a checksum. What `DUMP` answers is one such value between
-//! its type and the checksum. So an import hands on the values of a file without decoding them: [`Snapshot`] finds where each ends, and the
-//! node that stores it calls [`restore`].
+//! A file consists of a header, then each key's expiry, type, name and value, and finally a checksum. A
+//! `DUMP` payload is one such value between its type and a checksum. An import can therefore forward a file's
+//! values without decoding them: [`Snapshot`] finds the end of each value, and the node that stores it calls
+//! [`restore`].
 //!
-//! All versions are read up to those of Redis 8 and Valkey 9. [`dump`] writes the oldest form that has the type, so that any Redis reads it.
-//! Input is never trusted: what is said of a length allocates nothing before the bytes are there.
+//! All format versions up to Redis 8 and Valkey 9 can be read. [`dump`] writes the oldest encoding that
+//! supports the type, so that any Redis can read it. Input is untrusted: a declared length causes no
+//! allocation until the bytes are present.
 //!
 //! ```
 //! use mnemon_rdb::{Value, dump, restore};
@@ -34,10 +36,10 @@ pub use snapshot::{Item, Snapshot};
 pub use value::restore;
 pub use writing::{dump, dump_collection, dump_string};
 
-/// The newest version of Redis's format that is read.
+/// The newest supported version of Redis's format.
 pub const VERSION_MAX: u16 = 13;
 
-/// The version of Valkey's format, which went its own way at 80.
+/// The version of Valkey's format, which diverged from Redis's at 80.
 const VALKEY: u16 = 80;
 
 fn is_known(version: u16) -> bool {

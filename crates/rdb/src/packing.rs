@@ -1,4 +1,4 @@
-//! Writing: lengths, strings and listpacks.
+//! Encodes lengths, strings and listpacks.
 
 use crate::compact::backwards;
 
@@ -27,7 +27,7 @@ pub(crate) fn put_string(out: &mut Vec<u8>, string: &[u8]) {
     out.extend(string);
 }
 
-/// A listpack that grows.
+/// A listpack builder.
 pub(crate) struct Listpack {
     bytes: Vec<u8>,
     count: usize,
@@ -71,7 +71,8 @@ impl Listpack {
         self.end(start);
     }
 
-    /// Tells behind an element how long it is: seven bits a byte, the highest first, all but that one marked.
+    /// Appends an element's length (backlen): seven bits per byte, most significant first, with the high bit
+    /// set on all bytes but the first.
     fn end(&mut self, start: usize) {
         let length = self.bytes.len() - start;
         let count = backwards(length);
@@ -85,7 +86,7 @@ impl Listpack {
     pub(crate) fn finish(mut self) -> Vec<u8> {
         self.bytes.push(0xff);
         let length = u32::try_from(self.bytes.len()).unwrap_or(u32::MAX).to_le_bytes();
-        // The highest number says that one has to count.
+        // The maximum value means that readers must count the elements.
         let count = u16::try_from(self.count).unwrap_or(u16::MAX).to_le_bytes();
         let head = length.into_iter().chain(count);
         self.bytes.iter_mut().zip(head).for_each(|(byte, head)| *byte = head);

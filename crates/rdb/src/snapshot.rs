@@ -1,4 +1,4 @@
-//! RDB files, value by value.
+//! Reads RDB files one value at a time.
 
 use std::io::Read;
 
@@ -8,11 +8,11 @@ use crate::input::{Input as _, Kept};
 use crate::kind::Kind;
 use crate::{checksum, is_known, writing};
 
-/// What stands in a file.
+/// An item in an RDB file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Item {
-    /// The keys that follow are of this database.
+    /// The keys that follow belong to this database.
     Database(u64),
     /// A key with its value.
     Key {
@@ -20,14 +20,14 @@ pub enum Item {
         key: Vec<u8>,
         /// When it expires, in milliseconds since the epoch.
         expires_at_ms: Option<u64>,
-        /// The value as `RESTORE` takes it.
+        /// The value as a `RESTORE` payload.
         payload: Vec<u8>,
     },
-    /// The database of the first command that a replica gets behind the snapshot, if the server is a replica itself.
+    /// The database of the first replicated command after the snapshot, if the server is itself a replica.
     StreamDatabase(u64),
-    /// A library of functions, which is Lua with a heading.
+    /// A function library, which is Lua code with a header.
     Functions,
-    /// Data of a module beside the keys.
+    /// Auxiliary module data that belongs to no key.
     Module,
 }
 
@@ -45,17 +45,17 @@ mod opcode {
     pub(super) const END: u8 = 255;
 }
 
-/// The head of a file: REDIS and four digits, or VALKEY and three.
+/// The size of the file header: REDIS and four digits, or VALKEY and three.
 const HEAD: u64 = 9;
 
-/// A file as it is read: one value is in memory at a time.
+/// A streaming reader for an RDB file, which holds one value in memory at a time.
 pub struct Snapshot<R> {
     input: Kept<Summed<R>>,
     version: u16,
     has_ended: bool,
 }
 
-/// Counts what is read, and its checksum.
+/// A reader that counts and checksums the bytes read.
 struct Summed<R> {
     from: R,
     sum: crc::Digest<'static, u64, crc::Table<16>>,
@@ -72,10 +72,10 @@ impl<R: Read> Read for Summed<R> {
 }
 
 impl<R: Read> Snapshot<R> {
-    /// Reads the head of a file.
+    /// Reads the file header.
     ///
     /// # Errors
-    /// `NotRdb`; `Version` for one that is too new; `Io`.
+    /// `NotRdb`, `Version` if the format is too new, `Io`.
     pub fn open(from: R) -> Result<Self> {
         let mut input = Kept { from: Summed { from, sum: checksum::growing(), bytes: 0 }, bytes: Vec::new() };
         let head = match input.take_bytes(HEAD) {
@@ -92,22 +92,22 @@ impl<R: Read> Snapshot<R> {
         Ok(Self { input, version, has_ended: false })
     }
 
-    /// How many bytes have been read.
+    /// Returns the number of bytes read.
     #[must_use]
     pub fn position(&self) -> u64 {
         self.input.from.bytes
     }
 
-    /// What the file was read from, which stands behind its end.
+    /// Returns the underlying reader, which is positioned after the file once all items have been read.
     #[must_use]
     pub fn into_inner(self) -> R {
         self.input.from.from
     }
 
-    /// What comes next; `None` at the end, when the checksum was compared.
+    /// Returns the next item, or `None` at the end, after verifying the checksum.
     ///
     /// # Errors
-    /// `Damaged`, `Checksum`, `Io`; nothing can be read after one.
+    /// `Damaged`, `Checksum`, `Io`. Reading cannot continue after an error.
     pub fn next_item(&mut self) -> Result<Option<Item>> {
         let mut expires_at_ms = None;
         while !self.has_ended {
@@ -169,7 +169,7 @@ impl<R: Read> Snapshot<R> {
     fn end(&mut self) -> Result<()> {
         self.has_ended = true;
         let found = self.input.from.sum.clone().finalize();
-        // Before version 5 there was no checksum, and 0 says that none was made.
+        // Versions before 5 have no checksum, and 0 means that none was computed.
         if self.version >= 5 {
             let told = u64::from_le_bytes(self.input.array()?);
             if told != 0 && told != found {

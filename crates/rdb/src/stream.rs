@@ -1,4 +1,5 @@
-//! Streams: entries in listpacks, each pack behind the name that its entries are counted from, and groups of consumers.
+//! Stream encoding: listpacks of entries, each preceded by the base ID that its entries are relative to,
+//! followed by the consumer groups.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,15 +12,16 @@ use crate::extent::pass_producers;
 use crate::input::Input;
 use crate::packing::{Listpack, put_number, put_string};
 
-/// Of an entry that was deleted and is still in its pack.
+/// Flag for a deleted entry that is still in its listpack.
 const DELETED: i64 = 1;
-/// Of an entry with the same fields as the first one of its pack.
+/// Flag for an entry with the same fields as the first entry of its listpack.
 const SAME_FIELDS: i64 = 2;
-/// Entries and bytes of a pack, as Redis has them.
+/// Redis's limits on the entries and bytes of a listpack.
 const PACK_ENTRIES: usize = 100;
 const PACK_BYTES: usize = 4_096;
 
-/// Names of fields stand once in a pack and go into each entry, so a small pack can make much.
+/// Field names are stored once per listpack but copied into each entry, so a small listpack can expand
+/// greatly.
 const STREAM_BYTES_MAX: usize = 1 << 30;
 
 const CUT_OFF: RdbError = RdbError::Damaged("an entry of a stream is cut off");
@@ -29,7 +31,7 @@ fn id(input: &mut &[u8]) -> Result<StreamId> {
     Ok(StreamId { ms: input.number()?, sequence: input.number()? })
 }
 
-/// A name of sixteen bytes.
+/// Decodes a 16-byte ID.
 fn raw_id(bytes: &[u8]) -> Result<StreamId> {
     let both = u128::from_be_bytes(bytes.try_into().map_err(|_| CUT_OFF)?);
     Ok(StreamId { ms: (both >> 64) as u64, sequence: both as u64 })
@@ -65,7 +67,7 @@ pub(crate) fn read(input: &mut &[u8], version: u8) -> Result<Stream> {
         stream.put_group(&name, group);
     }
     if version >= 4 {
-        // Remembered for a short time only, and nothing here would ask.
+        // This state is short-lived, and Mnemon does not use it.
         pass_producers(input)?;
     }
     Ok(stream)
@@ -200,7 +202,7 @@ fn pack(first: StreamEntry<'_>, entries: &[StreamEntry<'_>]) -> Vec<u8> {
             entry.fields().for_each(|part| pack.string(part));
             elements += count + 1;
         }
-        // For readers that go backwards.
+        // The element count, for backward traversal.
         pack.number(elements.cast_signed() as i64);
     }
     pack.finish()
@@ -208,7 +210,7 @@ fn pack(first: StreamEntry<'_>, entries: &[StreamEntry<'_>]) -> Vec<u8> {
 
 fn write_group(group: &Group, out: &mut Vec<u8>) {
     put_id(out, group.last);
-    // How many entries the group has read is not known.
+    // The number of entries that the group has read is unknown.
     put_number(out, u64::MAX);
     put_number(out, group.pending.len() as u64);
     let mut held: HashMap<&Arc<[u8]>, Vec<StreamId>> = HashMap::new();

@@ -1,4 +1,4 @@
-//! Values from their bytes.
+//! Decodes values.
 
 use mnemon_store::Collection;
 use mnemon_store::collection::{CollectionType, End, Hash, List, Set, SortedSet};
@@ -9,16 +9,16 @@ use crate::input::Input as _;
 use crate::kind::Kind;
 use crate::{Value, checksum, is_known, stream};
 
-/// Of a field of Valkey's that does not expire.
+/// Valkey's marker for a field that does not expire.
 const NO_EXPIRY: i64 = -1;
 const TWICE: RdbError = RdbError::Damaged("an element is there twice");
 const NO_SCORE: RdbError = RdbError::Damaged("a score is no number");
 const FIELD_EXPIRY: RdbError = RdbError::Unsupported("fields of a hash that expire one by one");
 
-/// Reads what `DUMP` answers: a type, the value, the version and a checksum.
+/// Decodes a `DUMP` payload: a type, the value, the version and a checksum.
 ///
 /// # Errors
-/// `Checksum`; `Damaged`; `Unsupported` for values of modules and hashes whose fields expire.
+/// `Checksum`, `Damaged`, or `Unsupported` for module values and hashes with expiring fields.
 pub fn restore(payload: &[u8]) -> Result<Value> {
     let (checked, sum) = payload.split_last_chunk().ok_or(RdbError::Checksum)?;
     let (value, version) = checked.split_last_chunk().ok_or(RdbError::Checksum)?;
@@ -98,13 +98,13 @@ fn decode(kind: Kind, input: &mut &[u8]) -> Result<Value> {
 
 fn list(kind: Kind, input: &mut &[u8]) -> Result<Collection> {
     let mut list = List::default();
-    // One piece, or as many as are told.
+    // A ziplist is a single piece. The other encodings start with a count.
     let pieces = if kind == Kind::ListZiplist { 1 } else { input.number()? };
     for _ in 0..pieces {
         match kind {
             Kind::ListZiplist | Kind::ListZiplists => append(&mut list, ziplist(&input.string()?))?,
             Kind::ListPacks => match input.number()? {
-                // An element that is too long for a pack.
+                // An element that is too long for a listpack.
                 1 => list.push(End::Last, &input.string()?),
                 2 => append(&mut list, listpack(&input.string()?))?,
                 _ => return Err(RdbError::Damaged("a part of a list is of an unknown kind")),
@@ -151,7 +151,7 @@ fn score_text(input: &mut &[u8]) -> Result<f64> {
     }
 }
 
-/// Elements two by two.
+/// Calls `each` for every pair of elements.
 fn each_pair<'a>(mut elements: Elements<'a>, mut each: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<()> {
     while let Some(first) = elements.next() {
         let second = elements.next().ok_or(RdbError::Damaged("an element has no counterpart"))?;

@@ -1,11 +1,11 @@
-//! Values as `DUMP` answers them.
+//! Encodes values as `DUMP` payloads.
 
 use mnemon_store::Collection;
 
 use crate::packing::{put_number, put_string};
 use crate::{Value, checksum, stream};
 
-/// The version that is written: the oldest that knows the type.
+/// The format version to write, which is the oldest that supports the type.
 const PLAIN: u16 = 6;
 const WITH_SCORES: u16 = 8;
 const WITH_STREAMS: u16 = 10;
@@ -28,7 +28,7 @@ pub fn dump_string(string: &[u8]) -> Vec<u8> {
     finish(out, PLAIN)
 }
 
-/// Writes a collection as `DUMP` does. The objects of a bag, which Redis has not, are written as a list.
+/// Writes a collection as `DUMP` does. Redis has no bags, so a bag is written as a list.
 #[must_use]
 pub fn dump_collection(collection: &Collection) -> Vec<u8> {
     let mut out = Vec::new();

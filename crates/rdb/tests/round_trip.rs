@@ -1,4 +1,4 @@
-//! What is dumped is restored, and nothing that is restored does harm.
+//! Dumped values round-trip, and restoring arbitrary input is safe.
 
 use mnemon_rdb::{Value, dump, restore};
 use mnemon_store::collection::{
@@ -74,7 +74,7 @@ fn streams() -> impl Strategy<Value = Stream> {
     })
 }
 
-/// A payload with its checksum put right.
+/// Appends a valid checksum to a payload.
 fn payload(mut value: Vec<u8>) -> Vec<u8> {
     let sum = crc::Crc::<u64>::new(&crc::CRC_64_REDIS).checksum(&value);
     value.extend(sum.to_le_bytes());
@@ -100,7 +100,7 @@ proptest! {
             let place = place.index(bytes.len() - 2);
             bytes[place] = byte;
         }
-        // It is refused, or is another value that can be dumped again.
+        // The payload is either rejected or yields another value that can be dumped again.
         if let Ok(other) = restore(&payload(bytes)) {
             prop_assert!(restore(&dump(&other)).is_ok());
         }

@@ -1,4 +1,4 @@
-//! Files that servers have saved, each with the same keys.
+//! RDB files saved by real servers, each with the same keys.
 
 use std::collections::BTreeMap;
 
@@ -61,7 +61,7 @@ fn sorted_set(members: &[(&str, f64)]) -> Value {
     Value::Collection(set.into_collection())
 }
 
-/// A value without the order that sets and hashes happen to have.
+/// Normalizes the arbitrary order of sets and hashes.
 fn sorted(value: &Value) -> Value {
     match value {
         Value::Collection(Collection::Set(members)) => {
@@ -136,7 +136,7 @@ fn streams_of_all_servers_have_their_groups() {
             group.pending.iter().map(|(id, pending)| (*id, &*pending.consumer, pending.count)).collect();
         assert_eq!(pending, [(id(3, 1), &b"ann"[..], 1), (id(4, 1), b"bob", 1)], "{server}");
         assert_eq!((group.last, group.consumers.len()), (id(4, 1), 2), "{server}");
-        // What is written here is read here.
+        // A stream that this crate dumps can be restored by it.
         let again = restore(&dump(&Value::Collection(Collection::Stream(stream.clone())))).unwrap();
         assert_eq!(again, Value::Collection(Collection::Stream(stream)), "{server}");
     }
