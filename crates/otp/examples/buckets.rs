@@ -1,4 +1,5 @@
-//! Named buckets: agents under a dynamic supervisor, found through a registry, with events when they come and go.
+//! Named buckets: agents under a dynamic supervisor, looked up through a registry. An event is published when
+//! a bucket is created or exits.
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 
@@ -12,7 +13,7 @@ use mnemon_otp::{
 
 type Items = BTreeMap<String, u32>;
 
-/// What is told of buckets.
+/// A bucket lifecycle event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Event {
     Create(String),
@@ -39,7 +40,7 @@ impl Buckets {
         Ok(buckets)
     }
 
-    /// Makes a bucket, once.
+    /// Creates a bucket unless it already exists.
     async fn create(&self, name: &str) -> Result<(), Error> {
         let (registry, key) = (self.registry.clone(), name.to_owned());
         let begin = move || Agent::begin(Items::new).via(&registry, key.clone(), ());
@@ -50,13 +51,13 @@ impl Buckets {
         }
     }
 
-    /// Finds a bucket; no process is asked.
+    /// Looks up a bucket without sending a message to any process.
     fn find(&self, name: &str) -> Result<Agent<Items>, Error> {
         ServerRef::<AgentServer<Items>>::via(&self.registry, name).map(Agent::of)
     }
 }
 
-/// Makes events of buckets out of those of the registry.
+/// Translates registry events into bucket events.
 async fn tell(mut me: Context, events: EventManager<Event>) -> Result<(), Error> {
     loop {
         let Message::User(payload) = me.receive().await else { continue };

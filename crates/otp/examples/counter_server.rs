@@ -1,4 +1,4 @@
-//! A counter, twice: as a raw loop over its mailbox, and as a server.
+//! A counter implemented in two ways: as a raw receive loop and as a `GenServer`.
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 
@@ -10,13 +10,13 @@ use mnemon_otp::{
 };
 use tokio::sync::oneshot;
 
-/// What the raw counter takes. The caller that asks sends along where the answer goes.
+/// A request to the raw counter. `Get` carries the channel for its reply.
 enum Request {
     Add(i64),
     Get(oneshot::Sender<i64>),
 }
 
-/// The loop by hand: receive, match, go on.
+/// Spawns the counter as an explicit receive loop.
 fn raw(system: &System) -> Result<Address<Request>, Error> {
     system.spawn_typed(SpawnOptions::new(), async |mut inbox: Inbox<Request>| {
         let mut count = 0;
@@ -36,7 +36,7 @@ async fn get(counter: &Address<Request>) -> Result<i64, Error> {
     receiver.await.map_err(|_| Error::NoProcess)
 }
 
-/// The same as a server: the loop, time-outs, crashes and a way to look inside come with it.
+/// The same counter as a server, which provides the loop, timeouts, crash handling and introspection.
 #[derive(Debug)]
 struct Counter(i64);
 

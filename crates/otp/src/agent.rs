@@ -1,4 +1,4 @@
-//! Agents: a process around a state, reached with closures.
+//! Agents: processes that hold a state, which callers access with closures.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use crate::pid::Pid;
 use crate::reason::ExitReason;
 use crate::system::System;
 
-/// A state in a process of its own. Clones are the same agent.
+/// A handle to state held by a dedicated process. Clones refer to the same agent.
 ///
-/// Closures run one at a time, in the order they were sent, in the agent's process: a panic in one ends the agent and not
-/// the caller, who is told.
+/// Closures run in the agent's process, one at a time, in the order they were sent. A panic in a closure
+/// terminates the agent, not the caller, which receives an error.
 ///
 /// ```
 /// use mnemon_otp::{Agent, System};
@@ -49,14 +49,14 @@ type Work<T> = Box<dyn FnOnce(&mut T) -> Payload + Send>;
 type AgentCast<T> = Box<dyn FnOnce(&mut T) + Send>;
 
 impl<T: Send + 'static> Agent<T> {
-    /// How an agent with the state that `first` makes, in the agent's process, is to be started: with a name, in a
-    /// registry, with a bound. [`of`](Self::of) makes an agent of what that starts.
+    /// Returns a builder for an agent, to set a name, a registry key or a mailbox capacity. `first` runs in
+    /// the agent's process and creates the initial state. Pass the started server to [`of`](Self::of).
     pub fn begin(first: impl FnOnce() -> T + Send + 'static) -> Start<AgentServer<T>> {
         let first: First<T> = Box::new(first);
         Start::new(first).role(Role::of::<T>(ProcessKind::Agent))
     }
 
-    /// Starts an agent alone.
+    /// Starts an agent that is not linked to any process.
     ///
     /// # Errors
     /// As [`Start::start`].
@@ -72,19 +72,19 @@ impl<T: Send + 'static> Agent<T> {
         Self::begin(first).start_link(me).await.map(Self)
     }
 
-    /// The agent that a server is.
+    /// Wraps a running server as an agent.
     #[must_use]
     pub fn of(server: ServerRef<AgentServer<T>>) -> Self {
         Self(server)
     }
 
-    /// Its process.
+    /// Returns the agent's pid.
     #[must_use]
     pub fn pid(&self) -> Pid {
         self.0.pid()
     }
 
-    /// What `look` makes of the state.
+    /// Calls `look` with the state and returns its result.
     ///
     /// # Errors
     /// As [`ServerRef::call`].
@@ -92,7 +92,7 @@ impl<T: Send + 'static> Agent<T> {
         self.get_and_update_within(|state| look(state), CALL_LIMIT).await
     }
 
-    /// Changes the state, and waits until it is changed.
+    /// Updates the state and waits for the update to complete.
     ///
     /// # Errors
     /// As [`ServerRef::call`].
@@ -100,7 +100,7 @@ impl<T: Send + 'static> Agent<T> {
         self.get_and_update_within(change, CALL_LIMIT).await
     }
 
-    /// Changes the state and returns what `work` does.
+    /// Calls `work` with mutable access to the state and returns its result.
     ///
     /// # Errors
     /// As [`ServerRef::call`].
@@ -111,7 +111,7 @@ impl<T: Send + 'static> Agent<T> {
         self.get_and_update_within(work, CALL_LIMIT).await
     }
 
-    /// As [`get_and_update`](Self::get_and_update), with a limit of its own.
+    /// Like [`get_and_update`](Self::get_and_update), with an explicit timeout.
     ///
     /// # Errors
     /// As [`ServerRef::call`].
@@ -125,7 +125,7 @@ impl<T: Send + 'static> Agent<T> {
         answer.downcast().map_err(|_| Error::NotSupported(self.pid()))
     }
 
-    /// Changes the state some time later.
+    /// Queues an update of the state without waiting for it.
     ///
     /// # Errors
     /// As [`ServerRef::cast`].
@@ -133,7 +133,7 @@ impl<T: Send + 'static> Agent<T> {
         self.0.cast(Box::new(change))
     }
 
-    /// Ends it, after what was sent before.
+    /// Stops the agent after it has handled the requests already sent.
     ///
     /// # Errors
     /// As [`ServerRef::stop`].
@@ -142,7 +142,7 @@ impl<T: Send + 'static> Agent<T> {
     }
 }
 
-/// The server under an agent, for starting one in ways only [`Start`] knows.
+/// The server that implements an agent. Use it with [`Start`] for more start options.
 pub struct AgentServer<T> {
     state: T,
 }

@@ -1,4 +1,4 @@
-//! Applications: parts of a program that are started and stopped as a whole, in the order they need one another.
+//! Applications: parts of a program that are started and stopped as units, in dependency order.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,22 +16,22 @@ use crate::reason::ExitReason;
 use crate::supervisor::{ChildSpec, SupervisorSpec, stop_child};
 use crate::system::System;
 
-/// How the controller is shown.
+/// The controller's kind and module in process listings.
 const ROLE: Role = Role::new(ProcessKind::ApplicationController, "otp::Applications");
 
-/// What the end of an application, other than by [`stop`](Applications::stop), means for the others.
+/// What happens when an application exits other than through [`stop`](Applications::stop).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StartType {
     /// All applications are stopped.
     Permanent,
-    /// All applications are stopped, unless it ended normally.
+    /// All applications are stopped, unless the application exited normally.
     Transient,
-    /// It is logged.
+    /// The exit is only logged.
     Temporary,
 }
 
-/// An application to be: its name, what it needs, and the process at its top.
+/// The specification of an application: its name, its dependencies and its top-level process.
 #[derive(Clone)]
 pub struct ApplicationSpec {
     name: String,
@@ -50,26 +50,26 @@ impl fmt::Debug for ApplicationSpec {
 }
 
 impl ApplicationSpec {
-    /// An application whose top is this supervisor.
+    /// Creates an application with `top` as its top-level supervisor.
     pub fn new(name: impl Into<String>, top: SupervisorSpec) -> Self {
         Self::starting(ChildSpec::supervisor(name.into(), top))
     }
 
-    /// An application whose name is the child's id and whose top is whatever the child's start starts. It is stopped as the
-    /// child's [`shutdown`](ChildSpec::shutdown) says.
+    /// Creates an application with the child `top` as its top-level process and the child's ID as its name.
+    /// The child's [`shutdown`](ChildSpec::shutdown) setting determines how it is stopped.
     #[must_use]
     pub fn starting(top: ChildSpec) -> Self {
         Self { name: top.id.to_string(), needs: Vec::new(), top, stopped: None }
     }
 
-    /// It needs the application `name` to run before it starts.
+    /// Adds a dependency: the application `name` must be running before this application starts.
     #[must_use]
     pub fn needs(mut self, name: impl Into<String>) -> Self {
         self.needs.push(name.into());
         self
     }
 
-    /// Called when it has stopped, whatever the cause. Must not block.
+    /// Sets a callback that runs after the application stops, for any reason. The callback must not block.
     #[must_use]
     pub fn when_stopped(mut self, call: impl Fn() + Send + Sync + 'static) -> Self {
         self.stopped = Some(Arc::new(call));
@@ -97,7 +97,7 @@ impl ApplicationSpec {
 pub struct Applications(ServerRef<Controller>);
 
 impl Applications {
-    /// Starts a controller without applications.
+    /// Starts a controller with no applications loaded.
     ///
     /// # Errors
     /// As [`Start::start`].
@@ -105,44 +105,46 @@ impl Applications {
         Start::<Controller>::new(()).role(ROLE).start(system).await.map(Self)
     }
 
-    /// Its process.
+    /// Returns the controller's pid.
     #[must_use]
     pub fn pid(&self) -> Pid {
         self.0.pid()
     }
 
     async fn order(&self, order: Order) -> Result<Vec<String>> {
-        // Starting and stopping take the time they need.
+        // Starting and stopping have no timeout.
         self.0.call_within(order, Duration::MAX).await?
     }
 
-    /// Makes an application known; one of the same name that does not run is replaced.
+    /// Loads an application, replacing a stopped application of the same name.
     ///
     /// # Errors
-    /// [`Error::ApplicationAlreadyStarted`] where one of this name runs.
+    /// [`Error::ApplicationAlreadyStarted`] if an application of this name is running.
     pub async fn load(&self, spec: ApplicationSpec) -> Result<()> {
         self.order(Order::Load(spec)).await.map(drop)
     }
 
-    /// Starts an application whose needs run.
+    /// Starts an application. Its dependencies must already be running.
     ///
     /// # Errors
-    /// [`Error::ApplicationNotLoaded`], [`Error::ApplicationAlreadyStarted`]; [`Error::ApplicationNotStarted`], naming what
-    /// it needs; what its start said.
+    /// [`Error::ApplicationNotLoaded`], [`Error::ApplicationAlreadyStarted`],
+    /// [`Error::ApplicationNotStarted`] with the name of the missing dependency, or the error from the start
+    /// function.
     pub async fn start_application(&self, name: &str, start: StartType) -> Result<()> {
         self.order(Order::Start(name.to_owned(), start)).await.map(drop)
     }
 
-    /// Starts an application and before it all it needs that does not run, and tells what was started, in order. Where one
-    /// does not start, those started for this are stopped again.
+    /// Starts an application after any of its dependencies that are not running, and returns the names of the
+    /// started applications in order. If one fails to start, the applications started by this call are
+    /// stopped.
     ///
     /// # Errors
-    /// [`Error::ApplicationNotLoaded`], [`Error::ApplicationCycle`]; what a start said.
+    /// [`Error::ApplicationNotLoaded`], [`Error::ApplicationCycle`], or the error from a start function.
     pub async fn ensure_all_started(&self, name: &str) -> Result<Vec<String>> {
         self.order(Order::Ensure(name.to_owned())).await
     }
 
-    /// Stops an application, and not those that need it.
+    /// Stops an application. Applications that depend on it keep running.
     ///
     /// # Errors
     /// [`Error::ApplicationNotStarted`].
@@ -150,18 +152,18 @@ impl Applications {
         self.order(Order::Stop(name.to_owned())).await.map(drop)
     }
 
-    /// The applications that run, in the order they were started.
+    /// Returns the running applications in start order.
     ///
     /// # Errors
-    /// Where the controller has ended.
+    /// Fails if the controller has exited.
     pub async fn which_applications(&self) -> Result<Vec<String>> {
         self.order(Order::Which).await
     }
 
-    /// Stops all applications, the last started first, and the controller.
+    /// Stops all applications in reverse start order, then the controller.
     ///
     /// # Errors
-    /// [`Error::Timeout`] where that took longer than `limit`; it goes on.
+    /// [`Error::Timeout`] if this takes longer than `limit`. The shutdown continues regardless.
     pub async fn stop(&self, limit: Duration) -> Result<()> {
         self.0.stop(ExitReason::Shutdown, limit).await
     }
@@ -292,10 +294,11 @@ impl Controller {
         Ok(())
     }
 
-    /// What does not run of `name` and all it needs, each behind its needs. Without recursion: names come from configuration.
+    /// Returns the applications that are not running among `name` and its transitive dependencies, in
+    /// topological order. The depth-first search is iterative because the names come from configuration.
     fn missing(&self, name: String) -> Result<Vec<String>> {
         let mut order: Vec<String> = Vec::new();
-        // The way down to where we are, each with the needs that are still to be looked at.
+        // The current search path, with the unvisited dependencies of each application on it.
         let mut way: Vec<(String, Vec<String>)> = Vec::new();
         let mut enter = Some(name);
         loop {

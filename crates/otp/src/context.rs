@@ -1,4 +1,4 @@
-//! A process seen from inside: who it is, and its mailbox.
+//! A process's handles to itself: its identity and its mailbox.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -18,7 +18,8 @@ use crate::spawning::{SpawnOptions, Spawned};
 use crate::system::System;
 use crate::timer::TimerRef;
 
-/// A process acting under its own name: who links, monitors and starts others. Clones are the same process.
+/// A handle through which a process links to, monitors and spawns other processes. Clones refer to the same
+/// process.
 #[derive(Clone)]
 pub struct Me {
     system: System,
@@ -34,55 +35,56 @@ impl Me {
         &self.process
     }
 
-    /// This process.
+    /// Returns the pid of this process.
     #[must_use]
     pub fn pid(&self) -> Pid {
         self.process.pid
     }
 
-    /// Who started it, if a process did.
+    /// Returns the process that spawned this process, if any.
     #[must_use]
     pub fn parent(&self) -> Option<Pid> {
         self.process.parent
     }
 
-    /// The system it lives in.
+    /// Returns the system that this process belongs to.
     #[must_use]
     pub fn system(&self) -> &System {
         &self.system
     }
 
-    /// With `true`, exit signals become [`Message::Exit`] instead of ending this process; only being killed cannot be
-    /// trapped. Returns what was set before.
+    /// Sets whether this process traps exits and returns the previous setting. A trapped exit signal arrives
+    /// as a [`Message::Exit`] instead of terminating the process. Only a kill cannot be trapped.
     pub fn trap_exit(&self, on: bool) -> bool {
         self.process.set_trap_exit(on)
     }
 
-    /// Links this process and `other`: when one ends, the other gets an exit signal with the reason. Linking twice is
-    /// linking once. Where `other` is gone, this process gets the signal `noproc`.
+    /// Links this process and `other`: when either exits, the other receives an exit signal with the reason.
+    /// Linking is idempotent. If `other` does not exist, this process receives the signal `noproc`.
     pub fn link(&self, other: Pid) {
         self.system.kernel().link(&self.process, other);
     }
 
-    /// Takes the link away. Afterwards no exit signal comes through it; one that was trapped before may lie in the mailbox.
+    /// Removes the link to `other`. No exit signal arrives through it afterwards, but a signal trapped
+    /// earlier may still be in the mailbox.
     pub fn unlink(&self, other: Pid) {
         self.system.kernel().unlink(&self.process, other);
     }
 
-    /// Watches `target`: one [`Message::Down`] comes when it ends, or at once, with `noproc`, where it has. Each call is a
-    /// monitor of its own.
+    /// Monitors `target`. One [`Message::Down`] arrives when it exits, or immediately with `noproc` if it has
+    /// already exited. Each call creates a separate monitor.
     pub fn monitor(&self, target: Pid) -> Ref {
         self.system.kernel().monitor(&self.process, target)
     }
 
-    /// Ends a monitor; no [`Message::Down`] comes from it afterwards. `false` where one has come already and may lie in
-    /// the mailbox: [`Context::demonitor_flush`] takes it out.
+    /// Removes a monitor, so that it delivers no [`Message::Down`] afterwards. Returns `false` if the message
+    /// was already delivered. It may then still be in the mailbox; [`Context::demonitor_flush`] removes it.
     pub fn demonitor(&self, monitor: Ref) -> bool {
         self.system.kernel().demonitor(&self.process, monitor)
     }
 
-    /// Asks `other`, or this process itself, to end: OTP's `exit/2`. Ending oneself takes effect at the next await that
-    /// has to wait.
+    /// Sends an exit signal to `other`, like OTP's `exit/2`. A signal that a process sends to itself takes
+    /// effect at the next await that yields.
     pub fn exit(&self, other: Pid, reason: ExitReason) -> bool {
         self.system.kernel().exit(self.pid(), other, &reason)
     }
@@ -103,7 +105,7 @@ impl Me {
         self.system.send_after(self.pid(), delay, message)
     }
 
-    /// Starts a process whose parent this one is, not linked to it.
+    /// Spawns a child of this process without linking to it.
     ///
     /// # Errors
     /// As [`System::spawn`].
@@ -155,17 +157,18 @@ impl Me {
     }
 }
 
-/// A process and its mailbox: what a body is given. Everything of [`Me`] is here too.
+/// A process and its mailbox, passed to the process body. All methods of [`Me`] are available on it.
 ///
-/// Dropping it does not end the process, but nothing can be received any more.
+/// Dropping the context does not terminate the process, but the process can no longer receive messages.
 pub struct Context {
     me: Me,
-    /// Taken out of the queue and not yet received, oldest first.
+    /// Messages taken from the shared queue but not yet received, oldest first.
     local: VecDeque<Envelope>,
 }
 
 impl Drop for Context {
-    /// What was not received goes back, and is dropped once the process has ended: who asked learns then that it has.
+    /// Returns unreceived messages to the queue. They are dropped after the process has exited, so callers
+    /// with pending requests observe the exit.
     fn drop(&mut self) {
         self.me.process.give_back(&mut self.local);
     }
@@ -184,14 +187,14 @@ impl Context {
         Self { me, local: VecDeque::new() }
     }
 
-    /// This process without its mailbox, to be given away.
+    /// Returns a handle to this process, without the mailbox, that can be passed to other code.
     #[must_use]
     pub fn me(&self) -> Me {
         self.me.clone()
     }
 
     pub(crate) fn poll_envelope(&mut self, cx: &mut TaskContext<'_>) -> Poll<Envelope> {
-        // A process that never runs out of messages gives way to others now and then.
+        // Cooperative scheduling: yield periodically even if the mailbox is never empty.
         let turn = ready!(poll_proceed(cx));
         let next = self.me.process.poll_next(&mut self.local, cx);
         if next.is_ready() {
@@ -202,28 +205,29 @@ impl Context {
 
     fn poll_message(&mut self, cx: &mut TaskContext<'_>) -> Poll<Message> {
         loop {
-            // A request for behaviours is dropped, which tells the asker that it is not supported.
+            // Drop system requests, which only behaviours handle. The requester then gets a "not supported"
+            // error.
             if let Envelope::Message(message) = ready!(self.poll_envelope(cx)) {
                 return Poll::Ready(message);
             }
         }
     }
 
-    /// The next message, oldest first. Giving up waiting loses nothing.
+    /// Receives the oldest message. This method is cancel safe.
     pub async fn receive(&mut self) -> Message {
         poll_fn(|cx| self.poll_message(cx)).await
     }
 
-    /// The next message, or `None` after `limit`. With a limit of zero it does not wait.
+    /// Receives the next message, or returns `None` after `limit`. A limit of zero does not wait.
     pub async fn receive_within(&mut self, limit: Duration) -> Option<Message> {
         within(limit, poll_fn(|cx| self.poll_message(cx))).await
     }
 
-    /// The first message that `wanted` accepts, leaving all others where they are: a selective receive. O(n) of the
-    /// messages that wait, once each.
+    /// Selective receive: returns the first message that `wanted` accepts and leaves the others in the
+    /// mailbox. Each queued message is examined once, so the cost is O(n).
     ///
-    /// What is left counts against the mailbox's bound: a process that waits for something its senders have no room for
-    /// waits forever, so give it a limit.
+    /// Skipped messages count against the mailbox capacity. If they fill the mailbox, the awaited message
+    /// cannot be sent and the process waits forever, so use a timeout.
     pub async fn receive_where(&mut self, mut wanted: impl FnMut(&Message) -> bool) -> Message {
         let envelope = self
             .select(move |envelope| matches!(envelope, Envelope::Message(message) if wanted(message)))
@@ -234,7 +238,8 @@ impl Context {
         }
     }
 
-    /// As [`receive_where`](Self::receive_where), or `None` after `limit`. With a limit of zero it does not wait.
+    /// Like [`receive_where`](Self::receive_where), but returns `None` after `limit`. A limit of zero does
+    /// not wait.
     pub async fn receive_where_within(
         &mut self,
         limit: Duration,
@@ -243,7 +248,7 @@ impl Context {
         within(limit, self.receive_where(wanted)).await
     }
 
-    /// Waits for the end of the process that `monitor` watches, leaving all other messages where they are.
+    /// Waits for the process watched by `monitor` to exit. Other messages stay in the mailbox.
     pub async fn receive_down(&mut self, monitor: Ref) -> ExitReason {
         let message = self
             .receive_where(
@@ -256,7 +261,7 @@ impl Context {
         }
     }
 
-    /// Ends a monitor and takes its [`Message::Down`] out of the mailbox, if one had come.
+    /// Removes a monitor, and removes its [`Message::Down`] from the mailbox if it was already delivered.
     pub fn demonitor_flush(&mut self, monitor: Ref) {
         if !self.me.demonitor(monitor) {
             self.take(|envelope| {
@@ -265,7 +270,8 @@ impl Context {
         }
     }
 
-    /// Takes the link to `other` away, and the exit signal from it out of the mailbox: its reason, if one had come.
+    /// Removes the link to `other` and any exit signal from `other` in the mailbox. Returns that signal's
+    /// reason.
     pub fn unlink_flush(&mut self, other: Pid) -> Option<ExitReason> {
         self.me.unlink(other);
         let signal = self.take(
@@ -277,14 +283,14 @@ impl Context {
         }
     }
 
-    /// The first envelope that is `wanted`, if it has come.
+    /// Removes and returns the first queued envelope that `wanted` accepts, without waiting.
     pub(crate) fn take(&mut self, mut wanted: impl FnMut(&Envelope) -> bool) -> Option<Envelope> {
         self.local.append(&mut self.me.process.lock().queue);
         let at = self.local.iter().position(&mut wanted)?;
         self.remove(at)
     }
 
-    /// The first envelope that is `wanted`, behind the first `seen`, which were looked at before; or wait.
+    /// Polls for the first envelope that `wanted` accepts, skipping the `seen` envelopes already examined.
     pub(crate) fn poll_where(
         &mut self,
         seen: &mut usize,
@@ -303,7 +309,7 @@ impl Context {
         }
     }
 
-    /// Waits for the first envelope that is `wanted`.
+    /// Waits for the first envelope that `wanted` accepts.
     pub(crate) async fn select(&mut self, mut wanted: impl FnMut(&Envelope) -> bool) -> Envelope {
         let mut seen = 0;
         poll_fn(move |cx| self.poll_where(&mut seen, &mut wanted, cx)).await
@@ -316,10 +322,11 @@ impl Context {
     }
 }
 
-/// `work`, or `None` after `limit`. What is ready comes even with a limit of zero.
+/// Awaits `work`, or returns `None` after `limit`. A ready result is returned even with a limit of zero.
 async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
     if limit.is_zero() {
-        // Only one look is taken, so it must not be refused because the task has had its turn: that comes before.
+        // `work` is polled only once, so an exhausted tokio budget must not fail that poll. Yield first if
+        // needed.
         tokio::task::consume_budget().await;
         return tokio::time::timeout(limit, unconstrained(work)).await.ok();
     }

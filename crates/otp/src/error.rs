@@ -1,4 +1,4 @@
-//! What can go wrong, in words that say what to try.
+//! The crate's error type. Messages suggest what to do next.
 
 use std::time::Duration;
 
@@ -12,72 +12,72 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The process addressed has ended, or never was.
+    /// The target process has exited or never existed.
     #[error("no such process: it has ended; look its name up again")]
     NoProcess,
-    /// The mailbox holds as many messages as it may, and stayed so while there was time.
+    /// The mailbox is full and stayed full for the time allowed.
     #[error("the mailbox of {pid} is full ({capacity} messages): send slower, or wait for room")]
     MailboxFull {
-        /// Whose mailbox.
+        /// The owner of the mailbox.
         pid: Pid,
-        /// How many messages it holds at most.
+        /// The mailbox capacity, in messages.
         capacity: u32,
     },
-    /// No answer in time. Whether the request was or will be carried out is not known.
+    /// No reply arrived in time. The request may or may not have been executed, and may still be.
     #[error("no answer within {0:?}; the request may still be carried out")]
     Timeout(Duration),
-    /// The process ended before it answered.
+    /// The process exited before replying.
     #[error("the process ended before it answered: {0}")]
     Exit(ExitReason),
-    /// A process could not be started: its `init` said so, panicked or was too late.
+    /// A process failed to start: its `init` stopped, panicked or was terminated.
     #[error("the process did not start: {0}")]
     Start(ExitReason),
-    /// `init` asked to be left out.
+    /// `init` returned `Ignore`, so the process was not started.
     #[error("the process asked not to be started (ignore)")]
     Ignored,
-    /// The name belongs to a process already.
+    /// The name is already registered to a process.
     #[error("already started as {0}")]
     AlreadyStarted(Pid),
-    /// The key belongs to a process already, in a registry of unique keys.
+    /// The key is already registered to a process in a registry with unique keys.
     #[error("the key is taken by {0}")]
     AlreadyRegistered(Pid),
-    /// As many processes live as the system may have.
+    /// The system has reached its process limit.
     #[error("the system has its {0} processes; raise `max_processes` or end some")]
     TooManyProcesses(u32),
-    /// As many timers run as the system may have.
+    /// The system has reached its timer limit.
     #[error("the system has its {0} timers; raise `max_timers` or cancel some")]
     TooManyTimers(usize),
-    /// The process does not answer this request: it is no behaviour, or one of another type.
+    /// The process does not support this request: it is not a behaviour, or is a behaviour of another type.
     #[error("{0} does not answer this kind of request")]
     NotSupported(Pid),
-    /// The supervisor has no child of this id.
+    /// The supervisor has no child with this ID.
     #[error("no child `{0}`; `which_children` lists them")]
     ChildNotFound(String),
-    /// The supervisor has the specification of a child of this id.
+    /// The supervisor already has a child specification with this ID.
     #[error("child `{0}` is specified already: restart it, or delete it first")]
     ChildPresent(String),
-    /// The child runs.
+    /// The child is running.
     #[error("child `{0}` runs: terminate it first")]
     ChildRunning(String),
-    /// A dynamic supervisor has as many children as it may.
+    /// A dynamic supervisor has reached its child limit.
     #[error("the supervisor has its {0} children")]
     TooManyChildren(usize),
     /// An event manager has no such handler.
     #[error("no handler `{0}` is installed")]
     HandlerNotFound(String),
-    /// An event manager has a handler of this name.
+    /// An event manager already has a handler with this name.
     #[error("handler `{0}` is installed already")]
     HandlerPresent(String),
     /// No application of this name was loaded.
     #[error("application `{0}` is not loaded")]
     ApplicationNotLoaded(String),
-    /// The application runs.
+    /// The application is already running.
     #[error("application `{0}` is already started")]
     ApplicationAlreadyStarted(String),
-    /// The application does not run, or one it depends on does not.
+    /// The application, or one of its dependencies, is not running.
     #[error("application `{0}` is not started; `ensure_all_started` starts what it needs")]
     ApplicationNotStarted(String),
-    /// Applications depend on one another in a circle.
+    /// The application dependencies form a cycle.
     #[error("application `{0}` depends on itself")]
     ApplicationCycle(String),
 }

@@ -1,4 +1,4 @@
-//! Event managers: events of one type, told to handlers that come and go.
+//! Event managers, which deliver events of one type to a changing set of handlers.
 
 mod managing;
 mod stream;
@@ -19,46 +19,47 @@ pub use managing::ManagerServer;
 use managing::{Answer, Order};
 pub use stream::{EventStream, Streamed};
 
-/// What hears the events of a manager: OTP's `gen_event` callbacks. Handlers run one after the other in the manager's
-/// process, so a slow one delays all; one that panics is removed alone.
+/// A handler for the events of a manager: OTP's `gen_event` callbacks. Handlers run sequentially in the
+/// manager's process, so a slow handler delays all others. A handler that panics is removed; the others are
+/// unaffected.
 pub trait EventHandler<E>: Send + 'static {
-    /// Takes an event.
+    /// Handles an event.
     fn handle_event(&mut self, event: &E, me: &Me) -> Handled;
 
-    /// Answers a request made to this handler. By default there is no answer.
+    /// Handles a request addressed to this handler. The default returns no reply.
     fn handle_call(&mut self, request: Payload, me: &Me) -> Option<Payload> {
         let (_, _) = (request, me);
         None
     }
 
-    /// Tidies up.
+    /// Cleans up when the handler is removed.
     fn terminate(&mut self, why: &ExitReason) {
         let _ = why;
     }
 }
 
-/// What becomes of a handler after an event.
+/// Whether a handler stays installed after an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Handled {
-    /// It stays.
+    /// Keep the handler.
     Keep,
-    /// It is removed, with the reason `normal`.
+    /// Remove the handler, with the reason `normal`.
     Remove,
 }
 
-/// What the owner of a handler added by [`add_mon_handler`](EventManager::add_mon_handler) is sent when the handler is
-/// removed.
+/// The message sent to the owner of a handler added with [`add_mon_handler`](EventManager::add_mon_handler)
+/// when the handler is removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandlerGone {
     /// The handler's name.
     pub handler: String,
-    /// Whose it was.
+    /// The manager that the handler was installed in.
     pub manager: Pid,
     /// Why it was removed.
     pub reason: ExitReason,
 }
 
-/// A manager of events of the type `E`. Clones are the same manager.
+/// A handle to a manager for events of type `E`. Clones refer to the same manager.
 ///
 /// ```
 /// use mnemon_otp::{EventHandler, EventManager, Handled, Me, System};
@@ -98,8 +99,8 @@ impl<E> fmt::Debug for EventManager<E> {
 }
 
 impl<E: Send + Sync + 'static> EventManager<E> {
-    /// How a manager is to be started: with a name, in a registry, with a bound. [`of`](Self::of) makes a manager of what
-    /// that starts.
+    /// Returns a builder for a manager, to set a name, a registry key or a mailbox capacity. Pass the started
+    /// server to [`of`](Self::of).
     #[must_use]
     pub fn begin() -> Start<ManagerServer<E>> {
         Start::new(()).role(Role::of::<E>(ProcessKind::EventManager))
@@ -121,19 +122,19 @@ impl<E: Send + Sync + 'static> EventManager<E> {
         Self::begin().start_link(me).await.map(Self)
     }
 
-    /// The manager that a server is.
+    /// Wraps a running server as a manager.
     #[must_use]
     pub fn of(server: ServerRef<ManagerServer<E>>) -> Self {
         Self(server)
     }
 
-    /// Its process.
+    /// Returns the manager's pid.
     #[must_use]
     pub fn pid(&self) -> Pid {
         self.0.pid()
     }
 
-    /// Adds a handler under a name of its own, behind those there are.
+    /// Adds a handler with a unique name, after the existing handlers.
     ///
     /// # Errors
     /// [`Error::HandlerPresent`].
@@ -141,8 +142,8 @@ impl<E: Send + Sync + 'static> EventManager<E> {
         self.order(Order::Add(name.into(), Box::new(handler), None)).await.map(drop)
     }
 
-    /// Adds a handler that is removed when `owner` ends; when it is removed for another cause, `owner` is sent
-    /// [`HandlerGone`]. OTP's `add_sup_handler`, with a monitor in place of the link.
+    /// Adds a handler that is removed when `owner` exits. If it is removed for any other reason, `owner`
+    /// receives [`HandlerGone`]. This is OTP's `add_sup_handler` with a monitor instead of a link.
     ///
     /// # Errors
     /// [`Error::HandlerPresent`].
@@ -155,7 +156,7 @@ impl<E: Send + Sync + 'static> EventManager<E> {
         self.order(Order::Add(name.into(), Box::new(handler), Some(owner))).await.map(drop)
     }
 
-    /// Removes a handler, after its `terminate`.
+    /// Calls a handler's `terminate` and removes the handler.
     ///
     /// # Errors
     /// [`Error::HandlerNotFound`].
@@ -174,7 +175,7 @@ impl<E: Send + Sync + 'static> EventManager<E> {
         }
     }
 
-    /// Tells an event, and does not wait for the handlers.
+    /// Sends an event without waiting for the handlers.
     ///
     /// # Errors
     /// As [`ServerRef::cast`].
@@ -182,7 +183,7 @@ impl<E: Send + Sync + 'static> EventManager<E> {
         self.0.cast(event)
     }
 
-    /// Tells an event, and waits until all handlers have taken it.
+    /// Sends an event and waits until all handlers have handled it.
     ///
     /// # Errors
     /// As [`ServerRef::call`].
@@ -190,10 +191,11 @@ impl<E: Send + Sync + 'static> EventManager<E> {
         self.order(Order::Notify(event)).await.map(drop)
     }
 
-    /// Asks one handler.
+    /// Sends a request to one handler and returns its reply.
     ///
     /// # Errors
-    /// [`Error::HandlerNotFound`]; [`Error::NotSupported`] where it has no answer; as [`ServerRef::call`].
+    /// [`Error::HandlerNotFound`], [`Error::NotSupported`] if the handler does not reply, or any error of
+    /// [`ServerRef::call`].
     pub async fn call<R: Send + 'static>(
         &self,
         name: &str,
@@ -207,8 +209,8 @@ impl<E: Send + Sync + 'static> EventManager<E> {
         }
     }
 
-    /// The events from now on, for code that takes them one by one. At most `capacity` wait; one that is too slow is told
-    /// how many it missed, and delays nobody. Dropping the stream ends it.
+    /// Returns a stream of future events that buffers at most `capacity` of them. A slow consumer does not
+    /// delay the manager; the stream reports how many events it missed. Dropping the stream unsubscribes.
     ///
     /// # Errors
     /// As [`ServerRef::call`].
@@ -221,7 +223,7 @@ impl<E: Send + Sync + 'static> EventManager<E> {
         Ok(stream)
     }
 
-    /// Ends the manager; its handlers are terminated.
+    /// Stops the manager and terminates its handlers.
     ///
     /// # Errors
     /// As [`ServerRef::stop`].

@@ -1,7 +1,7 @@
-//! A server: a process that owns a state, answers calls one at a time, and takes casts.
+//! Generic servers: processes that own a state and handle calls and casts one at a time.
 //!
-//! Here stands what a server has to say, as OTP's callbacks; [`serving`] is the loop that asks it, [`starting`] starts it
-//! and [`server_ref`] speaks to it.
+//! This module defines the callbacks, which follow OTP's. [`serving`] is the loop that invokes them,
+//! [`starting`] starts a server, and [`server_ref`] is the client handle.
 
 mod caught;
 mod server_ref;
@@ -23,9 +23,12 @@ pub use starting::Start;
 
 /// A server: OTP's `gen_server`, with typed calls and casts.
 ///
-/// One message is handled at a time, in the order of arrival; a handler may await. A panic in a handler ends the process
-/// with [`ExitReason::Panic`], after `terminate`. A server that does not trap exits ends without `terminate` when an exit
-/// signal comes; one that does gets them in `handle_info`, except that the exit of its parent ends it, with `terminate`.
+/// Messages are handled one at a time, in arrival order. A handler may await. A panic in a handler runs
+/// `terminate` and exits the process with [`ExitReason::Panic`].
+///
+/// An exit signal stops a server that does not trap exits without running `terminate`. A server that traps
+/// exits receives them in `handle_info`, except for the exit of its parent, which runs `terminate` and stops
+/// the server.
 ///
 /// ```
 /// use mnemon_otp::{CallOutcome, Context, GenServer, Init, Next, ReplyTo, ServerRef, System};
@@ -61,21 +64,21 @@ pub use starting::Start;
 /// # }
 /// ```
 pub trait GenServer: Sized + Send + 'static {
-    /// What `init` is given.
+    /// The argument of `init`.
     type Args: Send + 'static;
-    /// What can be asked. An enum where there are several questions.
+    /// The request type for calls. Use an enum for several kinds of request.
     type Call: Send + 'static;
-    /// What is answered.
+    /// The reply type for calls.
     type Reply: Send + 'static;
-    /// What can be told without an answer.
+    /// The request type for casts, which have no reply.
     type Cast: Send + 'static;
-    /// What can be left to do before the next message.
+    /// Deferred work that runs before the next message.
     type Continue: Send + 'static;
 
-    /// Makes the state. Who starts the server waits for it.
+    /// Creates the state. The caller that starts the server waits for this to finish.
     fn init(args: Self::Args, ctx: &mut Context) -> impl Future<Output = Init<Self>> + Send;
 
-    /// Answers a call, or keeps a clone of `from` to answer later.
+    /// Handles a call. To reply later, keep a clone of `from`.
     fn handle_call(
         &mut self,
         call: Self::Call,
@@ -83,7 +86,7 @@ pub trait GenServer: Sized + Send + 'static {
         ctx: &mut Context,
     ) -> impl Future<Output = CallOutcome<Self>> + Send;
 
-    /// Takes a cast. By default it is logged and dropped.
+    /// Handles a cast. The default logs and drops it.
     fn handle_cast(
         &mut self,
         cast: Self::Cast,
@@ -97,8 +100,8 @@ pub trait GenServer: Sized + Send + 'static {
         }
     }
 
-    /// Takes any other message: exits, downs, timers, an idle [`Info::Timeout`], what was sent with `send`. By default
-    /// it is logged and dropped.
+    /// Handles any other message: exits, downs, timers, an idle [`Info::Timeout`] and messages sent with
+    /// `send`. The default logs and drops it.
     fn handle_info(&mut self, info: Info, ctx: &mut Context) -> impl Future<Output = Next<Self>> + Send {
         let pid = ctx.pid();
         async move {
@@ -107,7 +110,7 @@ pub trait GenServer: Sized + Send + 'static {
         }
     }
 
-    /// Does what `init` or a handler left to do, before the next message.
+    /// Runs work deferred by `init` or a handler, before the next message.
     fn handle_continue(
         &mut self,
         left: Self::Continue,
@@ -117,41 +120,43 @@ pub trait GenServer: Sized + Send + 'static {
         async { Next::Wait }
     }
 
-    /// Tidies up. Not called where an exit signal ends a server that does not trap them.
+    /// Cleans up before the server exits. Not called if an exit signal stops a server that does not trap
+    /// exits.
     fn terminate(&mut self, _reason: &ExitReason, _: &mut Context) -> impl Future<Output = ()> + Send {
         async {}
     }
 
-    /// The state in words, for those who look inside; by default the name of its type. A state that is `Debug` can say
-    /// `format!("{self:?}")`.
+    /// Describes the state for introspection. The default is the name of its type. A state that implements
+    /// `Debug` can return `format!("{self:?}")`.
     fn state_text(&self) -> String {
         std::any::type_name::<Self>().to_owned()
     }
 }
 
-/// What `init` may answer.
+/// The result of `init`.
 pub enum Init<S: GenServer> {
     /// The server is ready.
     Ready(S),
-    /// Ready, with something left to do before the first message; who started it does not wait for that.
+    /// Ready, with deferred work to run before the first message. The caller does not wait for that work.
     Continue(S, S::Continue),
-    /// Ready; [`Info::Timeout`] comes if no message does for this long.
+    /// Ready. The server receives [`Info::Timeout`] if no message arrives within this time.
     Timeout(S, Duration),
-    /// It cannot start: [`Error::Start`](crate::Error::Start) for who starts it.
+    /// The server cannot start. The caller gets [`Error::Start`](crate::Error::Start).
     Stop(ExitReason),
-    /// It is not to be started, and that is no failure: [`Error::Ignored`](crate::Error::Ignored).
+    /// The server declines to start, which is not a failure. The caller gets
+    /// [`Error::Ignored`](crate::Error::Ignored).
     Ignore,
 }
 
-/// What a handler wants next.
+/// What the server does after a handler returns.
 pub enum Next<S: GenServer> {
-    /// The next message.
+    /// Wait for the next message.
     Wait,
-    /// The next message, or [`Info::Timeout`] if none comes for this long.
+    /// Wait for the next message, and deliver [`Info::Timeout`] if none arrives within this time.
     Timeout(Duration),
-    /// `handle_continue` before the next message.
+    /// Run `handle_continue` before the next message.
     Continue(S::Continue),
-    /// The end, after `terminate`.
+    /// Run `terminate` and exit.
     Stop(ExitReason),
 }
 
@@ -166,32 +171,32 @@ impl<S: GenServer> fmt::Debug for Next<S> {
     }
 }
 
-/// The outcome of a call: an answer, or none yet, and what comes next.
+/// The outcome of a call: an optional reply and the server's next step.
 pub struct CallOutcome<S: GenServer> {
     pub(crate) reply: Option<S::Reply>,
     pub(crate) next: Next<S>,
 }
 
 impl<S: GenServer> CallOutcome<S> {
-    /// Answers.
+    /// Replies to the caller.
     pub fn reply(reply: S::Reply) -> Self {
         Self { reply: Some(reply), next: Next::Wait }
     }
 
-    /// Does not answer yet: a clone of `from` will. Where none does, the caller waits until its limit.
+    /// Defers the reply to a clone of `from`. If no reply is ever sent, the caller waits until its timeout.
     #[must_use]
     pub fn no_reply() -> Self {
         Self { reply: None, next: Next::Wait }
     }
 
-    /// And then this.
+    /// Sets the server's next step.
     #[must_use]
     pub fn then(mut self, next: Next<S>) -> Self {
         self.next = next;
         self
     }
 
-    /// And then the end. The answer, if there is one, is given first.
+    /// Stops the server after sending the reply, if there is one.
     #[must_use]
     pub fn stop(self, reason: ExitReason) -> Self {
         self.then(Next::Stop(reason))
@@ -201,14 +206,14 @@ impl<S: GenServer> CallOutcome<S> {
 /// A message that is neither call nor cast.
 #[derive(Debug)]
 pub enum Info {
-    /// No message came for as long as a handler had asked.
+    /// No message arrived within the timeout that a handler set.
     Timeout,
-    /// What came.
+    /// A received message.
     Message(Message),
 }
 
-/// Where the answer to a call goes. Clones may be kept and given away; the first answer counts, and one that comes when
-/// the caller no longer waits is dropped.
+/// A handle for replying to a call. It can be cloned, stored and passed to other code. Only the first reply
+/// is delivered, and a reply is dropped if the caller is no longer waiting.
 pub struct ReplyTo<R>(ReplySender<R>);
 
 impl<R> Clone for ReplyTo<R> {
@@ -218,12 +223,12 @@ impl<R> Clone for ReplyTo<R> {
 }
 
 impl<R> ReplyTo<R> {
-    /// Answers; `false` where nobody waits any more.
+    /// Sends the reply. Returns `false` if the caller is no longer waiting.
     pub fn reply(&self, reply: R) -> bool {
         self.0.fill(reply)
     }
 
-    /// Whether the caller still waits.
+    /// Whether the caller is still waiting.
     #[must_use]
     pub fn is_awaited(&self) -> bool {
         self.0.is_awaited()
@@ -236,7 +241,7 @@ impl<R> fmt::Debug for ReplyTo<R> {
     }
 }
 
-/// What travels to a server.
+/// A call or cast, as sent to a server's mailbox.
 pub(crate) enum Request<S: GenServer> {
     Call(S::Call, Guard<S::Reply>),
     Cast(S::Cast),

@@ -9,9 +9,9 @@ use crate::pid::Pid;
 use crate::registry::{Key, Registry};
 use crate::system::System;
 
-/// Groups of processes. Clones are the same groups.
+/// A set of process groups. Clones refer to the same set.
 ///
-/// A process may be in many groups, and in one as often as it joined it. It leaves all when it ends.
+/// A process can join many groups, and can join one group several times. It leaves all groups when it exits.
 ///
 /// ```
 /// use mnemon_otp::{Groups, System};
@@ -30,13 +30,13 @@ use crate::system::System;
 pub struct Groups<K>(Registry<K>);
 
 impl<K: Key> Groups<K> {
-    /// No groups yet.
+    /// Creates an empty set of groups.
     #[must_use]
     pub fn new(system: &System) -> Self {
         Self(Registry::duplicate(system))
     }
 
-    /// Has `pid` join the group, once more if it is in it.
+    /// Adds `pid` to the group. If it is already a member, it gains another membership.
     ///
     /// # Errors
     /// [`Error::NoProcess`](crate::Error::NoProcess).
@@ -44,7 +44,7 @@ impl<K: Key> Groups<K> {
         self.0.register(pid, group, ())
     }
 
-    /// Has `pid` leave the group once; `false` where it was not in it.
+    /// Removes one membership of `pid` from the group. Returns `false` if it was not a member.
     pub fn leave<Q: Eq + Hash + ?Sized>(&self, group: &Q, pid: Pid) -> bool
     where
         K: Borrow<Q>,
@@ -52,7 +52,7 @@ impl<K: Key> Groups<K> {
         self.0.unregister_once(pid, group)
     }
 
-    /// The members, in the order they joined; one that joined twice is there twice.
+    /// Returns the members in join order. A process that joined twice is listed twice.
     #[must_use]
     pub fn members<Q: Eq + Hash + ?Sized>(&self, group: &Q) -> Vec<Pid>
     where
@@ -61,7 +61,7 @@ impl<K: Key> Groups<K> {
         self.0.lookup(group).into_iter().map(|(pid, ())| pid).collect()
     }
 
-    /// The groups that have members, in no order that means anything. O(entries).
+    /// Returns the non-empty groups in arbitrary order. O(entries).
     #[must_use]
     pub fn which_groups(&self) -> Vec<K> {
         let all: HashSet<K> = self.0.entries().into_iter().map(|(group, ..)| group).collect();

@@ -1,6 +1,6 @@
-//! Looking at processes from outside: each by itself, and all as a tree.
+//! Process introspection: information on a single process, and the process tree.
 //!
-//! Nothing is asked of the processes: all is read from what the system knows of them, so a process that hangs is shown too.
+//! All data comes from the system's own records and no process is queried, so hung processes are shown too.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,66 +17,67 @@ use crate::running::TURNS_A_TIMED_ONE;
 use crate::sync::Ordering;
 use crate::system::System;
 
-/// How deep [`System::tree`] nests; what is deeper is listed at this depth.
+/// The maximum depth of [`System::tree`]. Deeper processes are listed at this depth.
 pub const MAX_TREE_DEPTH: usize = 64;
 
-/// A process at one moment.
+/// A snapshot of a process.
 #[derive(Clone, Debug, Serialize)]
 pub struct ProcessInfo {
     /// Its pid.
     pub pid: Pid,
     /// Its name in the system.
     pub name: Option<String>,
-    /// What its supervisor calls it.
+    /// Its child ID in its supervisor.
     pub child: Option<String>,
-    /// Which behaviour it has.
+    /// The behaviour that it implements.
     pub kind: ProcessKind,
-    /// What its code is called: the type of its state, the function of its body, or what its options said.
+    /// The name of its code: the type of its state, the function of its body, or the name set in its options.
     pub module: String,
-    /// Who started it.
+    /// The process that spawned it.
     pub parent: Option<Pid>,
-    /// Messages of all kinds that wait.
+    /// The number of queued messages of all kinds.
     pub mailbox: u64,
-    /// Messages that may wait, not counting signals, replies and timers.
+    /// The mailbox capacity. Signals, replies and timers do not count against it.
     pub mailbox_limit: u32,
     /// Messages received since it started.
     pub handled: u64,
     /// Processes it is linked to.
     pub links: Vec<Pid>,
-    /// Processes it monitors; one that it monitors twice is there twice.
+    /// Processes it monitors, with one entry per monitor.
     pub monitors: Vec<Pid>,
     /// Processes that monitor it.
     pub monitored_by: Vec<Pid>,
-    /// Whether exit signals come to it as messages.
+    /// Whether it receives exit signals as messages.
     pub trap_exit: bool,
-    /// Bytes it takes, estimated: its task, its entry and its mailbox's places, not what state and messages point to.
+    /// Estimated memory in bytes: its task, table entry and mailbox slots. Excludes heap data owned by its
+    /// state and messages.
     pub memory: usize,
-    /// Microseconds for which it has kept a thread since it started, estimated: one in 8 of its turns is timed.
+    /// Estimated time spent running on a thread since it started, in microseconds. One poll in 8 is timed.
     pub busy_us: u64,
     /// Milliseconds since it started.
     pub uptime_ms: u64,
-    /// How the process ended that its supervisor started this one in place of.
+    /// The exit reason of the previous instance, if a supervisor started this process as a restart.
     pub last_exit: Option<ExitReason>,
 }
 
-/// A process and those it started that still live.
+/// A process and its live descendants.
 #[derive(Clone, Debug, Serialize)]
 pub struct ProcessTree {
     /// The process.
     #[serde(flatten)]
     pub process: ProcessInfo,
-    /// Those it started, oldest first.
+    /// The processes that it spawned, oldest first.
     pub children: Vec<ProcessTree>,
 }
 
 impl System {
-    /// What is known of `pid`; `None` where it has ended.
+    /// Returns a snapshot of `pid`, or `None` if it has exited.
     #[must_use]
     pub fn info(&self, pid: Pid) -> Option<ProcessInfo> {
         self.find(pid).ok().map(|process| describe(&process, Instant::now()))
     }
 
-    /// How many messages wait for all processes together, and how many for the one that has most. O(processes).
+    /// Returns the total number of queued messages and the length of the longest mailbox. O(processes).
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -99,8 +100,8 @@ impl System {
         all.iter().map(waiting).fold((0, 0), |(sum, most), here| (sum + here, most.max(here)))
     }
 
-    /// All processes as trees: each below the one that started it, those whose starter has ended at the top; oldest first.
-    /// O(n log n).
+    /// Returns all processes as a forest, oldest first. Each process is listed under its parent, or as a root
+    /// if it has no live parent. O(n log n).
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -129,13 +130,13 @@ impl System {
     }
 }
 
-/// Nests `nodes`, whose parents may stand anywhere among them. Without recursion, so that a chain of a million processes,
-/// each started by the one before, does no harm.
+/// Builds trees from `nodes`, in which a parent may come before or after its children. Iterative, so that a
+/// chain of a million processes cannot overflow the stack.
 fn assemble(nodes: Vec<ProcessInfo>, parents: &[Option<usize>]) -> Vec<ProcessTree> {
     let mut depths: Vec<Option<usize>> = vec![None; parents.len()];
     let mut above: Vec<Option<usize>> = parents.to_vec();
     for start in 0..parents.len() {
-        // Up to the first whose depth is known, then down again.
+        // Walk up to the first ancestor with a known depth, then assign depths on the way down.
         let mut path = Vec::new();
         let mut at = Some(start);
         while let Some(here) = at.filter(|here| depths.get(*here).is_some_and(Option::is_none)) {
@@ -159,7 +160,7 @@ fn assemble(nodes: Vec<ProcessInfo>, parents: &[Option<usize>]) -> Vec<ProcessTr
         }
     }
     let mut order: Vec<usize> = (0..nodes.len()).collect();
-    // The deepest first, and of equals the youngest, so that children come to their parents oldest last.
+    // Deepest first, and youngest first within a depth, so that each parent collects its oldest child last.
     order.sort_by_key(|at| std::cmp::Reverse((depths.get(*at).copied().flatten(), *at)));
     let mut trees: Vec<Option<ProcessTree>> =
         nodes.into_iter().map(|process| Some(ProcessTree { process, children: Vec::new() })).collect();
@@ -185,7 +186,7 @@ fn describe(process: &Arc<Process>, now: Instant) -> ProcessInfo {
         Observer::Outside(_) => None,
     });
     let mailbox = state.arrived().saturating_sub(handled);
-    // What was taken out of the queue with one lock and waits in the task takes its place there.
+    // Messages that the task took from the queue in a batch occupy slots in its local buffer.
     let taken = usize::try_from(mailbox).unwrap_or(usize::MAX).saturating_sub(state.queue.len());
     let entries = state.links.len() + state.monitoring.len() + state.monitored_by.len();
     let memory = size_of::<Process>()

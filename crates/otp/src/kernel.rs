@@ -1,8 +1,9 @@
-//! What happens between processes: links, monitors, exit signals, and the end of a process.
+//! Interactions between processes: links, monitors, exit signals and process exit.
 //!
-//! A link is an entry in both processes and an exit signal is taken only where the entry still stands, so after `unlink`
-//! none arrives. A monitor is an entry in the watcher and in the watched, and a `Down` is delivered only while the
-//! watcher has its entry, so after `demonitor` none arrives, and each monitor delivers one at most. Nothing here awaits.
+//! A link is an entry in both processes. An exit signal through a link is accepted only while the receiver's
+//! entry exists, so none arrives after `unlink`. A monitor is an entry in the watcher and in the target. A
+//! `Down` is delivered only while the watcher's entry exists, so none arrives after `demonitor` and each
+//! monitor delivers at most one. No function here awaits.
 
 use std::sync::Arc;
 
@@ -28,7 +29,7 @@ impl Kernel {
         Ref::new(self.references.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Links `a` to `b`. Where `b` is gone, `a` gets the exit signal `noproc` from it.
+    /// Links `a` to `b`. If `b` does not exist, `a` receives the exit signal `noproc` from it.
     pub(crate) fn link(&self, a: &Process, b: Pid) {
         if a.pid == b {
             return;
@@ -49,7 +50,7 @@ impl Kernel {
         }
     }
 
-    /// Takes the link away on both sides; afterwards neither gets an exit signal from the other through it.
+    /// Removes the link on both sides. Afterwards neither process receives an exit signal through it.
     pub(crate) fn unlink(&self, a: &Process, b: Pid) {
         if a.pid == b {
             return;
@@ -68,7 +69,8 @@ impl Kernel {
         }
     }
 
-    /// Watches `target` for `watcher`, who gets one `Down`: when it ends, or at once if it has.
+    /// Makes `watcher` monitor `target`. One `Down` is delivered when `target` exits, or immediately if it
+    /// already has.
     pub(crate) fn monitor(&self, watcher: &Process, target: Pid) -> Ref {
         let reference = self.new_reference();
         {
@@ -89,13 +91,15 @@ impl Kernel {
         if !watched {
             watcher.receive_down(reference, target, &ExitReason::NoProcess);
         } else if watcher.lock().exit.is_some() {
-            // It ended in between, and may have looked for its monitors before this one stood.
+            // The watcher exited concurrently, and may have cleaned up its monitors before this one was
+            // added.
             self.forget_monitor(reference, target);
         }
         reference
     }
 
-    /// Ends a monitor. `false` where it was gone: its `Down` was delivered, and may lie in the mailbox.
+    /// Removes a monitor. Returns `false` if its `Down` was already delivered and may still be in the
+    /// mailbox.
     pub(crate) fn demonitor(&self, watcher: &Process, reference: Ref) -> bool {
         let Some(target) = watcher.lock().monitoring.remove(reference) else {
             return false;
@@ -110,7 +114,7 @@ impl Kernel {
         }
     }
 
-    /// Sends `to` an exit signal, as OTP's `exit/2` does. `false` where there is no such process.
+    /// Sends `to` an exit signal, like OTP's `exit/2`. Returns `false` if there is no such process.
     pub(crate) fn exit(&self, from: Pid, to: Pid, reason: &ExitReason) -> bool {
         match self.table.get(to) {
             Some(process) => {
@@ -121,8 +125,8 @@ impl Kernel {
         }
     }
 
-    /// How `process` ends, for code that is no process. Answered at once where it has ended, and then without an entry
-    /// in the process that somebody who no longer waits would have to remove.
+    /// Subscribes code outside any process to the exit of `process`. If it has already exited, the reason is
+    /// available immediately and no entry is added that the subscriber would have to remove.
     pub(crate) fn watch(&self, process: &Process) -> (Option<Ref>, ReplyReceiver<ExitReason>) {
         let (guard, receiver) = slot();
         let mut state = process.lock();
@@ -136,7 +140,7 @@ impl Kernel {
         (Some(reference), receiver)
     }
 
-    /// Has `hook` called when `process` ends; `false` where it has ended.
+    /// Registers `hook` to run when `process` exits. Returns `false` if it has already exited.
     pub(crate) fn add_hook(&self, process: &Process, hook: &Arc<dyn ExitHook>) -> bool {
         let mut state = process.lock();
         if state.exit.is_some() {
@@ -149,8 +153,9 @@ impl Kernel {
         true
     }
 
-    /// Ends `process`: names go first, then the pid, then links and monitors are told. What lay in the mailbox is returned
-    /// to be dropped by the caller, as dropping may run code of users. Does nothing the second time.
+    /// Completes the exit of `process`: releases its names, then its pid, then notifies links and monitors.
+    /// Returns the unread messages for the caller to drop, because dropping them may run user code.
+    /// Idempotent.
     pub(crate) fn finish(&self, process: &Process, reason: &ExitReason) -> Vec<Envelope> {
         let mut state = process.lock();
         if !process.set_exit(&mut state, reason) {
@@ -197,7 +202,7 @@ impl Kernel {
     }
 }
 
-/// Locks both, the lower pid first; the guards come in that order.
+/// Locks both processes, lower pid first, and returns the guards in that order.
 fn lock_both<'a>(a: &'a Process, b: &'a Process) -> (MutexGuard<'a, State>, MutexGuard<'a, State>) {
     let (first, second) = if a.pid < b.pid { (a, b) } else { (b, a) };
     let first = first.lock();

@@ -1,15 +1,15 @@
-//! What a process is, for those who look inside.
+//! Process kinds, as shown by introspection.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Which behaviour a process has.
+/// The behaviour that a process implements.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ProcessKind {
-    /// None: it was spawned with a body of its own.
+    /// No behaviour: a plain process spawned with a body.
     #[default]
     Process,
     /// A [`GenServer`](crate::GenServer).
@@ -29,7 +29,7 @@ pub enum ProcessKind {
 }
 
 impl ProcessKind {
-    /// Its name in lower case, as it is shown and serialised.
+    /// Returns the lower-case name used for display and serialisation.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -46,7 +46,8 @@ impl ProcessKind {
 }
 
 impl ProcessKind {
-    /// Whether all of its code is this crate's, so that nobody else could act on a signal that asks it to end.
+    /// Whether the process is built into this crate, so that no user code could handle a shutdown signal for
+    /// it.
     pub(crate) fn is_own(self) -> bool {
         match self {
             Self::Supervisor | Self::DynamicSupervisor | Self::EventManager | Self::ApplicationController => {
@@ -63,7 +64,7 @@ impl fmt::Display for ProcessKind {
     }
 }
 
-/// A kind, and what the process is an instance of.
+/// The kind of a process and the name of the code that it runs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Role {
     pub(crate) kind: ProcessKind,
@@ -75,13 +76,13 @@ impl Role {
         Self { kind, module }
     }
 
-    /// A process whose body, or whose state, is of the type `T`.
+    /// The role of a process whose body or state has type `T`.
     pub(crate) fn of<T: ?Sized>(kind: ProcessKind) -> Self {
         Self::new(kind, module_of(std::any::type_name::<T>()))
     }
 }
 
-/// The name of a type as that of a module: a closure is called as the function that it stands in.
+/// Converts a type name to a module name. A closure is named after its enclosing function.
 fn module_of(type_name: &'static str) -> &'static str {
     type_name.split("::{{closure}}").next().unwrap_or(type_name)
 }

@@ -1,8 +1,8 @@
 //! OTP's processes and behaviours in Rust, on tokio.
 //!
-//! A **process** is a tokio task with a mailbox, links and monitors, and it ends with an [`ExitReason`]: because its body
-//! returned, because it panicked, or because an exit signal said so. A [`System`] holds processes; a program may have as
-//! many systems as it wants, and they share nothing. On processes stand OTP's behaviours:
+//! A **process** is a tokio task with a mailbox, links and monitors. It exits with an [`ExitReason`] when its
+//! body returns or panics, or when an exit signal terminates it. A [`System`] holds processes. A program can
+//! have any number of systems, and they share no state. OTP's behaviours are built on processes:
 //!
 //! | OTP | here |
 //! |---|---|
@@ -15,17 +15,20 @@
 //! | `application` | [`Applications`], [`ApplicationSpec`] |
 //! | `sys`, `observer` | [`sys`], [`System::info`], [`System::tree`] |
 //!
-//! Names and semantics are OTP's unless a doc comment says why not; `docs/otp.md` of the repository has the comparison line
-//! by line, each with the test that holds it. The differences that matter most:
+//! Names and semantics follow OTP unless a doc comment explains the difference. `docs/otp.md` in the
+//! repository has a detailed comparison, with the test for each item. The main differences are:
 //!
-//! - Mailboxes are bounded, and a full one is an error the sender sees. Exit signals, downs, replies and timers never count.
-//! - A call that fails is an error, not the end of the caller; `?` in the body of a process makes it that.
-//! - An exit signal takes effect where the process awaits: a body that computes without awaiting is not interrupted.
-//! - Time is tokio's: a test that pauses tokio's clock has virtual time.
+//! - Mailboxes are bounded, and sending to a full mailbox returns an error. Exit signals, downs, replies and
+//!   timers do not count against the bound.
+//! - A failed call returns an error instead of exiting the caller. Use `?` in a process body to exit.
+//! - An exit signal takes effect when the process awaits. A body that computes without awaiting is not
+//!   interrupted.
+//! - Timers use tokio's clock, so a test that pauses it runs in virtual time.
 //!
-//! What must stay true: order between two processes is kept; a panic in a process ends that process and nothing else; after
-//! an `unlink` or `demonitor` no signal comes from it; a name is free before anyone hears that its process has ended. The
-//! crate knows nothing of tables, sockets and discs.
+//! Invariants: messages from one process to another arrive in order; a panic terminates only the process in
+//! which it occurs; no signal arrives from a link or monitor after `unlink` or `demonitor`; a name is
+//! released before any process is notified that its owner has exited. The crate does not depend on tables,
+//! sockets or disks.
 //!
 //! ```
 //! use std::time::Duration;
@@ -34,14 +37,14 @@
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let system = System::new()?;
-//! // An agent that is started again when it crashes, under a name.
+//! // A named agent that is restarted when it crashes.
 //! let basket = ChildSpec::server_with("basket", || Agent::begin(Vec::<String>::new).name("basket"));
 //! let top = SupervisorSpec::new(Strategy::OneForOne).child(basket).start(&system).await?;
 //!
 //! let first = system.whereis("basket").expect("it runs");
 //! system.exit(first, ExitReason::Kill);
 //! system.watch(first).await;
-//! top.which_children().await?; // the supervisor has dealt with the crash when it answers
+//! top.which_children().await?; // the supervisor handles the crash before it replies
 //! assert_ne!(system.whereis("basket"), Some(first));
 //! top.stop(Duration::from_secs(5)).await?;
 //! # Ok(())

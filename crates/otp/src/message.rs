@@ -1,4 +1,4 @@
-//! What lies in a mailbox.
+//! The message types that a mailbox holds.
 
 use std::any::Any;
 use std::fmt;
@@ -6,7 +6,7 @@ use std::fmt;
 use crate::pid::{Pid, Ref};
 use crate::reason::ExitReason;
 
-/// A message of any type. The receiver asks for the type it expects.
+/// A message of any type. The receiver downcasts it to the type that it expects.
 ///
 /// ```
 /// use mnemon_otp::Payload;
@@ -17,7 +17,7 @@ use crate::reason::ExitReason;
 /// ```
 pub struct Payload(Box<dyn Content>);
 
-/// Any value that can be sent, with the name of its type for those who look inside.
+/// Any sendable value, with its type name for introspection.
 trait Content: Any + Send {
     fn type_name(&self) -> &'static str;
 }
@@ -42,17 +42,17 @@ impl Payload {
         content.is::<T>()
     }
 
-    /// A look at it as a `T`.
+    /// Borrows the value if it is a `T`.
     #[must_use]
     pub fn get<T: Any>(&self) -> Option<&T> {
         let content: &dyn Any = &*self.0;
         content.downcast_ref()
     }
 
-    /// Takes the `T` out.
+    /// Unwraps the value as a `T`.
     ///
     /// # Errors
-    /// The payload itself, where it is something else.
+    /// Returns the payload unchanged if it has another type.
     pub fn downcast<T: Any>(self) -> Result<T, Self> {
         if !self.is::<T>() {
             return Err(self);
@@ -74,45 +74,45 @@ impl fmt::Debug for Payload {
     }
 }
 
-/// What a process receives. Only [`User`](Self::User) counts against the bound of a mailbox.
+/// A message received by a process. Only [`User`](Self::User) counts against the mailbox capacity.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Message {
-    /// What someone sent.
+    /// A value sent by a process or by other code.
     User(Payload),
-    /// A timer of [`send_after`](crate::System::send_after) that ran out.
+    /// A timer set with [`send_after`](crate::System::send_after) fired.
     Timer {
         /// The timer.
         reference: Ref,
-        /// What it was to deliver.
+        /// The message that the timer carries.
         payload: Payload,
     },
-    /// An exit signal, for those who trap them.
+    /// An exit signal, delivered to a process that traps exits.
     Exit {
-        /// Who ended, or who asked.
+        /// The process that exited or sent the signal.
         from: Pid,
-        /// Why.
+        /// The exit reason.
         reason: ExitReason,
     },
-    /// A monitored process ended, or was not there.
+    /// A monitored process exited or did not exist.
     Down {
-        /// The monitor; it is gone now.
+        /// The monitor, which is no longer active.
         reference: Ref,
         /// The process.
         pid: Pid,
-        /// Why; [`ExitReason::NoProcess`] where it had ended before.
+        /// The exit reason, or [`ExitReason::NoProcess`] if the process had already exited.
         reason: ExitReason,
     },
 }
 
-/// A message, or a request that behaviours answer by themselves.
+/// A message, or a system request that behaviours handle internally.
 pub(crate) enum Envelope {
     Message(Message),
     System(Box<dyn Any + Send>),
 }
 
 impl Envelope {
-    /// Whether it counts against the bound.
+    /// Whether the envelope counts against the mailbox capacity.
     pub(crate) fn is_counted(&self) -> bool {
         matches!(self, Self::Message(Message::User(_)))
     }

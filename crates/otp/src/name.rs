@@ -1,4 +1,4 @@
-//! The name a server takes when it starts: in its system, or in a registry.
+//! The name that a server registers at startup, in its system or in a registry.
 
 use std::sync::Arc;
 
@@ -9,14 +9,14 @@ use crate::process::Process;
 use crate::registry::{Key, Registry};
 use crate::system::System;
 
-/// A name to be taken.
+/// A name to register.
 pub(crate) enum Name {
     None,
     Local(Arc<str>),
     Via(Box<dyn Claim>),
 }
 
-/// A key of some registry.
+/// A type-erased registry key.
 pub(crate) trait Claim: Send + Sync {
     fn claim(&self, process: &Arc<Process>) -> Result<()>;
     fn release(&self, pid: Pid);
@@ -47,7 +47,7 @@ impl Name {
         Self::Via(Box::new(KeyOf { registry: registry.clone(), key, value }))
     }
 
-    /// Takes the name for `me`.
+    /// Registers the name for `me`.
     pub(crate) fn claim(&self, me: &Me) -> Result<()> {
         let taken = match self {
             Self::None => return Ok(()),
@@ -60,7 +60,7 @@ impl Name {
         })
     }
 
-    /// Gives it back, ahead of the end of the process.
+    /// Releases the name before the process exits.
     pub(crate) fn release(&self, me: &Me) {
         match self {
             Self::None => {}

@@ -1,9 +1,9 @@
-//! Panics become exit reasons, with the place where they happened.
+//! Converts panics into exit reasons that include the source location.
 //!
-//! Only a panic hook learns the place, and there is one hook a program. So one is installed, once, that acts on panics
-//! inside processes alone: it notes the place for the thread, prints nothing (the crash is reported when the process
-//! ends), and passes every other panic on to the hook that was there before. Where a program installs a hook of its own
-//! later, reasons have no place and all else works.
+//! Only a panic hook sees the location, and a program has only one hook. This module installs a hook once.
+//! For a panic inside a process, it stores the location in a thread-local and prints nothing, because the
+//! crash is reported when the process exits. It forwards all other panics to the previous hook. If the
+//! program later installs a different hook, exit reasons lack the location and everything else still works.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -17,10 +17,10 @@ thread_local! {
     static LOCATION: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Installs the hook; once a program, however often it is called.
+/// Installs the hook. Later calls do nothing.
 pub(crate) fn install_hook() {
     static ONCE: Once = Once::new();
-    // A hook cannot be installed by a thread that is panicking; the next system does it then.
+    // A panicking thread cannot install a hook. The next system to be created installs it instead.
     if std::thread::panicking() {
         return;
     }
@@ -38,7 +38,7 @@ pub(crate) fn install_hook() {
 
 fn note(info: &PanicHookInfo<'_>) {
     let text = info.location().map(ToString::to_string);
-    // A thread that is being torn down has no place to note it, which costs the place only.
+    // Thread-locals are unavailable during thread teardown. Only the location is lost.
     let _: Result<(), _> = LOCATION.try_with(|location| {
         if let Ok(mut location) = location.try_borrow_mut() {
             *location = text;
@@ -46,7 +46,7 @@ fn note(info: &PanicHookInfo<'_>) {
     });
 }
 
-/// Runs `work`, the code of a process; a panic in it is the reason to end.
+/// Runs the process code `work` and returns a panic in it as an exit reason.
 pub(crate) fn catch<T>(work: impl FnOnce() -> T) -> Result<T, ExitReason> {
     let outer = INSIDE.replace(true);
     let outcome = panic::catch_unwind(AssertUnwindSafe(work));

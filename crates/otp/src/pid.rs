@@ -1,4 +1,4 @@
-//! Names of processes, of monitors and of timers: small, copied freely, never reused within a system's life.
+//! Identifiers of processes, monitors and timers. They are small, `Copy` and never reused within a system.
 
 use std::fmt;
 use std::num::NonZeroU64;
@@ -6,28 +6,28 @@ use std::str::FromStr;
 
 use serde::{Serialize, Serializer};
 
-/// A process of one [`System`](crate::System).
+/// The identifier of a process in one [`System`](crate::System).
 ///
-/// Eight bytes, and so is `Option<Pid>`. A pid outlives its process: what is sent to it afterwards meets no one. The
-/// place in the table is used again with another generation, so an old pid never means a newer process (until four
-/// billion processes have used the same place).
+/// Both `Pid` and `Option<Pid>` take eight bytes. A pid outlives its process, and messages sent to it
+/// afterwards are not delivered. A slot in the process table is reused with a new generation, so an old pid
+/// never refers to a newer process (until four billion processes have used the same slot).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Pid(NonZeroU64);
 
 impl Pid {
-    /// Stands for code that is no process, where a message names who sent it.
+    /// The sender of a message that came from code outside any process.
     pub const OUTSIDE: Self = Self(NonZeroU64::MAX);
 
     pub(crate) fn new(index: u32, generation: u32) -> Option<Self> {
         NonZeroU64::new(u64::from(generation) << 32 | u64::from(index)).map(Self)
     }
 
-    /// The place in the table of processes.
+    /// The slot in the process table.
     pub(crate) fn index(self) -> u32 {
         self.0.get() as u32
     }
 
-    /// How often that place had been given away.
+    /// The number of times that the slot had been allocated.
     pub(crate) fn generation(self) -> u32 {
         (self.0.get() >> 32) as u32
     }
@@ -45,7 +45,7 @@ impl fmt::Display for Pid {
 impl FromStr for Pid {
     type Err = NoPid;
 
-    /// Reads what `Display` has written.
+    /// Parses the format that `Display` writes.
     fn from_str(text: &str) -> Result<Self, NoPid> {
         let inner = text.strip_prefix('<').and_then(|text| text.strip_suffix('>')).ok_or(NoPid)?;
         let (index, generation) = inner.split_once('.').ok_or(NoPid)?;
@@ -54,7 +54,7 @@ impl FromStr for Pid {
     }
 }
 
-/// A text that names no process.
+/// The error returned when a string is not a valid pid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a process is written as `<12.3>`")]
 pub struct NoPid;
@@ -71,12 +71,12 @@ impl Serialize for Pid {
     }
 }
 
-/// A monitor or a timer, unique in its system.
+/// The identifier of a monitor or a timer, unique in its system.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ref(NonZeroU64);
 
 impl Ref {
-    /// The reference with the number `number`; counting starts at 1, so 0 is read as 1.
+    /// Creates the reference `number`. Numbering starts at 1, so 0 is treated as 1.
     pub(crate) fn new(number: u64) -> Self {
         Self(NonZeroU64::new(number).unwrap_or(NonZeroU64::MIN))
     }

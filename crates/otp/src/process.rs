@@ -1,8 +1,9 @@
-//! What the system knows of one process: its mailbox, its links and monitors, and how it ended.
+//! The system's record of one process: its mailbox, links, monitors and exit reason.
 //!
-//! All of it stands under one lock, held for a few instructions and never across the lock of another process, except by
-//! [`link`](crate::kernel::Kernel::link) and `unlink`, which take two in the order of their pids. Nothing here awaits, and
-//! wakers run after the lock is gone. What must stay true: after `exit` is set nothing enters the mailbox.
+//! One lock protects the record. It is held briefly and never together with another process's lock, except by
+//! [`link`](crate::kernel::Kernel::link) and `unlink`, which take two locks in pid order. No function here
+//! awaits, and wakers run after the lock is released. Invariant: nothing enters the mailbox after `exit` is
+//! set.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,46 +19,46 @@ use crate::slot::Guard;
 use crate::small_map::SmallMap;
 use crate::sync::{AtomicBool, AtomicU64, Mutex, MutexGuard, Ordering};
 
-/// Up to this many messages are taken out one by one; of a longer queue all are taken with one lock.
+/// A queue of up to this length is read one message at a time. A longer queue is taken in one batch.
 const ONE_BY_ONE: usize = 4;
 
-/// A drained buffer larger than this is given back.
+/// An empty buffer with a larger capacity than this is freed.
 const KEPT_BUFFER: usize = 64;
 
-/// Who is told of an exit, once.
+/// The recipient of a one-time exit notification.
 pub(crate) enum Observer {
-    /// A process, with a `Down`.
+    /// A process, which receives a `Down`.
     Process(Pid),
-    /// Code outside of processes, or a caller whose server went away.
+    /// Code outside any process, or a caller whose server is exiting.
     Outside(Guard<ExitReason>),
 }
 
-/// What keeps names of processes and has to forget them.
+/// A holder of process names that must remove them when a process exits.
 pub(crate) trait ExitHook: Send + Sync {
-    /// `pid` has ended. Runs before anyone is told of the exit, with no lock held.
+    /// Called when `pid` exits, before links and monitors are notified and with no lock held.
     fn process_ended(&self, pid: Pid);
 }
 
-/// What few processes have.
+/// Fields that few processes use.
 #[derive(Default)]
 pub(crate) struct Rare {
     pub(crate) hooks: Vec<Arc<dyn ExitHook>>,
-    /// Senders that wait for room in the mailbox.
+    /// Senders waiting for mailbox space.
     pub(crate) room: Vec<Waker>,
     pub(crate) name: Option<Arc<str>>,
-    /// How the process ended that this one replaces.
+    /// The exit reason of the process that this process replaces.
     pub(crate) last_exit: Option<ExitReason>,
 }
 
 pub(crate) struct State {
     pub(crate) queue: VecDeque<Envelope>,
-    /// Counted messages ever sent.
+    /// Total messages sent that count against the capacity.
     sent: u64,
-    /// All messages ever sent.
+    /// Total messages sent, of all kinds.
     arrived: u64,
-    /// Who waits for a message: the task, or a part of it.
+    /// The waker of the pending receive, which belongs to the task or to one of its sub-futures.
     receiver: Option<Waker>,
-    /// The task, to be woken when it has to end.
+    /// The task's waker, used when the process must exit.
     task: Option<Waker>,
     trap_exit: bool,
     doom: Option<ExitReason>,
@@ -65,7 +66,7 @@ pub(crate) struct State {
     pub(crate) links: SmallMap<Pid, ()>,
     pub(crate) monitored_by: SmallMap<Ref, Observer>,
     pub(crate) monitoring: SmallMap<Ref, Pid>,
-    /// What its supervisor calls it.
+    /// Its child ID in its supervisor.
     pub(crate) child: Option<Arc<str>>,
     pub(crate) rare: Option<Box<Rare>>,
 }
@@ -79,7 +80,7 @@ impl State {
         self.trap_exit
     }
 
-    /// Messages ever sent, of all kinds.
+    /// Total messages sent, of all kinds.
     pub(crate) fn arrived(&self) -> u64 {
         self.arrived
     }
@@ -91,47 +92,47 @@ impl State {
     }
 }
 
-/// Why a message was not taken; it comes back.
+/// The reason that a message was rejected, with the message.
 #[derive(Debug)]
 pub(crate) enum Refused {
-    /// The process has ended.
+    /// The process has exited.
     Gone(Payload),
-    /// The mailbox holds as many messages as it may.
+    /// The mailbox is full.
     Full(Payload),
 }
 
 /// Where an exit signal comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// Someone asked with `exit`.
+    /// An explicit call to `exit`.
     Request,
-    /// The process at the other end of a link ended.
+    /// A linked process exited.
     Link,
-    /// A link could not be made.
+    /// A link could not be created.
     FailedLink,
 }
 
-/// One process. The table holds it while it lives, handles may hold it longer.
+/// One process. The process table holds it while it is alive; handles may hold it longer.
 pub(crate) struct Process {
     pub(crate) pid: Pid,
     pub(crate) parent: Option<Pid>,
     pub(crate) role: Role,
     pub(crate) started: Instant,
-    /// Counted messages the mailbox holds at most.
+    /// The mailbox capacity, in counted messages.
     pub(crate) capacity: u32,
-    /// Bytes of the task's state, set when it is started.
+    /// The size of the task's future in bytes, set at spawn.
     pub(crate) task_bytes: crate::sync::AtomicU32,
-    /// Whether `doom` is set, to be read without the lock.
+    /// Whether `doom` is set. Readable without the lock.
     doomed: AtomicBool,
-    /// Whether `exit` is set, to be read without the lock.
+    /// Whether `exit` is set. Readable without the lock.
     ended: AtomicBool,
-    /// Whether somebody waits for room.
+    /// Whether a sender is waiting for mailbox space.
     room_wanted: AtomicBool,
-    /// Counted messages ever received. Only the process itself writes these two.
+    /// Total counted messages received. Only the process itself writes this field and `handled`.
     received: AtomicU64,
-    /// All messages ever received.
+    /// Total messages received, of all kinds.
     pub(crate) handled: AtomicU64,
-    /// Processor time of the turns that were timed.
+    /// Total duration of the polls that were timed.
     pub(crate) timed_ns: AtomicU64,
     state: Mutex<State>,
 }
@@ -173,12 +174,12 @@ impl Process {
         self.state.lock()
     }
 
-    /// Whether it has not ended.
+    /// Whether the process has not exited.
     pub(crate) fn is_alive(&self) -> bool {
         !self.ended.load(Ordering::Acquire)
     }
 
-    /// Notes the end; `false` where it was noted before.
+    /// Records the exit. Returns `false` if it was already recorded.
     pub(crate) fn set_exit(&self, state: &mut State, reason: &ExitReason) -> bool {
         if state.exit.is_some() {
             return false;
@@ -189,8 +190,8 @@ impl Process {
     }
 
     fn is_full(&self, state: &State) -> bool {
-        // `received` may run ahead of what this thread knows of `sent` in no case: both are read under the lock that
-        // every sender holds, and a message is received after it was sent.
+        // `received` never exceeds `sent` here: both are read under the lock that every sender holds, and a
+        // message is received only after it was sent.
         state.sent.saturating_sub(self.received.load(Ordering::SeqCst)) >= u64::from(self.capacity)
     }
 
@@ -210,7 +211,8 @@ impl Process {
         Ok(())
     }
 
-    /// As [`post`](Self::post), waiting for room. The payload is taken out when it was sent, or the process has ended.
+    /// Like [`post`](Self::post), but waits for space. Takes the payload once it is sent or the process has
+    /// exited.
     pub(crate) fn poll_post(
         &self,
         payload: &mut Option<Payload>,
@@ -233,7 +235,7 @@ impl Process {
             rare.room.push(cx.waker().clone());
         }
         self.room_wanted.store(true, Ordering::SeqCst);
-        // Room may have come since; who made it looked at `room_wanted` before it was set.
+        // Check again: the receiver may have freed space and read `room_wanted` before it was set.
         if !self.is_full(&state) {
             let waker = cx.waker().clone();
             drop(state);
@@ -242,7 +244,7 @@ impl Process {
         Poll::Pending
     }
 
-    /// Puts in what counts against no bound; where the process has ended it comes back.
+    /// Enqueues an envelope that does not count against the capacity. Returns it if the process has exited.
     pub(crate) fn signal(&self, envelope: Envelope) -> Result<(), Envelope> {
         let mut state = self.lock();
         if state.exit.is_some() {
@@ -254,8 +256,9 @@ impl Process {
         Ok(())
     }
 
-    /// The next message: from `local`, which holds what was taken out before, else from the queue. Of a short queue one
-    /// message is taken, and `local` needs no buffer; of a long one all are, with one lock.
+    /// Polls for the next message, first from the batch in `local` and then from the queue. A short queue
+    /// yields one message, so `local` needs no allocation. A long queue is moved to `local` under a single
+    /// lock.
     pub(crate) fn poll_next(&self, local: &mut VecDeque<Envelope>, cx: &mut Context<'_>) -> Poll<Envelope> {
         if let Some(envelope) = local.pop_front() {
             self.count_received(&envelope);
@@ -275,7 +278,7 @@ impl Process {
         Poll::Ready(envelope)
     }
 
-    /// Puts `local`, which was taken out before, back to the head of the queue, unless the process has ended.
+    /// Moves the messages in `local` back to the front of the queue, unless the process has exited.
     pub(crate) fn give_back(&self, local: &mut VecDeque<Envelope>) {
         if local.is_empty() {
             return;
@@ -287,7 +290,7 @@ impl Process {
         }
     }
 
-    /// Moves all that has arrived behind `local`, or waits for more.
+    /// Appends all queued messages to `local`, or waits if there are none.
     pub(crate) fn poll_more(&self, local: &mut VecDeque<Envelope>, cx: &mut Context<'_>) -> Poll<()> {
         let mut state = self.lock();
         if state.queue.is_empty() {
@@ -298,7 +301,7 @@ impl Process {
         Poll::Ready(())
     }
 
-    /// Remembers who waits; large buffers that are empty are given back, and senders learn that there is room.
+    /// Registers the receiver's waker, frees large empty buffers and wakes senders waiting for space.
     fn park(&self, mut state: MutexGuard<'_, State>, local: &mut VecDeque<Envelope>, cx: &mut Context<'_>) {
         if !state.receiver.as_ref().is_some_and(|known| known.will_wake(cx.waker())) {
             state.receiver = Some(cx.waker().clone());
@@ -314,7 +317,7 @@ impl Process {
         room.into_iter().for_each(Waker::wake);
     }
 
-    /// Counts a message as received, and wakes senders that wait once half of the mailbox is free.
+    /// Counts a message as received, and wakes waiting senders once half of the mailbox is free.
     pub(crate) fn count_received(&self, envelope: &Envelope) {
         let handled = self.handled.load(Ordering::Relaxed);
         self.handled.store(handled + 1, Ordering::Relaxed);
@@ -342,7 +345,7 @@ impl Process {
         state.rare.as_mut().map(|rare| std::mem::take(&mut rare.room)).unwrap_or_default()
     }
 
-    /// Remembers the task, so that it can be woken to end.
+    /// Stores the task's waker, so that an exit signal can wake the task.
     pub(crate) fn set_task(&self, waker: &Waker) {
         self.lock().task = Some(waker.clone());
     }
@@ -351,17 +354,17 @@ impl Process {
         std::mem::replace(&mut self.lock().trap_exit, on)
     }
 
-    /// Whether the process has to end. Cheap: asked before each poll.
+    /// Whether the process must exit. Cheap, because it is checked before each poll.
     pub(crate) fn is_doomed(&self) -> bool {
         self.doomed.load(Ordering::Acquire)
     }
 
-    /// Why it has to end.
+    /// The reason that the process must exit with.
     pub(crate) fn doom(&self) -> Option<ExitReason> {
         self.lock().doom.clone()
     }
 
-    /// An exit signal arrives.
+    /// Handles an incoming exit signal.
     pub(crate) fn receive_exit(&self, from: Pid, reason: &ExitReason, origin: Origin) {
         let mut state = self.lock();
         if state.exit.is_some() || (origin == Origin::Link && state.links.remove(from).is_none()) {
@@ -380,14 +383,14 @@ impl Process {
         wake(waker);
     }
 
-    /// The first reason stays: signals take effect in the order in which they arrive.
+    /// Marks the process for exit. The first reason wins, because signals take effect in arrival order.
     fn condemn(&self, state: &mut State, reason: ExitReason) -> Option<Waker> {
         state.doom.get_or_insert(reason);
         self.doomed.store(true, Ordering::Release);
         state.task.clone()
     }
 
-    /// The process at `pid`, which this one monitors, has ended.
+    /// Delivers a `Down` for the monitored process `pid`.
     pub(crate) fn receive_down(&self, reference: Ref, pid: Pid, reason: &ExitReason) {
         let mut state = self.lock();
         if state.exit.is_some() || state.monitoring.remove(reference).is_none() {

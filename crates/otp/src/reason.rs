@@ -1,54 +1,54 @@
-//! Why a process ended, as links and monitors carry it.
+//! Exit reasons, as carried by links and monitors.
 
 use std::fmt;
 use std::sync::Arc;
 
 use serde::{Serialize, Serializer};
 
-/// Why a process ended, or is asked to end. Sixteen bytes; clones share.
+/// The reason that a process exited or is asked to exit. It takes sixteen bytes, and clones share their data.
 ///
-/// Its text is OTP's: `normal`, `shutdown`, `{shutdown,text}`, `killed`, `noproc`, …
+/// It is displayed as in OTP: `normal`, `shutdown`, `{shutdown,text}`, `killed`, `noproc`, …
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ExitReason {
-    /// It did its work. As a signal through a link it is ignored by who does not trap exits.
+    /// The process finished its work. A linked process that does not trap exits ignores this signal.
     Normal,
-    /// It was asked to end, and so was an orderly end.
+    /// The process was asked to stop. This is an orderly exit.
     Shutdown,
-    /// As [`Shutdown`](Self::Shutdown), with a word why: OTP's `{shutdown, Term}`.
+    /// Like [`Shutdown`](Self::Shutdown), with an explanation: OTP's `{shutdown, Term}`.
     ShutdownWith(Detail),
-    /// The request that cannot be trapped. As the reason of an exit it is only seen where a process ended itself with
-    /// it; who was killed is seen as [`Killed`](Self::Killed).
+    /// The exit request that cannot be trapped. It appears as an exit reason only if a process exits with it
+    /// itself. A process that is killed exits with [`Killed`](Self::Killed).
     Kill,
-    /// It was killed.
+    /// The process was killed.
     Killed,
-    /// There was no such process: what a monitor of, or a link to, a dead process answers.
+    /// The process did not exist. This is the result of monitoring or linking to a dead process.
     NoProcess,
-    /// Its node cannot be reached any more. It may run on there.
+    /// The process's node is unreachable. The process may still be running there.
     NoConnection,
-    /// It waited for too long.
+    /// The process timed out.
     Timeout,
-    /// It panicked.
+    /// The process panicked.
     Panic(Arc<PanicReport>),
-    /// Anything else, in words.
+    /// Any other reason, as text.
     Error(Detail),
 }
 
 impl ExitReason {
-    /// A reason in words.
+    /// Creates an error reason from a message.
     #[must_use]
     pub fn error(text: impl Into<String>) -> Self {
         Self::Error(Detail::new(text))
     }
 
-    /// An orderly end with a word why.
+    /// Creates an orderly shutdown reason with an explanation.
     #[must_use]
     pub fn shutdown(text: impl Into<String>) -> Self {
         Self::ShutdownWith(Detail::new(text))
     }
 
-    /// Whether this is an end that needs no restart of a transient child and no report: `normal`, `shutdown` or
-    /// `{shutdown, _}`.
+    /// Whether the reason is `normal`, `shutdown` or `{shutdown, _}`. Such an exit is not logged as a crash
+    /// and does not restart a transient child.
     #[must_use]
     pub fn is_orderly(&self) -> bool {
         matches!(self, Self::Normal | Self::Shutdown | Self::ShutdownWith(_))
@@ -84,18 +84,18 @@ impl Serialize for ExitReason {
     }
 }
 
-/// The words of a reason. One pointer wide, so that a reason stays small in a mailbox.
+/// The text of a reason. It is one pointer wide, which keeps reasons small in a mailbox.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Detail(Arc<String>);
 
 impl Detail {
-    /// These words.
+    /// Creates a detail from `text`.
     #[must_use]
     pub fn new(text: impl Into<String>) -> Self {
         Self(Arc::new(text.into()))
     }
 
-    /// The words.
+    /// Returns the text.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -114,12 +114,12 @@ impl fmt::Debug for Detail {
     }
 }
 
-/// What a panic said, and where.
+/// The message and location of a panic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PanicReport {
-    /// The panic's message; a fixed text where it carried something else than words.
+    /// The panic message, or a fixed text if the panic payload was not a string.
     pub message: String,
-    /// `file:line:column`, where it is known.
+    /// `file:line:column`, if known.
     pub location: Option<String>,
 }
 
@@ -132,9 +132,9 @@ impl fmt::Display for PanicReport {
     }
 }
 
-/// What the body of a process may return: nothing, a reason, or a result whose error is the reason.
+/// A return type for a process body: `()`, an exit reason, or a result whose error is the exit reason.
 pub trait IntoExit {
-    /// The reason the process ends with.
+    /// Returns the reason that the process exits with.
     fn into_exit(self) -> ExitReason;
 }
 

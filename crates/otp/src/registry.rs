@@ -1,8 +1,9 @@
-//! Names of processes: keys to pids, looked up without a process hop.
+//! A process registry: maps keys to pids. A lookup sends no message to any process.
 //!
-//! A key is gone before anyone is told that its process has ended: the kernel calls the registry first. Both directions
-//! are kept, key to processes and process to keys, each under its own shard's lock. The lock of a process's keys is the order
-//! in which listeners hear of them: what it protects is told before it is let go.
+//! The kernel calls the registry first when a process exits, so its keys are removed before links and
+//! monitors are notified. The registry keeps two sharded maps, key to processes and process to keys, with a
+//! lock per shard. Events are sent while the lock on the process's keys is held, so listeners receive them in
+//! the order of the changes.
 
 use std::borrow::Borrow;
 use std::collections::HashMap;
@@ -21,21 +22,21 @@ use crate::sync::{Mutex, RwLock};
 
 const SHARDS: usize = 16;
 
-/// What a registry tells those who [`listen`](Registry::listen).
+/// An event sent to the processes that [`listen`](Registry::listen) to a registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RegistryEvent<K> {
-    /// A process has taken a key.
+    /// A process registered a key.
     Registered(K, Pid),
-    /// A key was given back, or its process has ended.
+    /// A key was unregistered, or its process exited.
     Unregistered(K, Pid),
 }
 
-/// What a registry needs of its keys.
+/// The trait bounds of a registry key.
 pub trait Key: Clone + Eq + Hash + Send + Sync + 'static {}
 
 impl<K: Clone + Eq + Hash + Send + Sync + 'static> Key for K {}
 
-/// Names of processes. Clones are the same registry.
+/// A registry that maps keys to processes. Clones refer to the same registry.
 ///
 /// With unique keys each key belongs to one process at most; with duplicate keys many processes share one, and one
 /// process may hold a key several times with different values.
@@ -75,14 +76,14 @@ struct Entry<V> {
 }
 
 impl<V> Entry<V> {
-    /// Whether it counts: that of a process that has ended is about to be removed.
+    /// Whether the entry is valid. The entry of an exited process is about to be removed.
     fn is_alive(&self) -> bool {
         self.process.is_alive()
     }
 }
 
-/// Drops entries. Their values may run code of users that asks this registry, so no lock is held; and the end of a process has
-/// to go on whatever that code does.
+/// Drops entries. The caller must hold no lock, because a value's destructor is user code that may call this
+/// registry. Panics are caught so that a process exit always completes.
 fn dispose<V>(entries: Vec<Entry<V>>) {
     for entry in entries {
         drop(catch(|| drop(entry)));
@@ -113,10 +114,11 @@ impl<K: Key, V: Clone + Send + Sync + 'static> Registry<K, V> {
         }))
     }
 
-    /// Gives `pid` the key, with a value of the caller's choice.
+    /// Registers `pid` under `key`, with an associated value.
     ///
     /// # Errors
-    /// [`Error::AlreadyRegistered`] where keys are unique and a live process has it; [`Error::NoProcess`].
+    /// [`Error::AlreadyRegistered`] if keys are unique and a live process holds the key;
+    /// [`Error::NoProcess`].
     pub fn register(&self, pid: Pid, key: K, value: V) -> Result<()> {
         let process = self.0.kernel.table.get(pid).ok_or(Error::NoProcess)?;
         self.add(&process, key, value)
@@ -132,7 +134,7 @@ impl<K: Key, V: Clone + Send + Sync + 'static> Registry<K, V> {
             let entries = shard.entry(key.clone()).or_default();
             let mut gone = Vec::new();
             if self.0.unique {
-                // One that has ended is about to be forgotten: its key is free.
+                // The key is free if its holder has exited, even if the entry has not been removed yet.
                 if let Some(holder) = entries.iter().find(|entry| entry.is_alive()) {
                     return Err(Error::AlreadyRegistered(holder.process.pid));
                 }
@@ -155,7 +157,7 @@ impl<K: Key, V: Clone + Send + Sync + 'static> Registry<K, V> {
         Ok(())
     }
 
-    /// Takes the key away from `pid`, however often it has it; `false` where it did not have it.
+    /// Removes all registrations of `pid` under `key`. Returns `false` if there were none.
     pub fn unregister<Q>(&self, pid: Pid, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -168,7 +170,7 @@ impl<K: Key, V: Clone + Send + Sync + 'static> Registry<K, V> {
         taken
     }
 
-    /// Takes the key away from `pid` once: the entry it has had longest.
+    /// Removes the oldest registration of `pid` under `key`.
     pub(crate) fn unregister_once<Q>(&self, pid: Pid, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -188,7 +190,7 @@ impl<K: Key, V: Clone + Send + Sync + 'static> Registry<K, V> {
         true
     }
 
-    /// Who has the key: with duplicate keys, the one that has had it longest.
+    /// Returns the process registered under `key`. With duplicate keys, returns the earliest registered.
     #[must_use]
     pub fn whereis<Q>(&self, key: &Q) -> Option<Pid>
     where
@@ -208,7 +210,7 @@ impl<K: Key, V: Clone + Send + Sync + 'static> Registry<K, V> {
         live.next().map(|entry| entry.process.clone())
     }
 
-    /// All who have the key, with their values, in the order they took it.
+    /// Returns all processes registered under `key`, with their values, in registration order.
     #[must_use]
     pub fn lookup<Q>(&self, key: &Q) -> Vec<(Pid, V)>
     where
@@ -223,7 +225,7 @@ impl<K: Key, V: Clone + Send + Sync + 'static> Registry<K, V> {
             .collect()
     }
 
-    /// The keys of `pid`, in the order it took them.
+    /// Returns the keys of `pid` in registration order.
     #[must_use]
     pub fn keys(&self, pid: Pid) -> Vec<K> {
         if !self.0.kernel.table.get(pid).is_some_and(|process| process.is_alive()) {
@@ -232,7 +234,7 @@ impl<K: Key, V: Clone + Send + Sync + 'static> Registry<K, V> {
         self.0.keys_of(pid).lock().get(&pid).cloned().unwrap_or_default()
     }
 
-    /// How many entries there are. O(keys).
+    /// Returns the number of entries. O(keys).
     #[must_use]
     pub fn count(&self) -> usize {
         let of = |shard: &HashMap<K, Vec<Entry<V>>>| {
@@ -241,7 +243,7 @@ impl<K: Key, V: Clone + Send + Sync + 'static> Registry<K, V> {
         self.0.by_key.iter().map(|shard| of(&shard.read())).sum()
     }
 
-    /// All entries, in no order that means anything. O(entries).
+    /// Returns all entries in arbitrary order. O(entries).
     #[must_use]
     pub fn entries(&self) -> Vec<(K, Pid, V)> {
         let mut all = Vec::new();
@@ -254,8 +256,8 @@ impl<K: Key, V: Clone + Send + Sync + 'static> Registry<K, V> {
         all
     }
 
-    /// Sends `listener` a [`RegistryEvent`] for each key that is taken or given back from now on. One whose mailbox is full
-    /// misses events: it can compare with [`entries`](Self::entries).
+    /// Sends `listener` a [`RegistryEvent`] for each future registration and removal. A listener misses
+    /// events while its mailbox is full, and can resynchronise with [`entries`](Self::entries).
     pub fn listen(&self, listener: Pid) {
         let mut listeners = self.0.listeners.write();
         listeners.retain(|pid| *pid != listener && self.0.kernel.table.get(*pid).is_some());
@@ -265,7 +267,7 @@ impl<K: Key, V: Clone + Send + Sync + 'static> Registry<K, V> {
 
 impl<K, V> Inner<K, V> {
     fn shard<Q: Hash + ?Sized>(&self, key: &Q) -> &RwLock<HashMap<K, Vec<Entry<V>>>> {
-        // The map uses the same bits differently, as it hashes with keys of its own.
+        // Each map has its own hash seed, so the choice of shard does not skew its buckets.
         let hash = self.hasher.hash_one(key) as usize;
         &self.by_key[hash % SHARDS]
     }
@@ -290,7 +292,7 @@ impl<K: Key, V> Inner<K, V> {
     fn tell(&self, event: &RegistryEvent<K>) {
         for listener in self.listeners.read().iter() {
             if let Some(process) = self.kernel.table.get(*listener) {
-                // A full mailbox misses events, as `listen` says.
+                // A listener with a full mailbox misses the event, as documented on `listen`.
                 drop(process.post(Payload::new(event.clone())));
             }
         }

@@ -1,4 +1,5 @@
-//! The task under a process: polls its body, ends it when a signal says so or when it panics, and tells the others.
+//! The task that runs a process. It polls the body, terminates it on an exit signal or a panic, and notifies
+//! links and monitors.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,11 +13,12 @@ use crate::panics::catch;
 use crate::reason::{ExitReason, IntoExit};
 use crate::sync::Ordering;
 
-/// One in so many polls of a process is timed: two readings of the clock take as long as a short poll.
+/// One poll in this many is timed, because two clock reads cost as much as a short poll.
 pub(crate) const TURNS_A_TIMED_ONE: u8 = 8;
 
 pin_project! {
-    /// A body at work. Dropped before its end, as when the runtime shuts down, the process was killed, unless it had to end before.
+    /// A running process body. If it is dropped early, as on runtime shutdown, the process exits as killed
+    /// unless an exit signal has already set a reason.
     pub(crate) struct Running<F: Future> {
         me: Me,
         started: bool,
@@ -75,14 +77,15 @@ where
             }
         }
         let reason = end.or_else(|| this.me.process().doom()).unwrap_or(ExitReason::Killed);
-        // The state goes before anyone is told. A panic in its drop comes too late to be a reason.
+        // Drop the state before sending notifications. A panic in its destructor does not change the exit
+        // reason.
         drop(catch(|| this.body.set(None)));
         finish(this.me, &reason);
         Poll::Ready(())
     }
 }
 
-/// Tells how a process has ended.
+/// Logs the exit if it is a crash, and notifies links and monitors.
 pub(crate) fn finish(me: &Me, reason: &ExitReason) {
     let process = me.process();
     if !reason.is_orderly() && *reason != ExitReason::Killed {
@@ -92,7 +95,7 @@ pub(crate) fn finish(me: &Me, reason: &ExitReason) {
     }
     let unread = me.system().kernel().finish(process, reason);
     for envelope in unread {
-        // Each by itself: of two panics at once the second would end the program.
+        // Drop each message separately: a second panic during unwinding would abort the program.
         drop(catch(|| drop(envelope)));
     }
 }

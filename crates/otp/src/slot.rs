@@ -1,7 +1,7 @@
-//! A place for one answer: who asks waits at one end, who answers fills the other.
+//! A one-shot channel for the reply to a request.
 //!
-//! The answer never lies in a mailbox, so it needs no selective receive, cannot be mistaken for another and counts
-//! against no bound. An answer that comes after the asker has gone is dropped.
+//! The reply bypasses the mailbox, so it needs no selective receive, cannot be confused with another reply
+//! and does not count against the capacity. A reply is dropped if the requester is no longer waiting.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -11,28 +11,28 @@ use crate::sync::Mutex;
 enum State<T> {
     Empty(Option<Waker>),
     Full(T),
-    /// Nobody will answer.
+    /// No reply will be sent.
     Abandoned,
-    /// Nobody waits.
+    /// The receiver is no longer waiting.
     Closed,
 }
 
-/// The place itself.
+/// The state shared by both ends.
 struct Slot<T>(Mutex<State<T>>);
 
-/// The answering end. Clones may answer as well; the first answer counts.
+/// The sending end. Any clone can reply; the first reply wins.
 pub(crate) struct ReplySender<T>(Arc<Slot<T>>);
 
-/// The answering end that says, when it is dropped without an answer, that none will come.
+/// A sending end that marks the slot as abandoned if it is dropped without a reply.
 pub(crate) struct Guard<T>(Option<ReplySender<T>>);
 
-/// The waiting end.
+/// The receiving end.
 pub(crate) struct ReplyReceiver<T> {
     slot: Arc<Slot<T>>,
     done: bool,
 }
 
-/// A new place, both ends of it.
+/// Creates a slot and returns both ends.
 pub(crate) fn slot<T>() -> (Guard<T>, ReplyReceiver<T>) {
     let slot = Arc::new(Slot(Mutex::new(State::Empty(None))));
     (Guard(Some(ReplySender(slot.clone()))), ReplyReceiver { slot, done: false })
@@ -45,12 +45,12 @@ impl<T> Clone for ReplySender<T> {
 }
 
 impl<T> ReplySender<T> {
-    /// Answers; `false` where nobody waits any more or an answer is there already.
+    /// Sends the reply. Returns `false` if the receiver is gone or a reply was already sent.
     pub(crate) fn fill(&self, value: T) -> bool {
         self.resolve(State::Full(value))
     }
 
-    /// Whether an answer would still reach someone.
+    /// Whether the receiver is still waiting for a reply.
     pub(crate) fn is_awaited(&self) -> bool {
         matches!(*self.0.0.lock(), State::Empty(_))
     }
@@ -71,12 +71,12 @@ impl<T> ReplySender<T> {
 }
 
 impl<T> Guard<T> {
-    /// Answers, and nothing is left to guard.
+    /// Sends the reply and consumes the guard.
     pub(crate) fn fill(mut self, value: T) -> bool {
         self.0.take().is_some_and(|sender| sender.fill(value))
     }
 
-    /// The end that can be cloned and given away.
+    /// Returns the cloneable sender.
     pub(crate) fn sender(&self) -> Option<&ReplySender<T>> {
         self.0.as_ref()
     }
@@ -91,7 +91,7 @@ impl<T> Drop for Guard<T> {
 }
 
 impl<T> ReplyReceiver<T> {
-    /// The answer; `None` where none will come. Not to be polled again afterwards.
+    /// Polls for the reply, which is `None` if the slot was abandoned. Must not be polled after it is ready.
     pub(crate) fn poll_take(&mut self, cx: &mut Context<'_>) -> Poll<Option<T>> {
         let mut state = self.slot.0.lock();
         if let State::Empty(waker) = &mut *state {
@@ -111,7 +111,7 @@ impl<T> ReplyReceiver<T> {
 impl<T> Drop for ReplyReceiver<T> {
     fn drop(&mut self) {
         if !self.done {
-            // What was there is dropped after the lock is gone: its drop may do anything.
+            // Drop the old value after the lock is released, because its destructor may run arbitrary code.
             let _unwanted = std::mem::replace(&mut *self.slot.0.lock(), State::Closed);
         }
     }

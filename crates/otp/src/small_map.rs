@@ -1,12 +1,13 @@
-//! A map that is a short list until it has many entries: a process has a handful of links, a supervisor 200,000.
+//! A map stored as a vector until it grows large. A typical process has a few links; a supervisor can have
+//! 200,000.
 
 use std::collections::HashMap;
 use std::hash::Hash;
 
-/// Entries up to which a search of the list is cheaper than hashing.
+/// The size up to which a linear search is cheaper than hashing.
 const FEW: usize = 12;
 
-/// A map from small keys; empty, it takes three words and no allocation.
+/// A map with small keys. When empty, it takes three words and does not allocate.
 pub(crate) enum SmallMap<K, V> {
     Few(Vec<(K, V)>),
     #[expect(
@@ -37,7 +38,7 @@ impl<K: Copy + Eq + Hash, V> SmallMap<K, V> {
                     return Some(std::mem::replace(old, value));
                 }
                 if list.len() < FEW {
-                    // Most processes have one or two: grow by as much as is needed.
+                    // Most processes have one or two entries, so start with a capacity of one.
                     list.reserve_exact(if list.is_empty() { 1 } else { list.len() });
                     list.push((key, value));
                 } else {
@@ -69,7 +70,7 @@ impl<K: Copy + Eq + Hash, V> SmallMap<K, V> {
         few.chain(many.into_iter().flat_map(|map| map.iter().map(|(key, value)| (*key, value))))
     }
 
-    /// All entries; the map is empty afterwards.
+    /// Removes and returns all entries.
     pub(crate) fn take(&mut self) -> Vec<(K, V)> {
         match std::mem::replace(self, Self::new()) {
             Self::Few(list) => list,

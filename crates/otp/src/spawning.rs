@@ -1,4 +1,4 @@
-//! How a process is to be started.
+//! Options for spawning a process.
 
 use tokio::runtime::Handle;
 
@@ -23,49 +23,49 @@ pub struct SpawnOptions {
 }
 
 impl SpawnOptions {
-    /// No link, no monitor, the system's bound for mailboxes.
+    /// Creates options with no link, no monitor and the system's default mailbox capacity.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Messages the mailbox holds at most; at least one.
+    /// Sets the mailbox capacity, in messages. The minimum is one.
     #[must_use]
     pub fn mailbox(mut self, messages: u32) -> Self {
         self.mailbox = Some(messages);
         self
     }
 
-    /// What the process is called by its code, for those who look inside, as a module is in OTP. Default: the path of the
-    /// function that has started it.
+    /// Sets the name of the process's code for introspection, like the module in OTP. The default is the path
+    /// of the function that spawned it.
     #[must_use]
     pub fn module(mut self, module: &'static str) -> Self {
         self.module = Some(module);
         self
     }
 
-    /// Which behaviour it has.
+    /// Sets the kind and module shown in process listings.
     pub(crate) fn role(mut self, role: Role) -> Self {
         (self.kind, self.module) = (role.kind, Some(role.module));
         self
     }
 
-    /// The tokio runtime that it runs on, where that is not the system's. Timers and sockets that it makes are that
-    /// runtime's; its messages, links and monitors are those of any process.
+    /// Runs the process on `runtime` instead of the system's runtime. Timers and sockets that it creates
+    /// belong to that runtime. Messages, links and monitors work as for any other process.
     #[must_use]
     pub fn on(mut self, runtime: Handle) -> Self {
         self.runtime = Some(runtime);
         self
     }
 
-    /// Links it to its parent before it runs.
+    /// Links the process to its parent before it runs.
     #[must_use]
     pub fn link(mut self) -> Self {
         self.link = true;
         self
     }
 
-    /// Has its parent monitor it before it runs.
+    /// Makes the parent monitor the process before it runs.
     #[must_use]
     pub fn monitor(mut self) -> Self {
         self.monitor = true;
@@ -73,11 +73,11 @@ impl SpawnOptions {
     }
 }
 
-/// A process that was started by another.
+/// A process spawned by another process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Spawned {
     /// The process.
     pub pid: Pid,
-    /// The monitor, where one was asked for.
+    /// The monitor, if one was requested.
     pub monitor: Option<Ref>,
 }

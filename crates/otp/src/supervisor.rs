@@ -1,8 +1,8 @@
-//! Supervisors: processes that start others, and start them again when they end.
+//! Supervisors: processes that start child processes and restart them when they exit.
 //!
-//! [`Supervisor`] has a fixed list of children in an order, [`DynamicSupervisor`] any number of them without one. Both
-//! give up, ending all children and themselves, when more restarts are needed than their limit allows; the supervisor
-//! above then decides. What is to be done after an exit is worked out in [`rules`], which starts and stops nothing.
+//! [`Supervisor`] has a fixed, ordered list of children. [`DynamicSupervisor`] has any number of unordered
+//! children. When the restart limit is exceeded, a supervisor stops all its children and exits, which
+//! escalates the failure to its own supervisor. The restart decisions are pure functions in [`rules`].
 
 mod child;
 mod dynamic;
@@ -30,7 +30,7 @@ pub use intensity::Intensity;
 pub use rules::Strategy;
 pub(crate) use stopping::stop as stop_child;
 
-/// A supervisor to be: its strategy, its limit of restarts, and its children in the order they start.
+/// The specification of a supervisor: its strategy, its restart limit and its children in start order.
 ///
 /// ```
 /// use mnemon_otp::{ChildSpec, Context, ExitReason, Strategy, SupervisorSpec, System};
@@ -60,43 +60,44 @@ pub struct SupervisorSpec {
 }
 
 impl SupervisorSpec {
-    /// Without children, and with OTP's limit of restarts in Elixir's measure: 3 in 5 seconds.
+    /// Creates a specification with no children and Elixir's default restart limit of 3 in 5 seconds.
     #[must_use]
     pub fn new(strategy: Strategy) -> Self {
         Self { strategy, intensity: Intensity::default(), children: Vec::new(), name: None }
     }
 
-    /// Adds a child behind those there are.
+    /// Adds a child after the existing children.
     #[must_use]
     pub fn child(mut self, child: ChildSpec) -> Self {
         self.children.push(child);
         self
     }
 
-    /// How many restarts within what time are borne; one more ends the supervisor.
+    /// Allows at most `restarts` restarts in any period of length `within`. One more stops the supervisor.
     #[must_use]
     pub fn intensity(mut self, restarts: u32, within: Duration) -> Self {
         self.intensity = Intensity { restarts, within };
         self
     }
 
-    /// A name in the system.
+    /// Registers the supervisor under a name in the system.
     #[must_use]
     pub fn name(mut self, name: impl Into<Arc<str>>) -> Self {
         self.name = Some(name.into());
         self
     }
 
-    /// Starts it, alone, and its children in their order.
+    /// Starts the supervisor, without linking it to any process, and its children in order.
     ///
     /// # Errors
-    /// [`Error::Start`] where a child does not start: those before it were stopped. [`Error::ChildPresent`] where two have
-    /// one id; [`Error::AlreadyStarted`] where the name is taken.
+    /// [`Error::Start`] if a child fails to start, after the earlier children have been stopped;
+    /// [`Error::ChildPresent`] if two children have the same ID; [`Error::AlreadyStarted`] if the name is
+    /// taken.
     pub async fn start(self, system: &System) -> Result<Supervisor> {
         self.checked()?.start(system).await.map(Supervisor)
     }
 
-    /// As [`start`](Self::start), linked to `me`.
+    /// Like [`start`](Self::start), but links the supervisor to `me`.
     ///
     /// # Errors
     /// As [`start`](Self::start).
@@ -119,14 +120,15 @@ impl SupervisorSpec {
     }
 }
 
-/// A supervisor that runs. Clones are the same supervisor.
+/// A handle to a running supervisor. Clones refer to the same supervisor.
 ///
-/// It does one thing at a time, and what is asked of it waits as long as the children need to start and stop, as in OTP.
+/// As in OTP, a supervisor handles one request at a time, and requests wait for as long as children take to
+/// start and stop.
 #[derive(Clone, Debug)]
 pub struct Supervisor(ServerRef<Fixed>);
 
 impl Supervisor {
-    /// The supervisor that `pid` is; that it is one is the caller's word.
+    /// Returns a handle to the supervisor `pid`. Does not check that the process is a supervisor.
     ///
     /// # Errors
     /// [`Error::NoProcess`].
@@ -134,7 +136,7 @@ impl Supervisor {
         ServerRef::of(system, pid).map(Self)
     }
 
-    /// Its process.
+    /// Returns the supervisor's pid.
     #[must_use]
     pub fn pid(&self) -> Pid {
         self.0.pid()
@@ -144,15 +146,17 @@ impl Supervisor {
         self.0.call_within(order, Duration::MAX).await?
     }
 
-    /// Starts a child behind all others and keeps its specification, unless it does not start.
+    /// Starts a child and adds it after the existing children. The specification is discarded if the start
+    /// fails.
     ///
     /// # Errors
-    /// [`Error::ChildRunning`] or [`Error::ChildPresent`] where the id is known; what its start said.
+    /// [`Error::ChildRunning`] or [`Error::ChildPresent`] if the ID is in use, or the error from the child's
+    /// start function.
     pub async fn start_child(&self, child: ChildSpec) -> Result<Option<Pid>> {
         self.order(Order::Start(child)).await.map(Answer::pid)
     }
 
-    /// Stops a child. Its specification stays, unless it is temporary.
+    /// Stops a child. Its specification is kept unless the child is temporary.
     ///
     /// # Errors
     /// [`Error::ChildNotFound`].
@@ -160,15 +164,15 @@ impl Supervisor {
         self.order(Order::Terminate(id.into())).await.map(drop)
     }
 
-    /// Starts a child that was stopped, or has ended and is not restarted by itself.
+    /// Restarts a child that was stopped, or that exited and was not restarted automatically.
     ///
     /// # Errors
-    /// [`Error::ChildNotFound`], [`Error::ChildRunning`]; what its start said.
+    /// [`Error::ChildNotFound`], [`Error::ChildRunning`], or the error from the child's start function.
     pub async fn restart_child(&self, id: &str) -> Result<Option<Pid>> {
         self.order(Order::Restart(id.into())).await.map(Answer::pid)
     }
 
-    /// Forgets a child that does not run.
+    /// Removes the specification of a stopped child.
     ///
     /// # Errors
     /// [`Error::ChildNotFound`], [`Error::ChildRunning`].
@@ -176,33 +180,33 @@ impl Supervisor {
         self.order(Order::Delete(id.into())).await.map(drop)
     }
 
-    /// Its children in their order.
+    /// Returns the children in start order.
     ///
     /// # Errors
-    /// Where the supervisor has ended.
+    /// Fails if the supervisor has exited.
     pub async fn which_children(&self) -> Result<Vec<ChildInfo>> {
         self.order(Order::Which).await.map(Answer::children)
     }
 
-    /// How many children it has.
+    /// Counts the children.
     ///
     /// # Errors
-    /// Where the supervisor has ended.
+    /// Fails if the supervisor has exited.
     pub async fn count_children(&self) -> Result<Counts> {
         Ok(Counts::of(&self.which_children().await?))
     }
 
-    /// Stops the children in reverse order, and then itself.
+    /// Stops the children in reverse order, then the supervisor.
     ///
     /// # Errors
-    /// [`Error::Timeout`] where that took longer than `limit`; it goes on.
+    /// [`Error::Timeout`] if this takes longer than `limit`. The shutdown continues regardless.
     pub async fn stop(&self, limit: Duration) -> Result<()> {
         self.0.stop(ExitReason::Shutdown, limit).await
     }
 }
 
-/// How a supervisor is shown.
+/// A supervisor's kind and module in process listings.
 const ROLE: Role = Role::new(ProcessKind::Supervisor, "otp::Supervisor");
 
-/// How long questions to a dynamic supervisor, which start nothing, may wait.
+/// The timeout for read-only requests to a dynamic supervisor.
 const QUESTION_LIMIT: Duration = CALL_LIMIT;

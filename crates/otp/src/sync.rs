@@ -1,7 +1,7 @@
-//! The locks and atomics of the kernel, under one name.
+//! Re-exports the locks and atomics that the kernel uses.
 //!
-//! The kernel's files take them from here only, so that the model test (`tests/model/main.rs`) can compile the same
-//! files over the locks of a scheduler that tries many interleavings.
+//! Kernel modules import them only from here, so that the model test (`tests/model/main.rs`) can compile the
+//! same files against the primitives of a scheduler that explores many interleavings.
 
 pub(crate) use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 

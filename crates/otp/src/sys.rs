@@ -1,7 +1,8 @@
-//! Looking into a behaviour that runs: OTP's `sys`.
+//! Introspection and control of a running behaviour: OTP's `sys`.
 //!
-//! Requests go through the mailbox, in order with all other messages, and count against no bound. Every behaviour of this
-//! crate answers them; a process that is none says so with [`Error::NotSupported`] as soon as it receives.
+//! Requests go through the mailbox in order with all other messages, and do not count against its capacity.
+//! Every behaviour in this crate handles them. For a plain process, the request fails with
+//! [`Error::NotSupported`] as soon as the process receives it.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -19,7 +20,7 @@ use crate::reason::ExitReason;
 use crate::slot::{Guard, slot};
 use crate::system::System;
 
-/// Events a trace keeps at most, whatever was asked for.
+/// The maximum number of events that a trace keeps, regardless of the number requested.
 pub const MAX_TRACE: usize = 10_000;
 
 pub(crate) enum SysRequest {
@@ -28,21 +29,21 @@ pub(crate) enum SysRequest {
     Suspend(Guard<()>),
     Resume(Guard<()>),
     Statistics(Guard<Statistics>),
-    /// Keep this many events from now on.
+    /// Start keeping this many events.
     Trace(usize, Guard<()>),
     Traced(Guard<Vec<String>>),
 }
 
-/// What a behaviour has done since it started.
+/// Message counters of a behaviour since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Statistics {
-    /// Messages taken: calls, casts and all others; requests of this module do not count.
+    /// Messages received, including calls and casts. Requests from this module are not counted.
     pub messages_in: u64,
-    /// Calls answered by what their handler returned.
+    /// Calls whose handler returned a reply directly.
     pub replies: u64,
 }
 
-/// The state of `pid` in words, as its [`state_text`](crate::GenServer::state_text) tells it.
+/// Returns the state of `pid` as described by its [`state_text`](crate::GenServer::state_text).
 ///
 /// # Errors
 /// [`Error::NoProcess`], [`Error::NotSupported`], [`Error::Timeout`].
@@ -50,7 +51,8 @@ pub async fn get_state(system: &System, pid: Pid, limit: Duration) -> Result<Str
     ask(system.kernel(), &system.find(pid)?, limit, SysRequest::State).await
 }
 
-/// Has `pid` take no messages but those of this module until it is [`resume`]d. What comes meanwhile waits in its mailbox.
+/// Suspends `pid`: it handles only this module's requests until it is [`resume`]d. Other messages stay in its
+/// mailbox.
 ///
 /// # Errors
 /// As [`get_state`].
@@ -58,7 +60,7 @@ pub async fn suspend(system: &System, pid: Pid, limit: Duration) -> Result<()> {
     ask(system.kernel(), &system.find(pid)?, limit, SysRequest::Suspend).await
 }
 
-/// Has `pid` take messages again.
+/// Resumes message handling in `pid`.
 ///
 /// # Errors
 /// As [`get_state`].
@@ -66,7 +68,7 @@ pub async fn resume(system: &System, pid: Pid, limit: Duration) -> Result<()> {
     ask(system.kernel(), &system.find(pid)?, limit, SysRequest::Resume).await
 }
 
-/// What `pid` has done since it started.
+/// Returns the message counters of `pid`.
 ///
 /// # Errors
 /// As [`get_state`].
@@ -74,8 +76,8 @@ pub async fn statistics(system: &System, pid: Pid, limit: Duration) -> Result<St
     ask(system.kernel(), &system.find(pid)?, limit, SysRequest::Statistics).await
 }
 
-/// Has `pid` note its last `events` messages and replies, [`MAX_TRACE`] at most; zero ends it. Each is logged at the level
-/// `debug` too.
+/// Makes `pid` record its last `events` messages and replies, up to [`MAX_TRACE`]. Zero turns tracing off.
+/// Each event is also logged at the `debug` level.
 ///
 /// # Errors
 /// As [`get_state`].
@@ -83,7 +85,7 @@ pub async fn trace(system: &System, pid: Pid, events: usize, limit: Duration) ->
     ask(system.kernel(), &system.find(pid)?, limit, |asker| SysRequest::Trace(events, asker)).await
 }
 
-/// What a trace has noted, oldest first.
+/// Returns the recorded trace events, oldest first.
 ///
 /// # Errors
 /// As [`get_state`].
@@ -91,7 +93,7 @@ pub async fn traced(system: &System, pid: Pid, limit: Duration) -> Result<Vec<St
     ask(system.kernel(), &system.find(pid)?, limit, SysRequest::Traced).await
 }
 
-/// Sends a request and waits for its answer.
+/// Sends a request and waits for its reply.
 pub(crate) async fn ask<T>(
     kernel: &Kernel,
     process: &Arc<Process>,
@@ -106,13 +108,13 @@ pub(crate) async fn ask<T>(
     match tokio::time::timeout(limit, answer).await {
         Err(_) => Err(Error::Timeout(limit)),
         Ok(Some(answer)) => Ok(answer),
-        // Dropped unanswered: by one that does not know such requests, or because it is ending.
+        // The request was dropped: either the process is exiting or it does not handle system requests.
         Ok(None) if process.is_doomed() || kernel.table.get(process.pid).is_none() => Err(Error::NoProcess),
         Ok(None) => Err(Error::NotSupported(process.pid)),
     }
 }
 
-/// A behaviour's own part of this module: whether it is suspended, what it has done.
+/// The `sys` state of a behaviour: its suspension flag, statistics and trace.
 #[derive(Default)]
 pub(crate) struct SysState {
     suspended: bool,
@@ -154,7 +156,7 @@ impl SysState {
         }
     }
 
-    /// Answers what needs no state of the server; what does is answered by the server's loop before.
+    /// Handles the requests that do not need the server's state. The server loop handles the others first.
     pub(crate) fn answer(&mut self, request: SysRequest) {
         match request {
             SysRequest::Suspend(asker) => {

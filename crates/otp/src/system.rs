@@ -1,7 +1,7 @@
-//! A system of processes: what they share, as a value.
+//! The `System` type, which holds the state shared by a set of processes.
 //!
-//! A program may have as many as it wants, and nothing is global but the panic hook. A system lives as long as someone
-//! holds it; its processes do.
+//! A program can have any number of systems; only the panic hook is global. A system lives as long as any
+//! handle to it exists, and each of its processes holds one.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -37,12 +37,12 @@ use crate::timer::{TimerRef, Timers, moment_after};
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Messages a mailbox holds at most, unless a process says otherwise. Exit signals, downs, replies and timers do not
-    /// count. Default 65,536; a message takes 32 bytes and what it carries.
+    /// The default mailbox capacity, which a process can override. Exit signals, downs, replies and timers do
+    /// not count against it. Default 65,536. A message takes 32 bytes plus its payload.
     pub mailbox: u32,
-    /// Processes that live at once at most. Default 1,048,576; an idle one takes less than 1 KiB.
+    /// The maximum number of live processes. Default 1,048,576. An idle process takes less than 1 KiB.
     pub max_processes: u32,
-    /// Timers of `send_after` that run at once at most. Default 1,048,576.
+    /// The maximum number of pending `send_after` timers. Default 1,048,576.
     pub max_timers: usize,
 }
 
@@ -52,7 +52,7 @@ impl Default for Settings {
     }
 }
 
-/// A system of processes. Clones are the same system.
+/// A handle to a system of processes. Clones refer to the same system.
 ///
 /// ```
 /// use mnemon_otp::{ExitReason, Message, System};
@@ -84,10 +84,10 @@ struct Inner {
 }
 
 impl System {
-    /// A system with default limits, on the tokio runtime this is called in. The runtime needs its timer enabled.
+    /// Creates a system with default limits on the current tokio runtime, which must have its timer enabled.
     ///
     /// # Errors
-    /// Outside of a runtime; use [`with`](Self::with) there.
+    /// Fails if called outside a runtime. Use [`with`](Self::with) in that case.
     pub fn new() -> Result<Self> {
         let handle = Handle::try_current().map_err(|error| {
             Error::Start(ExitReason::error(format!("{error}: pass the runtime's handle to `System::with`")))
@@ -95,7 +95,7 @@ impl System {
         Ok(Self::with(Settings::default(), handle))
     }
 
-    /// A system with these limits on that runtime.
+    /// Creates a system with the given limits on the given runtime.
     #[must_use]
     pub fn with(settings: Settings, handle: Handle) -> Self {
         panics::install_hook();
@@ -117,7 +117,7 @@ impl System {
         self.0.kernel.table.get(pid).ok_or(Error::NoProcess)
     }
 
-    /// Starts a process; its parent is nobody.
+    /// Spawns a process that has no parent.
     ///
     /// # Errors
     /// [`Error::TooManyProcesses`].
@@ -129,8 +129,8 @@ impl System {
         Ok(self.start(SpawnOptions::new(), None, body)?.0.pid)
     }
 
-    /// As [`spawn`](Self::spawn), with options. A link or monitor needs a process at its other end, so those options are
-    /// for [`Me::spawn_with`].
+    /// Like [`spawn`](Self::spawn), with options. The link and monitor options need a parent process, so they
+    /// take effect only with [`Me::spawn_with`].
     ///
     /// # Errors
     /// [`Error::TooManyProcesses`].
@@ -161,7 +161,7 @@ impl System {
             .insert(|pid| Process::new(pid, parent.map(|me| me.pid()), role, capacity))
             .ok_or_else(|| Error::TooManyProcesses(kernel.table.limit()))?;
         let me = Me::new(self.clone(), process.clone());
-        // It is code of the process already: a panic in it is how the process ends.
+        // Calling `body` already runs process code, so a panic here becomes the process's exit reason.
         let body = catch(|| body(Context::new(me.clone())));
         let mut monitor = None;
         if let Some(parent) = parent {
@@ -177,7 +177,7 @@ impl System {
                 let running = Running::new(me, body);
                 let bytes = u32::try_from(size_of_val(&running)).unwrap_or(u32::MAX);
                 process.task_bytes.store(bytes, Ordering::Relaxed);
-                // Nobody joins the task: how it ends is told by exit signals.
+                // The task is never joined. Exit signals report how it ends.
                 drop(options.runtime.as_ref().unwrap_or(&self.0.handle).spawn(running));
             }
             Err(reason) => running::finish(&me, &reason),
@@ -185,35 +185,36 @@ impl System {
         Ok((process, monitor))
     }
 
-    /// Sends `message` to `pid`. Messages of one sender arrive in the order they were sent.
+    /// Sends `message` to `pid`. Messages from one sender arrive in the order they were sent.
     ///
     /// # Errors
-    /// [`Error::NoProcess`]; [`Error::MailboxFull`], then nothing was sent.
+    /// [`Error::NoProcess`] or [`Error::MailboxFull`]. The message was not sent.
     pub fn send<T: Send + 'static>(&self, pid: Pid, message: T) -> Result<()> {
         post(&*self.find(pid)?, Payload::new(message))
     }
 
-    /// As [`send`](Self::send), waiting up to `limit` for room.
+    /// Like [`send`](Self::send), but waits up to `limit` for mailbox space.
     ///
     /// # Errors
-    /// [`Error::NoProcess`]; [`Error::MailboxFull`] where no room came in time.
+    /// [`Error::NoProcess`], or [`Error::MailboxFull`] if the mailbox stayed full.
     pub async fn send_within<T: Send + 'static>(&self, pid: Pid, message: T, limit: Duration) -> Result<()> {
         post_within(&*self.find(pid)?, Payload::new(message), limit).await
     }
 
-    /// Asks `pid` to end with `reason`: OTP's `exit/2` from outside of all processes. [`ExitReason::Kill`] cannot be
-    /// trapped; [`ExitReason::Normal`] is ignored by a process that does not trap exits. `false` where there is none.
+    /// Sends `pid` an exit signal from outside any process, like OTP's `exit/2`. [`ExitReason::Kill`] cannot
+    /// be trapped. A process that does not trap exits ignores [`ExitReason::Normal`]. Returns `false` if
+    /// there is no such process.
     pub fn exit(&self, pid: Pid, reason: ExitReason) -> bool {
         self.0.kernel.exit(Pid::OUTSIDE, pid, &reason)
     }
 
-    /// Whether `pid` lives.
+    /// Whether `pid` is alive.
     #[must_use]
     pub fn is_alive(&self, pid: Pid) -> bool {
         self.0.kernel.table.get(pid).is_some_and(|process| process.is_alive())
     }
 
-    /// How many processes live.
+    /// Returns the number of live processes.
     #[must_use]
     pub fn process_count(&self) -> usize {
         self.0.kernel.table.len() as usize
@@ -228,13 +229,14 @@ impl System {
         all.into_iter().map(|process| process.pid).collect()
     }
 
-    /// Waits for the end of `pid`, from code that is no process: [`ExitReason::NoProcess`] where it had ended before.
+    /// Returns a future for the exit reason of `pid`, for use outside a process. It yields
+    /// [`ExitReason::NoProcess`] if `pid` has already exited.
     #[must_use]
     pub fn watch(&self, pid: Pid) -> ExitWatch {
         ExitWatch(self.find(pid).ok().map(|process| Watching::new(self, process)))
     }
 
-    /// Gives `pid` the name `name` in this system.
+    /// Registers `pid` as `name` in this system.
     ///
     /// # Errors
     /// [`Error::AlreadyRegistered`], [`Error::NoProcess`].
@@ -246,7 +248,7 @@ impl System {
         Ok(())
     }
 
-    /// Takes a name away; `false` where nobody has it.
+    /// Unregisters `name`. Returns `false` if it was not registered.
     pub fn unregister_name(&self, name: &str) -> bool {
         let Some(process) = self.0.names.first(name) else { return false };
         let taken = self.0.names.unregister(process.pid, name);
@@ -257,7 +259,7 @@ impl System {
         taken
     }
 
-    /// Who has the name `name`.
+    /// Returns the process registered as `name`.
     #[must_use]
     pub fn whereis(&self, name: &str) -> Option<Pid> {
         self.0.names.whereis(name)
@@ -269,8 +271,8 @@ impl System {
         &self.0.names
     }
 
-    /// Delivers `message` to `pid` after `delay`, as [`Message::Timer`](crate::Message::Timer). It does not count against
-    /// the mailbox's bound.
+    /// Delivers `message` to `pid` after `delay`, as [`Message::Timer`](crate::Message::Timer). It does not
+    /// count against the mailbox capacity.
     ///
     /// # Errors
     /// [`Error::NoProcess`], [`Error::TooManyTimers`].
@@ -280,20 +282,21 @@ impl System {
         self.0.timers.start(&self.0.handle, reference, process, delay, Payload::new(message))
     }
 
-    /// Stops a timer and returns the time it had left; `None` where it has run out: its message was delivered, or its
-    /// process has ended.
+    /// Cancels a timer and returns its remaining time. Returns `None` if it has already fired, in which case
+    /// its message was delivered unless its process had exited.
     pub fn cancel_timer(&self, timer: TimerRef) -> Option<Duration> {
         self.0.timers.cancel(timer)
     }
 
-    /// The time a timer has left; `None` where it has run out.
+    /// Returns a timer's remaining time, or `None` if it has fired.
     #[must_use]
     pub fn read_timer(&self, timer: TimerRef) -> Option<Duration> {
         self.0.timers.remaining(timer)
     }
 
-    /// Ends all processes: those without a living parent are asked to shut down, so that supervisors stop their children
-    /// in order; what lives after `limit` is killed. Returns how many had to be.
+    /// Stops all processes. Processes without a live parent receive a shutdown signal, so that supervisors
+    /// stop their children in order. Any process still alive after `limit` is killed. Returns the number
+    /// killed.
     pub async fn shutdown(&self, limit: Duration) -> usize {
         let deadline = moment_after(limit);
         for process in self.0.kernel.table.all() {
@@ -312,7 +315,7 @@ impl System {
         }
         let deadline = moment_after(limit);
         for pid in &left {
-            // A body that never gives way keeps its thread; nothing more can be done about it here.
+            // A body that never yields keeps its thread and cannot be stopped from here.
             drop(tokio::time::timeout_at(deadline, self.watch(*pid)).await);
         }
         left.len()
@@ -327,7 +330,7 @@ pub(crate) fn post(process: &Process, payload: Payload) -> Result<()> {
     })
 }
 
-/// Sends, waiting up to `limit` for room.
+/// Sends, waiting up to `limit` for mailbox space.
 pub(crate) async fn post_within(process: &Process, payload: Payload, limit: Duration) -> Result<()> {
     let payload = match process.post(payload) {
         Ok(()) => return Ok(()),
@@ -347,7 +350,7 @@ fn full(process: &Process) -> Error {
     Error::MailboxFull { pid: process.pid, capacity: process.capacity }
 }
 
-/// The end of a process, to be awaited. From [`System::watch`].
+/// A future that resolves when a process exits. Returned by [`System::watch`].
 pub struct ExitWatch(Option<Watching>);
 
 pub(crate) struct Watching {

@@ -1,6 +1,7 @@
-//! The table of processes: from pid to process, without a process hop.
+//! The process table, which maps a pid to its process without sending a message.
 //!
-//! Sharded, so that spawning on one core does not wait for another. A place is used again with its next generation.
+//! The table is sharded so that spawns on different cores do not contend. A slot is reused with its next
+//! generation.
 
 use std::sync::Arc;
 
@@ -33,7 +34,7 @@ impl Table {
     /// A table of at most `limit` processes.
     pub(crate) fn new(limit: u32) -> Self {
         let shards = (0..SHARDS).map(|_| RwLock::new(Shard::default())).collect();
-        // The index is a place times the shards: the limit keeps it within 32 bits.
+        // An index is a slot number times the shard count. This limit keeps it within 32 bits.
         let limit = limit.min(u32::MAX / SHARDS / 2);
         Self { shards, next: AtomicU32::new(0), live: AtomicU32::new(0), limit }
     }
@@ -42,7 +43,8 @@ impl Table {
         self.limit
     }
 
-    /// Adds the process that `make` makes for its pid; `None` where the table is full.
+    /// Allocates a pid and inserts the process that `make` creates for it. Returns `None` if the table is
+    /// full.
     pub(crate) fn insert(&self, make: impl FnOnce(Pid) -> Process) -> Option<Arc<Process>> {
         if self.live.fetch_add(1, Ordering::Relaxed) >= self.limit {
             self.live.fetch_sub(1, Ordering::Relaxed);
@@ -70,12 +72,12 @@ impl Table {
         place.process.clone().filter(|_| place.generation == pid.generation())
     }
 
-    /// A process has ended: it counts no longer, from before anybody is told.
+    /// Decrements the live count. Called when a process exits, before any notification is sent.
     pub(crate) fn note_end(&self) {
         self.live.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Removes `pid`, whose end was noted; its place may be used again.
+    /// Removes `pid` after its exit was recorded, and frees its slot for reuse.
     pub(crate) fn remove(&self, pid: Pid) {
         let Some(shard) = self.shards.get((pid.index() % SHARDS) as usize) else { return };
         let at = pid.index() / SHARDS;
@@ -91,12 +93,12 @@ impl Table {
         drop(gone);
     }
 
-    /// How many processes live.
+    /// The number of live processes.
     pub(crate) fn len(&self) -> u32 {
         self.live.load(Ordering::Relaxed)
     }
 
-    /// All live processes, in no order that means anything.
+    /// All live processes, in arbitrary order.
     pub(crate) fn all(&self) -> Vec<Arc<Process>> {
         let mut found = Vec::new();
         for shard in &self.shards {

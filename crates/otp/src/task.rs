@@ -1,4 +1,4 @@
-//! Tasks: a process for one piece of work, whose value is awaited.
+//! Tasks: processes that run a single future and return its value.
 
 mod stream;
 
@@ -22,9 +22,10 @@ use crate::timer::moment_after;
 
 pub use stream::{StreamOptions, TaskStream};
 
-/// A piece of work in a process of its own.
+/// A future running in a separate process.
 ///
-/// Dropping it does not end the work. The value never lies in a mailbox: a task that is given up leaves no stray message.
+/// Dropping the handle does not cancel the task. The value bypasses the mailbox, so an abandoned task leaves
+/// no stray message.
 ///
 /// ```
 /// use mnemon_otp::{System, Task};
@@ -40,19 +41,20 @@ pub use stream::{StreamOptions, TaskStream};
 pub struct Task<T> {
     system: System,
     process: Arc<Process>,
-    /// Who is linked to it.
+    /// The process linked to the task.
     owner: Option<Me>,
     receiver: ReplyReceiver<T>,
     ending: Option<Box<Watching>>,
 }
 
-/// How a task with this work is shown.
+/// The task's kind and module in process listings.
 fn role<W>(_: &W) -> Role {
     Role::of::<W>(ProcessKind::Task)
 }
 
 impl<T: Send + 'static> Task<T> {
-    /// Starts work linked to `me`: a crash of either ends the other, unless it traps exits. OTP's `Task.async`.
+    /// Starts a task linked to `me`, like OTP's `Task.async`. If either crashes, the other exits unless it
+    /// traps exits.
     ///
     /// # Errors
     /// [`Error::TooManyProcesses`].
@@ -66,7 +68,8 @@ impl<T: Send + 'static> Task<T> {
         Ok(Self { system: me.system().clone(), process, owner: Some(me.clone()), receiver, ending: None })
     }
 
-    /// Starts work that ends with `me`, whatever the reason, but whose crash is only told to who waits for it.
+    /// Starts a task that stops when `me` exits for any reason. A crash of the task is reported only to the
+    /// caller that waits for it.
     ///
     /// # Errors
     /// [`Error::TooManyProcesses`].
@@ -84,7 +87,7 @@ impl<T: Send + 'static> Task<T> {
         Ok(Self { system: me.system().clone(), process, owner: None, receiver, ending: None })
     }
 
-    /// Starts work that belongs to no process.
+    /// Starts a task that has no owner process.
     ///
     /// # Errors
     /// [`Error::TooManyProcesses`].
@@ -98,19 +101,19 @@ impl<T: Send + 'static> Task<T> {
         Ok(Self { system: system.clone(), process, owner: None, receiver, ending: None })
     }
 
-    /// Its process.
+    /// Returns the task's pid.
     #[must_use]
     pub fn pid(&self) -> Pid {
         self.process.pid
     }
 
-    /// The value or why there is none, as soon as it is known.
+    /// Polls for the task's value, or for its exit reason if it has no value.
     pub(crate) fn poll_value(&mut self, cx: &mut TaskContext<'_>) -> Poll<Result<T>> {
         if self.ending.is_none() {
             if let Some(value) = ready!(self.receiver.poll_take(cx)) {
                 return Poll::Ready(Ok(value));
             }
-            // It ended without a value, and says why in a moment.
+            // The task is exiting without a value. Wait for its exit reason.
             self.ending = Some(Box::new(Watching::new(&self.system, self.process.clone())));
         }
         match &mut self.ending {
@@ -119,7 +122,7 @@ impl<T: Send + 'static> Task<T> {
         }
     }
 
-    /// Waits for the value, five seconds at most.
+    /// Waits up to five seconds for the value.
     ///
     /// # Errors
     /// As [`wait_within`](Self::wait_within).
@@ -127,11 +130,11 @@ impl<T: Send + 'static> Task<T> {
         self.wait_within(CALL_LIMIT).await
     }
 
-    /// Waits for the value up to `limit`; the work is killed when it is not there by then.
+    /// Waits up to `limit` for the value, and kills the task on timeout.
     ///
     /// # Errors
-    /// [`Error::Timeout`]; [`Error::Exit`] where the work crashed or was ended. OTP ends the caller in these cases; here the
-    /// caller decides.
+    /// [`Error::Timeout`], or [`Error::Exit`] if the task crashed or was terminated. OTP exits the caller in
+    /// these cases; here the caller decides.
     pub async fn wait_within(mut self, limit: Duration) -> Result<T> {
         match self.yield_within(limit).await {
             Some(outcome) => outcome,
@@ -142,18 +145,19 @@ impl<T: Send + 'static> Task<T> {
         }
     }
 
-    /// Looks for the value up to `limit`; `None` where it is not there yet, and then it can be looked for again. After
-    /// `Some` there is nothing more to come. OTP's `Task.yield`.
+    /// Waits up to `limit` for the value, like OTP's `Task.yield`. Returns `None` on timeout, and can then be
+    /// called again. No further result follows a `Some`.
     pub async fn yield_within(&mut self, limit: Duration) -> Option<Result<T>> {
         tokio::time::timeout(limit, poll_fn(|cx| self.poll_value(cx))).await.ok()
     }
 
-    /// Ends the work: asks it, and kills it when it lives after `limit`. A value that it gave before is returned.
+    /// Sends the task a shutdown signal, and kills it if it is still alive after `limit`. Returns the task's
+    /// result if it produced one first.
     pub async fn shutdown(mut self, limit: Duration) -> Option<Result<T>> {
         self.unlink();
         self.system.exit(self.pid(), ExitReason::Shutdown);
         if let Some(outcome) = self.yield_within(limit).await {
-            // That it ended as it was asked to is no outcome.
+            // Exiting because of this shutdown signal is not a result.
             let as_asked = matches!(&outcome, Err(Error::Exit(ExitReason::Shutdown)));
             return (!as_asked).then_some(outcome);
         }
@@ -161,7 +165,7 @@ impl<T: Send + 'static> Task<T> {
         None
     }
 
-    /// Kills the work; its owner does not feel it.
+    /// Kills the task without affecting its owner.
     fn kill(&self) {
         self.unlink();
         self.system.exit(self.pid(), ExitReason::Kill);
@@ -174,13 +178,13 @@ impl<T: Send + 'static> Task<T> {
     }
 }
 
-/// Looks for the values of all `tasks` until one moment, `limit` from now: OTP's `yield_many`. `None` where a value is not
-/// there by then; that task goes on, to be looked for again or shut down.
+/// Waits for the values of all `tasks` with one shared deadline, `limit` from now, like OTP's `yield_many`. A
+/// task that is not done by then yields `None` and keeps running; wait for it again or shut it down.
 pub async fn yield_many<T: Send + 'static>(tasks: &mut [Task<T>], limit: Duration) -> Vec<Option<Result<T>>> {
     let deadline = moment_after(limit);
     let mut values = Vec::with_capacity(tasks.len());
     for task in tasks {
-        // They all run at once, so waiting for one after the other takes no longer than for the slowest.
+        // The tasks run concurrently, so waiting for them in sequence takes only as long as the slowest.
         let value = poll_fn(|cx| task.poll_value(cx));
         values.push(tokio::time::timeout_at(deadline, value).await.ok());
     }

@@ -1,4 +1,5 @@
-//! Unit tests of the files that the model test compiles over other locks, and that therefore carry none of their own.
+//! Unit tests for the files that the model test compiles with different locks, which therefore cannot contain
+//! tests.
 
 mod slot {
     use std::task::{Context, Poll, Waker};

@@ -1,7 +1,8 @@
 //! Timers: messages that are delivered later.
 //!
-//! One ordered map and one task for all of them, which lives while there are timers and takes the time from tokio, so that
-//! a test that pauses tokio's clock has virtual time. A timer whose process has ended runs out without effect.
+//! All timers share one ordered map and one task, which runs only while timers are pending. The task uses
+//! tokio's clock, so a test that pauses the clock runs in virtual time. A timer whose process has exited
+//! fires without effect.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::pid::Ref;
 use crate::process::Process;
 use crate::sync::Mutex;
 
-/// A timer that runs; what [`cancel_timer`](crate::System::cancel_timer) takes.
+/// A handle to a pending timer, for use with [`cancel_timer`](crate::System::cancel_timer).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TimerRef {
     at: Instant,
@@ -33,7 +34,8 @@ impl TimerRef {
     }
 }
 
-/// The moment `delay` from now; what is past what the clock can tell is as good as never: thirty years.
+/// Returns the instant `delay` from now. On overflow, returns an instant thirty years away, which is
+/// effectively never.
 pub(crate) fn moment_after(delay: Duration) -> Instant {
     let now = Instant::now();
     now.checked_add(delay).unwrap_or_else(|| now + Duration::from_secs(30 * 365 * 86_400))
@@ -47,7 +49,7 @@ struct State {
 
 pub(crate) struct Timers {
     state: Mutex<State>,
-    /// Told when the earliest timer changes.
+    /// Notified when the earliest timer changes.
     sooner: Notify,
     limit: usize,
 }
@@ -57,7 +59,7 @@ impl Timers {
         Arc::new(Self { state: Mutex::default(), sooner: Notify::new(), limit })
     }
 
-    /// Delivers `payload` to `process` after `delay`. O(log n) of the timers that run.
+    /// Delivers `payload` to `process` after `delay`. O(log n) in the number of pending timers.
     pub(crate) fn start(
         self: &Arc<Self>,
         handle: &Handle,
@@ -75,7 +77,7 @@ impl Timers {
         Ok(timer)
     }
 
-    /// Notes a timer, and says what its task has to be told.
+    /// Inserts a timer and returns the action that the timer task needs.
     pub(crate) fn add(
         &self,
         reference: Ref,
@@ -100,7 +102,7 @@ impl Timers {
         Ok((timer, wanted))
     }
 
-    /// Stops a timer and returns how much time it had left; `None` where it has run out.
+    /// Cancels a timer and returns its remaining time, or `None` if it has fired.
     pub(crate) fn cancel(&self, timer: TimerRef) -> Option<Duration> {
         let entry = self.state.lock().due.remove(&timer)?;
         drop(entry);
@@ -112,7 +114,7 @@ impl Timers {
         runs.then(|| timer.at.saturating_duration_since(Instant::now()))
     }
 
-    /// Delivers one timer that is due; else says when the next one is.
+    /// Delivers one due timer, or returns when the next timer is due.
     pub(crate) fn next(&self) -> Step {
         let mut state = self.state.lock();
         let Some(entry) = state.due.first_entry() else {
@@ -123,27 +125,27 @@ impl Timers {
             return Step::Wait(entry.key().at);
         }
         let (timer, (process, payload)) = entry.remove_entry();
-        // Under the lock: the caller that is told that the timer has run out finds its message.
+        // Deliver under the lock, so that a caller that sees the timer as fired also finds its message.
         let message = Message::Timer { reference: timer.reference, payload };
         let late = process.signal(Envelope::Message(message));
         drop(state);
-        // Dropping runs code of users: it may start timers, and its panic is none of the other timers'.
+        // Destructors are user code: they may start timers, and a panic must not affect other timers.
         drop(catch(|| drop((late, process))));
         Step::Delivered
     }
 }
 
-/// What a new timer asks of the task of all timers.
+/// The action that the timer task needs after a timer is added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wanted {
-    /// There is none.
+    /// The task is not running and must be spawned.
     Start,
-    /// It is to wake earlier.
+    /// The task must wake earlier.
     Sooner,
     Nothing,
 }
 
-/// What was done, or is to be done next.
+/// The result of one step of the timer task.
 #[derive(Debug)]
 pub(crate) enum Step {
     Delivered,

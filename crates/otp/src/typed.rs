@@ -1,4 +1,5 @@
-//! Processes that take messages of one type: an address that sends nothing else, an inbox that sorts.
+//! Typed processes: an address that sends only one message type, and an inbox that separates that type from
+//! other messages.
 
 use std::fmt;
 use std::future::Future;
@@ -17,7 +18,8 @@ use crate::reason::IntoExit;
 use crate::spawning::SpawnOptions;
 use crate::system::{System, post, post_within};
 
-/// Where messages of the type `M` can be sent. Clones are the same address; holding one keeps no process alive.
+/// An address that accepts messages of type `M`. Clones refer to the same process. An address does not keep
+/// its process alive.
 ///
 /// ```
 /// use mnemon_otp::{Inbox, Received, SpawnOptions, System};
@@ -61,7 +63,7 @@ impl<M> fmt::Debug for Address<M> {
 }
 
 impl<M: Send + 'static> Address<M> {
-    /// The process behind it.
+    /// Returns the pid of the receiving process.
     #[must_use]
     pub fn pid(&self) -> Pid {
         self.process.pid
@@ -75,7 +77,7 @@ impl<M: Send + 'static> Address<M> {
         post(&self.process, Payload::new(message))
     }
 
-    /// As [`send`](Self::send), waiting up to `limit` for room.
+    /// Like [`send`](Self::send), but waits up to `limit` for mailbox space.
     ///
     /// # Errors
     /// As [`System::send_within`].
@@ -84,13 +86,14 @@ impl<M: Send + 'static> Address<M> {
     }
 }
 
-/// The mailbox of a process that takes messages of the type `M`. Everything of [`Context`] is here too.
+/// The mailbox of a process that receives messages of type `M`. All methods of [`Context`] are available on
+/// it.
 pub struct Inbox<M> {
     context: Context,
     message: PhantomData<fn() -> M>,
 }
 
-/// What an inbox gives.
+/// An item received from an inbox.
 #[derive(Debug)]
 pub enum Received<M> {
     /// A message of the inbox's type.
@@ -111,7 +114,7 @@ impl<M: Send + 'static> Inbox<M> {
         }
     }
 
-    /// Where this inbox can be reached.
+    /// Returns the address of this inbox.
     #[must_use]
     pub fn address(&self) -> Address<M> {
         Address { process: self.context.process().clone(), message: PhantomData }
@@ -133,7 +136,7 @@ impl<M> DerefMut for Inbox<M> {
 }
 
 impl System {
-    /// Starts a process that takes messages of the type `M`.
+    /// Spawns a process that receives messages of type `M`.
     ///
     /// # Errors
     /// As [`spawn`](Self::spawn).
@@ -148,7 +151,7 @@ impl System {
 }
 
 impl Me {
-    /// Starts a process that takes messages of the type `M`, linked or monitored as the options say.
+    /// Spawns a process that receives messages of type `M`, linked or monitored according to `options`.
     ///
     /// # Errors
     /// As [`System::spawn`].

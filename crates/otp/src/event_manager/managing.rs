@@ -30,7 +30,7 @@ struct Installed<E> {
     owner: Option<(Pid, Ref)>,
 }
 
-/// The server under a manager, for starting one in ways only [`Start`](crate::Start) knows.
+/// The server that implements a manager. Use it with [`Start`](crate::Start) for more start options.
 pub struct ManagerServer<E> {
     handlers: Vec<Installed<E>>,
     streams: u64,
@@ -44,7 +44,7 @@ impl<E: Send + Sync + 'static> GenServer for ManagerServer<E> {
     type Continue = ();
 
     async fn init((): (), ctx: &mut Context) -> Init<Self> {
-        // So that handlers are terminated when it is shut down.
+        // Trap exits so that the handlers are terminated on shutdown.
         ctx.trap_exit(true);
         Init::Ready(Self { handlers: Vec::new(), streams: 0 })
     }
@@ -89,13 +89,13 @@ impl<E: Send + Sync + 'static> GenServer for ManagerServer<E> {
     }
 }
 
-/// Drops a handler, which runs code of users.
+/// Drops a handler and catches any panic, because its destructor is user code.
 fn dispose<E>(handler: Box<dyn EventHandler<E>>) -> Result<(), ExitReason> {
     catch(|| drop(handler))
 }
 
 impl<E> Drop for ManagerServer<E> {
-    /// Each by itself: of two panics at once the second would end the program.
+    /// Drops each handler separately: a second panic during unwinding would abort the program.
     fn drop(&mut self) {
         for installed in self.handlers.drain(..) {
             drop(dispose(installed.handler));
@@ -104,7 +104,7 @@ impl<E> Drop for ManagerServer<E> {
 }
 
 impl<E: 'static> Installed<E> {
-    /// Terminates the handler and tells its owner, if that lives and was not the cause.
+    /// Terminates the handler and notifies its owner, unless the owner has exited.
     fn leave(self, reason: &ExitReason, me: &Me) {
         let Self { name, mut handler, owner } = self;
         let ends = [catch(|| handler.terminate(reason)), dispose(handler)];
@@ -122,7 +122,7 @@ impl<E: 'static> Installed<E> {
 }
 
 impl<E: 'static> ManagerServer<E> {
-    /// Tells all handlers; those that are done, or panic, are removed.
+    /// Delivers an event to all handlers, and removes any that ask to be removed or that panic.
     fn tell(&mut self, event: &E, me: &Me) {
         let mut at = 0;
         while let Some(installed) = self.handlers.get_mut(at) {

@@ -1,4 +1,4 @@
-//! Events taken one by one, with a bound on those that wait.
+//! A bounded stream of events.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,25 +9,25 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use super::{EventHandler, Handled};
 use crate::context::Me;
 
-/// Events of a manager, as they come.
+/// A stream of a manager's events.
 #[derive(Debug)]
 pub struct EventStream<E> {
     events: Receiver<E>,
     missed: Arc<AtomicU64>,
 }
 
-/// What a stream gives.
+/// An item of an event stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Streamed<E> {
     /// An event.
     Event(E),
-    /// So many events did not find room since the last time this was said; they fall between what was taken before and
-    /// what is newest.
+    /// The number of events dropped since the last `Lagged` because the buffer was full. They are newer than
+    /// the events already received and older than the newest event.
     Lagged(u64),
 }
 
 impl<E> EventStream<E> {
-    /// The next event; `None` when the manager has ended and all were taken.
+    /// Returns the next event, or `None` once the manager has exited and the buffer is drained.
     pub async fn next(&mut self) -> Option<Streamed<E>> {
         match self.missed.swap(0, Ordering::Relaxed) {
             0 => self.events.recv().await.map(Streamed::Event),
@@ -56,7 +56,7 @@ impl<E: Clone + Send + 'static> EventHandler<E> for StreamHandler<E> {
 
 /// A handler and the stream it feeds.
 pub(crate) fn pair<E: Clone + Send + 'static>(capacity: usize) -> (impl EventHandler<E>, EventStream<E>) {
-    // The channel refuses more than this, and no room at all.
+    // The channel panics on a capacity of zero or above this maximum.
     let (sender, events) = channel(capacity.clamp(1, tokio::sync::Semaphore::MAX_PERMITS));
     let missed = Arc::new(AtomicU64::new(0));
     (StreamHandler { events: sender, missed: missed.clone() }, EventStream { events, missed })

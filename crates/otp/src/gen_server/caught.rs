@@ -1,4 +1,4 @@
-//! A future whose panic is an exit reason.
+//! A future wrapper that converts a panic into an exit reason.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -10,7 +10,7 @@ use crate::panics::catch;
 use crate::reason::ExitReason;
 
 pin_project! {
-    /// Runs `inner`; a panic in it becomes the reason to end.
+    /// Polls `inner` and returns a panic in it as an exit reason.
     pub(crate) struct Caught<F> {
         #[pin]
         inner: F,

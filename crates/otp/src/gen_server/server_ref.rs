@@ -1,4 +1,4 @@
-//! Speaking to a server: calls, casts, stopping it.
+//! The client handle of a server: call, cast and stop.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -26,10 +26,11 @@ use crate::sys::{self, SysRequest};
 use crate::system::{System, Watching, post, post_within};
 use crate::timer::moment_after;
 
-/// How long a call waits unless told otherwise: OTP's 5,000 ms.
+/// The default call timeout: 5,000 ms, as in OTP.
 pub const CALL_LIMIT: Duration = Duration::from_secs(5);
 
-/// A server that runs, or ran. Clones are the same server; holding one does not keep it alive.
+/// A handle to a server, which may have exited. Clones refer to the same server. A handle does not keep the
+/// server alive.
 pub struct ServerRef<S> {
     kernel: Arc<Kernel>,
     process: Arc<Process>,
@@ -48,7 +49,7 @@ impl<S> fmt::Debug for ServerRef<S> {
     }
 }
 
-/// A caller's limit and the moment it runs out.
+/// A caller's timeout and the instant at which it expires.
 #[derive(Clone, Copy)]
 struct Deadline {
     limit: Duration,
@@ -60,14 +61,14 @@ impl Deadline {
         Self { limit, at: moment_after(limit) }
     }
 
-    /// Sends what did not go at once, if room comes in time.
+    /// Retries a refused send, waiting until the deadline for mailbox space.
     async fn send(&self, process: &Process, refused: Refused) -> Result<()> {
         let Refused::Full(payload) = refused else { return Err(Error::NoProcess) };
         let left = self.at.saturating_duration_since(Instant::now());
         post_within(process, payload, left).await
     }
 
-    /// The server is ending: it says why in a moment.
+    /// Waits for the exit reason of a server that is exiting.
     async fn reason(&self, kernel: &Kernel, process: &Arc<Process>) -> Error {
         match tokio::time::timeout_at(self.at, Watching::over(kernel, process.clone())).await {
             Ok(reason) => Error::Exit(reason),
@@ -81,7 +82,7 @@ impl<S: GenServer> ServerRef<S> {
         Self { kernel, process, server: PhantomData }
     }
 
-    /// Starts a server alone; [`Start`] knows more ways.
+    /// Starts a server that is not linked to any process. See [`Start`] for more options.
     ///
     /// # Errors
     /// As [`Start::start`].
@@ -97,8 +98,8 @@ impl<S: GenServer> ServerRef<S> {
         Start::new(args).start_link(me).await
     }
 
-    /// The server that `pid` is. That it is one of type `S` is the caller's word: another type takes a call for a message
-    /// it does not know, and the call is not answered.
+    /// Returns a handle to the server `pid`. The type `S` is not checked: a server of another type treats a
+    /// call as an unknown message and does not reply.
     ///
     /// # Errors
     /// [`Error::NoProcess`].
@@ -106,19 +107,19 @@ impl<S: GenServer> ServerRef<S> {
         Ok(Self::over(system.shared_kernel(), system.find(pid)?))
     }
 
-    /// The server that has the name `name` in the system now.
+    /// Looks up the server currently registered as `name` in the system.
     ///
     /// # Errors
-    /// [`Error::NoProcess`] where nobody has it.
+    /// [`Error::NoProcess`] if the name is not registered.
     pub fn named(system: &System, name: &str) -> Result<Self> {
         let process = system.names().first(name).ok_or(Error::NoProcess)?;
         Ok(Self::over(system.shared_kernel(), process))
     }
 
-    /// The server that has the key in the registry now.
+    /// Looks up the server currently registered under `key` in `registry`.
     ///
     /// # Errors
-    /// [`Error::NoProcess`] where nobody has it.
+    /// [`Error::NoProcess`] if the key is not registered.
     pub fn via<K, V, Q>(registry: &Registry<K, V>, key: &Q) -> Result<Self>
     where
         K: Key + Borrow<Q>,
@@ -129,29 +130,30 @@ impl<S: GenServer> ServerRef<S> {
         Ok(Self::over(registry.kernel(), process))
     }
 
-    /// Its process.
+    /// Returns the server's pid.
     #[must_use]
     pub fn pid(&self) -> Pid {
         self.process.pid
     }
 
-    /// Whether it lives.
+    /// Whether the server is alive.
     #[must_use]
     pub fn is_alive(&self) -> bool {
         self.process.is_alive()
     }
 
-    /// Asks, and waits up to [`CALL_LIMIT`] for the answer. An answer that comes later is dropped and troubles no one.
+    /// Sends a request and waits up to [`CALL_LIMIT`] for the reply. A late reply is discarded.
     ///
     /// # Errors
-    /// [`Error::NoProcess`] where the server has ended before, [`Error::Exit`] where it ends before it answers,
-    /// [`Error::Timeout`], [`Error::MailboxFull`] where no room came in time. OTP ends the caller in these cases; here the
-    /// caller decides, and `?` in the body of a process does the same.
+    /// [`Error::NoProcess`] if the server had already exited, [`Error::Exit`] if it exits before replying,
+    /// [`Error::Timeout`], or [`Error::MailboxFull`] if the mailbox stayed full. OTP exits the caller in
+    /// these cases. Here the caller decides; `?` in a process body gives OTP's behaviour.
     pub async fn call(&self, call: S::Call) -> Result<S::Reply> {
         self.call_within(call, CALL_LIMIT).await
     }
 
-    /// As [`call`](Self::call) with a limit of its own, which counts for room in the mailbox and for the answer together.
+    /// Like [`call`](Self::call), with an explicit timeout. The timeout covers both the wait for mailbox
+    /// space and the wait for the reply.
     ///
     /// # Errors
     /// As [`call`](Self::call).
@@ -160,7 +162,7 @@ impl<S: GenServer> ServerRef<S> {
         let deadline = Deadline::after(limit);
         let request = Payload::new(Request::<S>::Call(call, guard));
         if let Err(refused) = self.process.post(request) {
-            // Boxed, as below: rare, and a caller would carry its size around.
+            // Boxed, here and below, so that rare paths do not enlarge every caller's future.
             Box::pin(deadline.send(&self.process, refused)).await?;
         }
         let mut timer = pin!(tokio::time::sleep_until(deadline.at));
@@ -177,27 +179,29 @@ impl<S: GenServer> ServerRef<S> {
         Err(Box::pin(deadline.reason(&self.kernel, &self.process)).await)
     }
 
-    /// Tells, without an answer, and without waiting.
+    /// Sends a request that has no reply, without waiting.
     ///
     /// # Errors
-    /// [`Error::NoProcess`] and [`Error::MailboxFull`], which OTP's cast would keep to itself; who wants OTP's silence
-    /// drops the result.
+    /// [`Error::NoProcess`] or [`Error::MailboxFull`]. OTP's cast reports no errors; ignore the result for
+    /// the same behaviour.
     pub fn cast(&self, cast: S::Cast) -> Result<()> {
         post(&self.process, Payload::new(Request::<S>::Cast(cast)))
     }
 
-    /// As [`cast`](Self::cast), waiting up to `limit` for room in the mailbox.
+    /// Like [`cast`](Self::cast), but waits up to `limit` for mailbox space.
     ///
     /// # Errors
-    /// [`Error::NoProcess`]; [`Error::MailboxFull`] where no room came in time.
+    /// [`Error::NoProcess`], or [`Error::MailboxFull`] if the mailbox stayed full.
     pub async fn cast_within(&self, cast: S::Cast, limit: Duration) -> Result<()> {
         post_within(&self.process, Payload::new(Request::<S>::Cast(cast)), limit).await
     }
 
-    /// Ends it with `reason`, after `terminate`, once it has finished the message at hand; waits for that up to `limit`.
+    /// Stops the server with `reason` and waits up to `limit` for it to exit. The server first finishes its
+    /// current message and runs `terminate`.
     ///
     /// # Errors
-    /// [`Error::NoProcess`]; [`Error::Timeout`]; [`Error::Exit`] where it ended with another reason.
+    /// [`Error::NoProcess`], [`Error::Timeout`], or [`Error::Exit`] if the server exited with a different
+    /// reason.
     pub async fn stop(&self, reason: ExitReason, limit: Duration) -> Result<()> {
         let end = Watching::over(&self.kernel, self.process.clone());
         let deadline = moment_after(limit);

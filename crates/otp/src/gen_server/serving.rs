@@ -1,4 +1,4 @@
-//! The loop of a server: takes a message, asks the server, does what it wants next.
+//! The server loop: receives a message, invokes the callback and performs the step that it returns.
 
 use std::any::Any;
 use std::future::{Future, poll_fn};
@@ -19,7 +19,7 @@ use crate::reason::ExitReason;
 use crate::slot::Guard;
 use crate::sys::{SysRequest, SysState};
 
-/// Unanswered calls after which those whose caller has gone are looked for.
+/// The minimum number of pending calls at which abandoned calls are pruned.
 const PRUNE_FROM: usize = 16;
 
 /// What the loop does next.
@@ -28,7 +28,7 @@ enum Todo<S: GenServer> {
     Continue(S::Continue),
 }
 
-/// A message, sorted.
+/// A message, classified for dispatch.
 enum Job<S: GenServer> {
     Call(S::Call, Guard<S::Reply>, ReplyTo<S::Reply>),
     Cast(S::Cast),
@@ -37,19 +37,20 @@ enum Job<S: GenServer> {
     Nothing,
 }
 
-/// What a server's loop keeps beside the state.
+/// The loop's own state, separate from the server's.
 struct LoopState<R> {
-    /// Calls that were not answered at once. They end with the server, no matter who holds clones.
+    /// Calls with a deferred reply. They fail when the server exits, even if clones of their reply handles
+    /// exist.
     pending: Vec<Guard<R>>,
-    /// The number of them at which to prune.
+    /// The length of `pending` that triggers the next pruning.
     prune_at: usize,
     sys_state: SysState,
 }
 
 /// The body of a server's process.
 ///
-/// One block and not several functions: what a block captures lies in the task once, while a parameter of an async
-/// function lies there twice, and this is paid for by every server that lives.
+/// This is a single async block to save memory in every server: a future stores a captured variable once, but
+/// stores a parameter of an async function twice.
 #[expect(clippy::manual_async_fn, reason = "an async function would keep its parameters twice")]
 pub(crate) fn serve<S: GenServer>(
     mut ctx: Context,
@@ -91,7 +92,7 @@ pub(crate) fn serve<S: GenServer>(
                         if let Some(reason) = loop_state.answer(&server, request) {
                             break reason;
                         }
-                        // The wait goes on; a limit starts anew, as in OTP.
+                        // Resume waiting. The idle timeout restarts, as in OTP.
                         todo = Todo::Receive(limit);
                         continue;
                     }
@@ -124,7 +125,7 @@ pub(crate) fn serve<S: GenServer>(
     }
 }
 
-/// The name is free again before the starter hears of the failure, so that it can try once more at once.
+/// Releases the name before reporting the failure, so that the caller can retry immediately.
 fn refuse(
     ctx: &Context,
     name: &Name,
@@ -137,9 +138,9 @@ fn refuse(
     reason
 }
 
-/// Whether this exit signal, trapped, ends the server: that of its parent does. Where no process has started it, the parent is
-/// the code outside of processes, on whose request to shut down what this crate alone has written ends; a server of the user's
-/// hears of it and decides.
+/// Whether a trapped exit signal stops the server, which is the case if it comes from the parent. For a
+/// server without a parent process, code outside any process acts as the parent: its shutdown signal stops
+/// this crate's built-in servers, while a user's server receives the signal as a message and decides.
 fn is_farewell(me: &Me, from: Pid, reason: &ExitReason) -> bool {
     match me.parent() {
         Some(parent) => parent == from,
@@ -147,7 +148,7 @@ fn is_farewell(me: &Me, from: Pid, reason: &ExitReason) -> bool {
     }
 }
 
-/// What a suspended server takes: requests of `sys`, and the signal to end.
+/// Whether a suspended server accepts the envelope: only `sys` requests and the signal to stop.
 fn passes(me: &Me, envelope: &Envelope) -> bool {
     match envelope {
         Envelope::System(_) => true,
@@ -156,7 +157,7 @@ fn passes(me: &Me, envelope: &Envelope) -> bool {
     }
 }
 
-/// What a handler wanted, or the reason to end.
+/// Converts a handler's result into the next step or an exit reason.
 fn after<S: GenServer>(next: Result<Next<S>, ExitReason>) -> Result<Todo<S>, ExitReason> {
     match next? {
         Next::Wait => Ok(Todo::Receive(None)),
@@ -166,14 +167,14 @@ fn after<S: GenServer>(next: Result<Next<S>, ExitReason>) -> Result<Todo<S>, Exi
     }
 }
 
-/// The next envelope; while suspended, the next that [`passes`]. `None` when `limit` runs out.
+/// Receives the next envelope or, while suspended, the next that [`passes`]. Returns `None` after `limit`.
 fn receive(
     ctx: &mut Context,
     sys_state: &SysState,
     limit: Option<Duration>,
 ) -> impl Future<Output = Option<Envelope>> + Send {
     let suspended = sys_state.is_suspended();
-    // Most servers have no limit: the timer is boxed, so that they do not carry it around.
+    // Most servers have no idle timeout, so the timer is boxed to keep their futures small.
     let mut timer: Option<Pin<Box<Sleep>>> =
         limit.filter(|_| !suspended).map(|limit| Box::pin(tokio::time::sleep(limit)));
     let mut seen = 0;
@@ -212,7 +213,7 @@ impl<R: Send + 'static> LoopState<R> {
         }
     }
 
-    /// Answers a call, or keeps it until it is answered or its caller has gone.
+    /// Replies to a call, or keeps it pending until it gets a reply or its caller stops waiting.
     fn settle(&mut self, caller: Guard<R>, reply: Option<R>) {
         if let Some(reply) = reply {
             self.sys_state.note_reply();
@@ -226,11 +227,11 @@ impl<R: Send + 'static> LoopState<R> {
         self.pending.push(caller);
     }
 
-    /// Answers a request of `sys`; a reason where it is to end.
+    /// Handles a `sys` request. Returns an exit reason if the server must stop.
     fn answer<S: GenServer>(&mut self, server: &S, request: Box<dyn Any + Send>) -> Option<ExitReason> {
         match *request.downcast::<SysRequest>().ok()? {
             SysRequest::State(asker) => {
-                // The caller that looks inside must not end what is looked at.
+                // Inspecting a server must not crash it.
                 let text = catch(|| server.state_text());
                 asker.fill(text.unwrap_or_else(|panic| format!("no state: {panic}")));
                 None

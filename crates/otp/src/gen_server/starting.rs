@@ -1,4 +1,4 @@
-//! Starting a server, and waiting until its `init` has said yes.
+//! Starts a server and waits for its `init` to succeed.
 
 use std::hash::Hash;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::slot::{ReplyReceiver, slot};
 use crate::spawning::SpawnOptions;
 use crate::system::{System, Watching};
 
-/// How a server is to be started: its arguments, a name, bounds.
+/// A builder for starting a server: its arguments, name and limits.
 ///
 /// ```
 /// # use mnemon_otp::*;
@@ -45,20 +45,20 @@ pub struct Start<S: GenServer> {
 }
 
 impl<S: GenServer> Start<S> {
-    /// Without a name, with the system's bound for mailboxes, and with all the time `init` needs.
+    /// Creates a builder with no name, the system's default mailbox capacity and no timeout for `init`.
     pub fn new(args: S::Args) -> Self {
         let options = SpawnOptions::new().role(Role::of::<S>(ProcessKind::GenServer));
         Self { args, name: Name::None, options, limit: None }
     }
 
-    /// Takes a name of the system before `init` runs.
+    /// Registers the server under a name in the system before `init` runs.
     #[must_use]
     pub fn name(mut self, name: impl Into<Arc<str>>) -> Self {
         self.name = Name::Local(name.into());
         self
     }
 
-    /// Takes a key of a registry before `init` runs.
+    /// Registers the server under a key in `registry` before `init` runs.
     #[must_use]
     pub fn via<K, V>(mut self, registry: &Registry<K, V>, key: K, value: V) -> Self
     where
@@ -69,7 +69,7 @@ impl<S: GenServer> Start<S> {
         self
     }
 
-    /// It is shown as that.
+    /// Sets the kind and module shown in process listings.
     pub(crate) fn role(mut self, role: Role) -> Self {
         self.options = self.options.role(role);
         self
@@ -80,37 +80,38 @@ impl<S: GenServer> Start<S> {
         self
     }
 
-    /// Messages the mailbox holds at most.
+    /// Sets the mailbox capacity, in messages.
     #[must_use]
     pub fn mailbox(mut self, messages: u32) -> Self {
         self.options = self.options.mailbox(messages);
         self
     }
 
-    /// The tokio runtime that it runs on; see [`SpawnOptions::on`].
+    /// Sets the tokio runtime that the server runs on; see [`SpawnOptions::on`].
     #[must_use]
     pub fn on(mut self, runtime: tokio::runtime::Handle) -> Self {
         self.options = self.options.on(runtime);
         self
     }
 
-    /// How long `init` may take. A server that is not ready by then is killed.
+    /// Sets the timeout for `init`. A server that is not ready in time is killed.
     #[must_use]
     pub fn limit(mut self, limit: Duration) -> Self {
         self.limit = Some(limit);
         self
     }
 
-    /// Starts it alone.
+    /// Starts the server without linking it to any process.
     ///
     /// # Errors
-    /// [`Error::Start`] where `init` stopped, panicked or was ended; [`Error::Ignored`]; [`Error::AlreadyStarted`] where
-    /// the name is taken; [`Error::Timeout`]; [`Error::TooManyProcesses`].
+    /// [`Error::Start`] if `init` stopped, panicked or was terminated; [`Error::Ignored`];
+    /// [`Error::AlreadyStarted`] if the name is taken; [`Error::Timeout`]; [`Error::TooManyProcesses`].
     pub async fn start(self, system: &System) -> Result<ServerRef<S>> {
         self.begin(system, None).await
     }
 
-    /// Starts it linked to `me`, as a child of a supervisor is. Where `init` fails, `me` gets the exit signal too.
+    /// Starts the server linked to `me`, like a supervisor's child. If `init` fails, `me` also receives the
+    /// exit signal.
     ///
     /// # Errors
     /// As [`start`](Self::start).
@@ -152,7 +153,7 @@ async fn wait_ready(
     };
     match answer {
         Some(outcome) => outcome,
-        // It ended before it could say anything.
+        // The process exited before it reported a result.
         None => Err(Error::Start(Watching::new(system, process.clone()).await)),
     }
 }

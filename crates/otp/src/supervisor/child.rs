@@ -1,4 +1,4 @@
-//! A child as its supervisor knows it: how to start it, when to start it again, how to stop it.
+//! Child specifications: how a supervisor starts, restarts and stops a child.
 
 use std::fmt;
 use std::future::Future;
@@ -16,43 +16,43 @@ use crate::pid::Pid;
 use crate::reason::{ExitReason, IntoExit};
 use crate::spawning::SpawnOptions;
 
-/// When a child that has ended is started again.
+/// When a child is restarted after it exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Restart {
     /// Always.
     Permanent,
-    /// When it did not end orderly: with a reason other than `normal`, `shutdown` and `{shutdown, _}`.
+    /// Only after an abnormal exit: any reason other than `normal`, `shutdown` and `{shutdown, _}`.
     Transient,
-    /// Never; its specification goes with it.
+    /// Never. The specification is removed when the child exits.
     Temporary,
 }
 
 /// How a child is stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shutdown {
-    /// It is killed at once.
+    /// Kill the child immediately.
     Brutal,
-    /// It is asked, and killed if it lives after this time.
+    /// Send a shutdown signal, and kill the child if it is still alive after this time.
     Timeout(Duration),
-    /// It is asked, and has all the time it needs. For supervisors.
+    /// Send a shutdown signal and wait indefinitely. Intended for supervisors.
     Infinity,
 }
 
-/// What a child is.
+/// Whether a child is a worker or a supervisor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ChildKind {
-    /// It supervises nothing.
+    /// A process that supervises no others.
     Worker,
     /// A supervisor.
     Supervisor,
 }
 
-/// How long the end of an orphan is waited for: longer than a supervisor's children usually take to stop.
+/// How long to wait for an orphan to exit. Longer than a supervisor's children usually take to stop.
 const ORPHAN_LIMIT: Duration = Duration::from_secs(30);
 
-/// Whether the process that started `pid` has ended, or `pid` itself has meanwhile.
+/// Whether `pid` or its parent has exited.
 fn is_orphan(me: &Me, pid: Pid) -> bool {
     let Ok(process) = me.system().find(pid) else { return true };
     !process.is_alive() || process.parent.is_some_and(|parent| !me.system().is_alive(parent))
@@ -60,12 +60,12 @@ fn is_orphan(me: &Me, pid: Pid) -> bool {
 
 type StartFuture = Pin<Box<dyn Future<Output = Result<Pid>> + Send>>;
 
-/// A way to start a child.
+/// A child's start function.
 pub(crate) type StartChild = Arc<dyn Fn(Me) -> StartFuture + Send + Sync>;
 
-/// Tells a child's process what it is called, and how the one before it ended.
+/// Records the child ID and the previous instance's exit reason on the child's process.
 pub(crate) fn note(me: &Me, pid: Pid, spec: &ChildSpec, last_exit: Option<ExitReason>) {
-    // It may have ended again.
+    // The new process may already have exited.
     let Ok(process) = me.system().find(pid) else { return };
     let mut state = process.lock();
     state.child = Some(spec.id.clone());
@@ -74,7 +74,7 @@ pub(crate) fn note(me: &Me, pid: Pid, spec: &ChildSpec, last_exit: Option<ExitRe
     }
 }
 
-/// A child to be. Clones share the way to start it.
+/// The specification of a child. Clones share the start function.
 #[derive(Clone)]
 pub struct ChildSpec {
     pub(crate) id: Arc<str>,
@@ -94,8 +94,9 @@ impl fmt::Debug for ChildSpec {
 }
 
 impl ChildSpec {
-    /// A permanent worker that has five seconds to stop. `start` is called each time it is to be started, with the
-    /// supervisor as [`Me`]; it links the process it starts to it and returns it when it is ready.
+    /// Creates a permanent worker with a shutdown timeout of five seconds. `start` is called for every start
+    /// and restart, with the supervisor as [`Me`]. It should link the new process to the supervisor and
+    /// return its pid once it is ready.
     pub fn new<F, Fut>(id: impl Into<Arc<str>>, start: F) -> Self
     where
         F: Fn(Me) -> Fut + Send + Sync + 'static,
@@ -110,7 +111,8 @@ impl ChildSpec {
         }
     }
 
-    /// A worker that is one process in which `body` runs, called anew each time; `module` is what the tree calls it.
+    /// Creates a worker that runs `body` in a new process on every start. `module` is its name in the process
+    /// tree.
     pub fn process<F, Fut>(id: impl Into<Arc<str>>, module: &'static str, body: F) -> Self
     where
         F: Fn(Context) -> Fut + Send + Sync + 'static,
@@ -132,7 +134,8 @@ impl ChildSpec {
         Self::server_with(id, move || Start::<S>::new(args.clone()))
     }
 
-    /// A server, started as `start` says each time: with a name, in a registry, with a bound.
+    /// A server started with the builder that `start` returns, which can set a name, a registry key or a
+    /// mailbox capacity. `start` is called for every start and restart.
     pub fn server_with<S: GenServer>(
         id: impl Into<Arc<str>>,
         start: impl Fn() -> Start<S> + Send + Sync + 'static,
@@ -143,7 +146,7 @@ impl ChildSpec {
         })
     }
 
-    /// A supervisor, which has all the time it needs to stop.
+    /// A child supervisor, with no shutdown timeout.
     pub fn supervisor(id: impl Into<Arc<str>>, spec: SupervisorSpec) -> Self {
         let child = Self::new(id, move |me| {
             let spec = spec.clone();
@@ -152,7 +155,7 @@ impl ChildSpec {
         Self { kind: ChildKind::Supervisor, shutdown: Shutdown::Infinity, ..child }
     }
 
-    /// A dynamic supervisor, which has all the time it needs to stop.
+    /// A child dynamic supervisor, with no shutdown timeout.
     pub fn dynamic(id: impl Into<Arc<str>>, spec: DynamicSpec) -> Self {
         let child = Self::new(id, move |me| {
             let spec = spec.clone();
@@ -161,41 +164,43 @@ impl ChildSpec {
         Self { kind: ChildKind::Supervisor, shutdown: Shutdown::Infinity, ..child }
     }
 
-    /// The start of a child that never is started.
+    /// A placeholder start function for a child that is never restarted.
     pub(crate) fn never() -> StartChild {
         Arc::new(|_| Box::pin(std::future::ready(Err(Error::Ignored))))
     }
 
-    /// It will not be started again, so what that would need can go.
+    /// Releases the start function, and everything it captured, of a child that will not be restarted.
     pub(crate) fn forget_start(&mut self, never: &StartChild) {
         self.start = never.clone();
     }
 
-    /// When it is started again.
+    /// Sets when the child is restarted.
     #[must_use]
     pub fn restart(mut self, restart: Restart) -> Self {
         self.restart = restart;
         self
     }
 
-    /// How it is stopped.
+    /// Sets how the child is stopped.
     #[must_use]
     pub fn shutdown(mut self, shutdown: Shutdown) -> Self {
         self.shutdown = shutdown;
         self
     }
 
-    /// What it is, where it is not what the constructor says.
+    /// Overrides the kind that the constructor set.
     #[must_use]
     pub fn kind(mut self, kind: ChildKind) -> Self {
         self.kind = kind;
         self
     }
 
-    /// Starts it for the supervisor `me`. A panic on the way is a failure to start; `None` where it asked to be left out.
+    /// Starts the child under the supervisor `me`. A panic counts as a failed start. Returns `None` if the
+    /// child declined to start.
     ///
-    /// Where its name is held by an orphan, a child of a supervisor that was killed, the orphan's end is waited for, as it
-    /// is on its way: a supervisor that takes over from a killed one does not fail because it was quick.
+    /// If the child's name is held by an orphan (a child of a killed supervisor), waits for the orphan to
+    /// exit and retries. The orphan is already exiting, and the replacement supervisor should not fail by
+    /// racing with it.
     pub(crate) async fn launch(&self, me: Me) -> Result<Option<Pid>> {
         match self.attempt(&me).await {
             Err(Error::AlreadyStarted(holder)) if is_orphan(&me, holder) => {
@@ -210,7 +215,7 @@ impl ChildSpec {
         let started = async { (self.start)(me.clone()).await };
         match Caught::new(started).await {
             Ok(Ok(pid)) => {
-                // Most ways to start have linked it; for the others this is the link.
+                // Most start functions have already linked the child. This covers the rest.
                 me.link(pid);
                 Ok(Some(pid))
             }
@@ -221,34 +226,34 @@ impl ChildSpec {
     }
 }
 
-/// How a child stands.
+/// The state of a child.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ChildState {
-    /// It runs.
+    /// The child is running.
     Running,
-    /// It could not be started again yet, and will be tried once more.
+    /// A restart failed and will be retried.
     Restarting,
-    /// It does not run.
+    /// The child is not running.
     Stopped,
 }
 
 /// A child, as [`which_children`](super::Supervisor::which_children) lists it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ChildInfo {
-    /// Its id; all children of a dynamic supervisor have that of their specification.
+    /// The ID from the child's specification. Children of a dynamic supervisor can share an ID.
     pub id: String,
-    /// Its process, while it runs.
+    /// The pid, while the child is running.
     pub pid: Option<Pid>,
-    /// How it stands.
+    /// The current state.
     pub state: ChildState,
-    /// What it is.
+    /// Whether the child is a worker or a supervisor.
     pub kind: ChildKind,
-    /// When it is started again.
+    /// The restart policy.
     pub restart: Restart,
-    /// How often it was started again.
+    /// The number of restarts.
     pub restarts: u64,
-    /// How it ended the last time, if it has.
+    /// The most recent exit reason, if any.
     pub last_exit: Option<ExitReason>,
 }
 
@@ -257,7 +262,7 @@ pub struct ChildInfo {
 pub struct Counts {
     /// Specifications.
     pub specs: usize,
-    /// Children that run.
+    /// Running children.
     pub active: usize,
     /// Specifications of supervisors.
     pub supervisors: usize,

@@ -1,4 +1,4 @@
-//! Supervisors of any number of children, added as they are needed, in no order.
+//! Dynamic supervisors, whose children are added on demand and have no order.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::pid::Pid;
 use crate::reason::ExitReason;
 use crate::system::System;
 
-/// A dynamic supervisor to be.
+/// The specification of a dynamic supervisor.
 #[derive(Clone, Debug)]
 pub struct DynamicSpec {
     intensity: Intensity,
@@ -31,7 +31,7 @@ pub struct DynamicSpec {
     runtime: Option<Handle>,
 }
 
-/// How it is shown.
+/// A dynamic supervisor's kind and module in process listings.
 const ROLE: Role = Role::new(ProcessKind::DynamicSupervisor, "otp::DynamicSupervisor");
 
 impl Default for DynamicSpec {
@@ -41,50 +41,50 @@ impl Default for DynamicSpec {
 }
 
 impl DynamicSpec {
-    /// With a limit of 3 restarts in 5 seconds, all children together, and as many children as the system bears.
+    /// Creates a specification with no child limit and a restart limit of 3 in 5 seconds across all children.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// How many restarts within what time are borne; one more ends the supervisor.
+    /// Allows at most `restarts` restarts in any period of length `within`. One more stops the supervisor.
     #[must_use]
     pub fn intensity(mut self, restarts: u32, within: Duration) -> Self {
         self.intensity = Intensity { restarts, within };
         self
     }
 
-    /// How many children it has at most.
+    /// Sets the maximum number of children.
     #[must_use]
     pub fn max_children(mut self, children: usize) -> Self {
         self.max_children = children;
         self
     }
 
-    /// A name in the system.
+    /// Registers the supervisor under a name in the system.
     #[must_use]
     pub fn name(mut self, name: impl Into<Arc<str>>) -> Self {
         self.name = Some(name.into());
         self
     }
 
-    /// The tokio runtime that it runs on; see [`SpawnOptions::on`](crate::SpawnOptions::on). Its children run where they
-    /// are started.
+    /// Sets the tokio runtime that the supervisor runs on; see [`SpawnOptions::on`](crate::SpawnOptions::on).
+    /// Each child runs on the runtime that its start function chooses.
     #[must_use]
     pub fn on(mut self, runtime: Handle) -> Self {
         self.runtime = Some(runtime);
         self
     }
 
-    /// Starts it alone.
+    /// Starts the supervisor without linking it to any process.
     ///
     /// # Errors
-    /// [`Error::AlreadyStarted`] where the name is taken; [`Error::TooManyProcesses`].
+    /// [`Error::AlreadyStarted`] if the name is taken; [`Error::TooManyProcesses`].
     pub async fn start(self, system: &System) -> Result<DynamicSupervisor> {
         self.into_start().start(system).await.map(DynamicSupervisor)
     }
 
-    /// Starts it linked to `me`.
+    /// Starts the supervisor linked to `me`.
     ///
     /// # Errors
     /// As [`start`](Self::start).
@@ -103,7 +103,7 @@ impl DynamicSpec {
     }
 }
 
-/// A dynamic supervisor that runs. Clones are the same supervisor.
+/// A handle to a running dynamic supervisor. Clones refer to the same supervisor.
 ///
 /// ```
 /// use mnemon_otp::{ChildSpec, Context, DynamicSpec, Restart, System};
@@ -126,7 +126,7 @@ impl DynamicSpec {
 pub struct DynamicSupervisor(ServerRef<Dynamic>);
 
 impl DynamicSupervisor {
-    /// The supervisor that `pid` is; that it is one is the caller's word.
+    /// Returns a handle to the supervisor `pid`. Does not check that the process is a dynamic supervisor.
     ///
     /// # Errors
     /// [`Error::NoProcess`].
@@ -134,7 +134,7 @@ impl DynamicSupervisor {
         ServerRef::of(system, pid).map(Self)
     }
 
-    /// The supervisor that runs under this name.
+    /// Looks up the supervisor registered as `name`.
     ///
     /// # Errors
     /// [`Error::NoProcess`].
@@ -142,16 +142,16 @@ impl DynamicSupervisor {
         Self::of(system, system.whereis(name).ok_or(Error::NoProcess)?)
     }
 
-    /// Its process.
+    /// Returns the supervisor's pid.
     #[must_use]
     pub fn pid(&self) -> Pid {
         self.0.pid()
     }
 
-    /// Starts a child; `None` where it asked to be left out.
+    /// Starts a child. Returns `None` if the child declined to start.
     ///
     /// # Errors
-    /// [`Error::TooManyChildren`]; what its start said.
+    /// [`Error::TooManyChildren`], or the error from the child's start function.
     pub async fn start_child(&self, child: ChildSpec) -> Result<Option<Pid>> {
         match self.0.call_within(Order::Start(child), Duration::MAX).await?? {
             Answer::Pid(pid) => Ok(pid),
@@ -159,7 +159,7 @@ impl DynamicSupervisor {
         }
     }
 
-    /// Stops a child and forgets it.
+    /// Stops and removes a child.
     ///
     /// # Errors
     /// [`Error::ChildNotFound`].
@@ -167,10 +167,10 @@ impl DynamicSupervisor {
         self.0.call_within(Order::Terminate(pid), Duration::MAX).await?.map(drop)
     }
 
-    /// Its children, oldest first. O(children).
+    /// Returns the children, oldest first. O(children).
     ///
     /// # Errors
-    /// Where the supervisor has ended, or does not answer within five seconds.
+    /// Fails if the supervisor has exited or does not reply within five seconds.
     pub async fn which_children(&self) -> Result<Vec<ChildInfo>> {
         match self.0.call_within(Order::Which, QUESTION_LIMIT).await?? {
             Answer::Children(children) => Ok(children),
@@ -178,7 +178,7 @@ impl DynamicSupervisor {
         }
     }
 
-    /// How many children it has. O(children).
+    /// Counts the children. O(children).
     ///
     /// # Errors
     /// As [`which_children`](Self::which_children).
@@ -186,10 +186,10 @@ impl DynamicSupervisor {
         Ok(Counts::of(&self.which_children().await?))
     }
 
-    /// Stops all children at once, and then itself.
+    /// Stops all children concurrently, then the supervisor.
     ///
     /// # Errors
-    /// [`Error::Timeout`] where that took longer than `limit`; it goes on.
+    /// [`Error::Timeout`] if this takes longer than `limit`. The shutdown continues regardless.
     pub async fn stop(&self, limit: Duration) -> Result<()> {
         self.0.stop(ExitReason::Shutdown, limit).await
     }
@@ -207,12 +207,12 @@ enum Answer {
     Children(Vec<ChildInfo>),
 }
 
-/// Small: a server may have as many children as clients.
+/// Kept small, because a server may have one child per client.
 struct Child {
     spec: ChildSpec,
-    /// The number of its start, so that the oldest can come first.
+    /// The start sequence number, used to list children oldest first.
     number: u64,
-    /// What happened to it, if it was ever started again.
+    /// The restart history, if the child was ever restarted.
     history: Option<Box<History>>,
 }
 
@@ -221,18 +221,18 @@ struct History {
     last_exit: ExitReason,
 }
 
-/// The message by which the supervisor tries once more to start a child.
+/// The message that the supervisor sends itself to retry a failed restart.
 struct TryAgain(u64);
 
 struct Dynamic {
     restarts: Restarts,
     max_children: usize,
-    /// Those that run.
+    /// Running children.
     children: HashMap<Pid, Child>,
-    /// Those that wait to be tried again, by their numbers.
+    /// Children waiting for a restart to be retried, by sequence number.
     failed: HashMap<u64, Child>,
     next: u64,
-    /// How a child is started that never is again.
+    /// The shared placeholder start function for children that are never restarted.
     never: StartChild,
 }
 
@@ -278,7 +278,7 @@ impl GenServer for Dynamic {
         match info {
             Info::Message(Message::Exit { from, reason }) => {
                 let Some(mut child) = self.children.remove(&from) else { return Next::Wait };
-                // What is not started again is forgotten: nobody could name it.
+                // Remove a child that is not restarted: without a pid, no caller could refer to it.
                 if child.spec.restart.decision(&reason) != RestartDecision::Restart {
                     return Next::Wait;
                 }
@@ -339,7 +339,7 @@ impl Dynamic {
         let Some(pid) = spec.launch(ctx.clone()).await? else { return Ok(Answer::Pid(None)) };
         note(ctx, pid, &spec, None);
         if spec.restart == Restart::Temporary {
-            // What its start was given is let go, such as a socket's way here.
+            // Release whatever the start function captured, such as the handle used to pass in a socket.
             spec.forget_start(&self.never);
         }
         let number = self.next;
@@ -361,7 +361,7 @@ impl Dynamic {
         all.into_iter().map(|(_, info)| info).collect()
     }
 
-    /// Starts a child again that has ended.
+    /// Restarts a child that has exited.
     async fn restart(&mut self, mut child: Child, ctx: &Me) -> Next<Self> {
         if !self.restarts.allow(Instant::now()) {
             tracing::error!(supervisor = %ctx.pid(), "too many restarts: the supervisor gives up");
@@ -375,13 +375,13 @@ impl Dynamic {
                 note(ctx, pid, &child.spec, child.last_exit());
                 self.children.insert(pid, child);
             }
-            // It asked to be left out.
+            // The child declined to start.
             Ok(None) => {}
             Err(error) => {
                 child.note_exit(error.into());
                 let number = child.number;
                 self.failed.insert(number, child);
-                // Not a counted message: a full mailbox must not end a restart.
+                // Sent as an uncounted message, so that a full mailbox cannot prevent the retry.
                 let payload = Payload::new(TryAgain(number));
                 let reference = ctx.system().kernel().new_reference();
                 drop(ctx.process().signal(Envelope::Message(Message::Timer { reference, payload })));

@@ -1,8 +1,8 @@
-//! The process of a [`Supervisor`](super::Supervisor): children in a list, in the order they start.
+//! The process behind a [`Supervisor`](super::Supervisor), which keeps its children in start order.
 //!
-//! Restarting happens in steps: who is concerned is stopped, in reverse order; then they are started in order. Where one
-//! does not start, it is marked as restarting and the supervisor sends itself a message to try again, behind what waits in
-//! its mailbox, and each try counts as a restart.
+//! A restart stops the affected children in reverse order, then starts them in order. If a child fails to
+//! start, it is marked as restarting and the supervisor sends itself a retry message, which queues behind the
+//! messages already in its mailbox. Each attempt counts as a restart.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::message::{Envelope, Message, Payload};
 use crate::pid::Pid;
 use crate::reason::ExitReason;
 
-/// What can be asked of a supervisor.
+/// A request to a supervisor.
 pub(crate) enum Order {
     Start(ChildSpec),
     Terminate(Arc<str>),
@@ -30,7 +30,7 @@ pub(crate) enum Order {
     Which,
 }
 
-/// What it answers.
+/// A supervisor's reply.
 pub(crate) enum Answer {
     Done,
     Pid(Option<Pid>),
@@ -83,7 +83,7 @@ impl Child {
         }
     }
 
-    /// Starts it and tells its process what it is called and how the one before ended.
+    /// Starts the child, and records its ID and the previous exit reason on its process.
     async fn start(&mut self, ctx: &Me) -> Result<Option<Pid>> {
         self.restarting = false;
         self.pid = self.spec.launch(ctx.clone()).await?;
@@ -93,7 +93,7 @@ impl Child {
         Ok(self.pid)
     }
 
-    /// Whether it is a temporary one that asked to be left out: its specification goes too.
+    /// Whether this is a temporary child that declined to start, whose specification must be removed.
     fn leaves_nothing(&self) -> bool {
         self.pid.is_none() && self.spec.restart == Restart::Temporary
     }
@@ -106,7 +106,7 @@ impl Child {
     }
 }
 
-/// The message by which a supervisor tries once more to start a child.
+/// The message that a supervisor sends itself to retry a failed restart.
 struct TryAgain(Arc<str>);
 
 pub(crate) struct Fixed {
@@ -204,11 +204,11 @@ impl Fixed {
         decision
     }
 
-    /// Starts child `at` again, and whom the strategy concerns, if the limit allows.
+    /// Restarts child `at` and the siblings that the strategy includes, if the restart limit allows.
     async fn restart(&mut self, at: usize, ctx: &mut Context) -> Next<Self> {
         if !self.restarts.allow(Instant::now()) {
             tracing::error!(supervisor = %ctx.pid(), "too many restarts: the supervisor gives up");
-            // A child that could not be kept alive is not tried again on the way out.
+            // Do not retry the failing child during shutdown.
             if let Some(child) = self.children.get_mut(at) {
                 child.restarting = false;
             }
@@ -224,7 +224,7 @@ impl Fixed {
         {
             child.restarting = true;
             child.last_exit = Some(error.into());
-            // Not a counted message: a full mailbox must not end a restart.
+            // Sent as an uncounted message, so that a full mailbox cannot prevent the retry.
             let payload = Payload::new(TryAgain(child.spec.id.clone()));
             let reference = ctx.system().kernel().new_reference();
             drop(ctx.process().signal(Envelope::Message(Message::Timer { reference, payload })));
@@ -232,7 +232,8 @@ impl Fixed {
         Next::Wait
     }
 
-    /// Stops these, last first. Temporary ones are forgotten, so the range that is left may be shorter.
+    /// Stops the children in `range` in reverse order. Temporary children are removed, so the returned range
+    /// may be shorter.
     async fn stop_range(&mut self, range: Range<usize>, ctx: &mut Context) -> Range<usize> {
         let mut end = range.end;
         for at in range.clone().rev() {
@@ -246,7 +247,7 @@ impl Fixed {
         range.start..end
     }
 
-    /// Starts those of these that do not run, in order; says which one failed.
+    /// Starts the stopped children in `range` in order. On failure, returns the index of the failed child.
     async fn start_range(&mut self, range: Range<usize>, ctx: &Me) -> Result<(), (usize, Error)> {
         let Range { start: mut at, mut end } = range;
         while at < end {
@@ -293,7 +294,7 @@ impl Fixed {
         }
     }
 
-    /// The place of a child that neither runs nor is about to.
+    /// Returns the index of a child that is neither running nor restarting.
     fn stopped(&self, id: &str) -> Result<usize> {
         let at = self.find(id)?;
         match self.children.get(at) {

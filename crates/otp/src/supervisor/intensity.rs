@@ -1,18 +1,18 @@
-//! How many restarts a supervisor bears.
+//! The restart limit of a supervisor.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// At most so many restarts in any span of this length.
+/// The maximum number of restarts in a sliding time window.
 ///
-/// With 3 in 5 seconds, the fourth restart within 5 seconds is refused and the supervisor ends.
+/// With 3 in 5 seconds, the fourth restart within 5 seconds is refused and the supervisor exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Intensity {
-    /// Restarts that are borne. Zero: the first is too many.
+    /// The number of restarts allowed. With zero, the first restart exceeds the limit.
     pub restarts: u32,
-    /// The span in which they are counted.
+    /// The length of the window.
     pub within: Duration,
 }
 
@@ -22,7 +22,7 @@ impl Default for Intensity {
     }
 }
 
-/// The restarts that count at present.
+/// The restarts in the current window.
 #[derive(Debug)]
 pub(crate) struct Restarts {
     limit: Intensity,
@@ -34,8 +34,8 @@ impl Restarts {
         Self { limit, recent: VecDeque::new() }
     }
 
-    /// Counts a restart at `now`; `false` where it is one too many. O(those that no longer count), so never more than
-    /// the limit are kept.
+    /// Records a restart at `now`, or returns `false` if it would exceed the limit. Takes O(expired entries),
+    /// and stores no more entries than the limit.
     pub(crate) fn allow(&mut self, now: Instant) -> bool {
         while self.recent.front().is_some_and(|at| now.saturating_duration_since(*at) > self.limit.within) {
             self.recent.pop_front();

@@ -1,32 +1,32 @@
-//! What a supervisor does after a child has ended, worked out without doing it.
+//! Pure functions that decide what a supervisor does after a child exits.
 
 use super::child::Restart;
 use crate::reason::ExitReason;
 
-/// Who else is concerned when a child has to be started again.
+/// Which children are restarted when one child must be restarted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strategy {
-    /// Nobody.
+    /// Only that child.
     OneForOne,
     /// All children: they are stopped in reverse order and started in order.
     OneForAll,
-    /// Those that were started after it.
+    /// That child and the children started after it.
     RestForOne,
 }
 
-/// What an exit calls for.
+/// The action to take after a child exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RestartDecision {
-    /// Start it again.
+    /// Restart the child.
     Restart,
     /// Leave it stopped, and keep its specification.
     Keep,
-    /// Forget it.
+    /// Remove the child's specification.
     Remove,
 }
 
 impl Restart {
-    /// What the exit of a child of this kind with `reason` calls for.
+    /// Returns the action for a child with this policy that exited with `reason`.
     pub(crate) fn decision(self, reason: &ExitReason) -> RestartDecision {
         match self {
             Self::Permanent => RestartDecision::Restart,
@@ -38,7 +38,7 @@ impl Restart {
 }
 
 impl Strategy {
-    /// The first and the end of the children that are to be started again with child `at` of `count`.
+    /// Returns the range of children to restart when child `at` of `count` is restarted.
     pub(crate) fn concerned(self, at: usize, count: usize) -> std::ops::Range<usize> {
         match self {
             Self::OneForOne => at..at + 1,

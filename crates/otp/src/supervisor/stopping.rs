@@ -1,4 +1,4 @@
-//! Stopping children: asking, waiting, killing.
+//! Stops children: sends a shutdown signal, waits, and kills them on timeout.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -10,9 +10,10 @@ use crate::message::Message;
 use crate::pid::{Pid, Ref};
 use crate::reason::ExitReason;
 
-/// Stops `pid` as `shutdown` says and returns how it ended. Its exit signal does not come to the mailbox any more.
+/// Stops `pid` according to `shutdown` and returns its exit reason. Its exit signal is not delivered to the
+/// mailbox.
 pub(crate) async fn stop(ctx: &mut Context, pid: Pid, shutdown: Shutdown) -> ExitReason {
-    // The monitor before the link goes: so no end is missed.
+    // Monitor before unlinking, so that no exit is missed.
     let monitor = ctx.monitor(pid);
     let earlier = ctx.unlink_flush(pid);
     let limit = match shutdown {
@@ -39,19 +40,19 @@ pub(crate) async fn stop(ctx: &mut Context, pid: Pid, shutdown: Shutdown) -> Exi
             }
         },
     };
-    // It had ended before: the signal that lay in the mailbox knows how.
+    // If the child had already exited, the flushed signal has the real reason.
     earlier.unwrap_or(reason)
 }
 
-/// Stops many at once, in no order: all are asked, then awaited together. All other messages are dropped, so this is for
-/// a supervisor that is ending. O(n), and O(n) more for each different limit that runs out.
+/// Stops many children concurrently: signals all of them, then waits for all. Discards all other messages, so
+/// only a supervisor that is exiting may call it. O(n), plus O(n) for each distinct timeout that expires.
 pub(crate) async fn stop_all(ctx: &mut Context, children: Vec<(Pid, Shutdown)>) {
     let mut waiting: HashMap<Ref, (Pid, Option<Instant>)> = HashMap::with_capacity(children.len());
     let started = Instant::now();
     let mut limits: BTreeMap<Instant, usize> = BTreeMap::new();
     for (pid, shutdown) in children {
         let limit = match shutdown {
-            // Past what the clock can tell is no limit.
+            // A timeout that overflows the clock is treated as infinite.
             Shutdown::Timeout(limit) => started.checked_add(limit),
             Shutdown::Brutal | Shutdown::Infinity => None,
         };

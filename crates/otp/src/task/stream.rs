@@ -1,4 +1,4 @@
-//! Many items through one function, a bounded number at once.
+//! Maps a function over many items with bounded concurrency.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -12,14 +12,16 @@ use crate::context::Me;
 use crate::error::{Error, Result};
 use crate::timer::moment_after;
 
-/// How a stream of tasks runs.
+/// Options for a stream of tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamOptions {
-    /// Items at work, or done and not yet taken, at once. At least one. Default 8.
+    /// The maximum number of items that are running, or finished but not yet consumed. At least one.
+    /// Default 8.
     pub max_concurrency: usize,
-    /// Whether values come in the order of the items. Default yes; without it, in the order they are done.
+    /// Whether values are returned in item order (the default) or in completion order.
     pub ordered: bool,
-    /// How long one item may take; then it is killed and its value is [`Error::Timeout`]. Default five seconds.
+    /// The timeout per item, after which its task is killed and yields [`Error::Timeout`]. Default five
+    /// seconds.
     pub limit: Duration,
 }
 
@@ -29,20 +31,21 @@ impl Default for StreamOptions {
     }
 }
 
-/// Values of items, as they come. From [`Task::stream`].
+/// A stream of task results. Returned by [`Task::stream`].
 pub struct TaskStream<I, F, T> {
     me: Me,
     items: I,
     work: F,
     options: StreamOptions,
     running: VecDeque<(Task<T>, Instant)>,
-    /// Why the last item was not begun: its value, behind those of the items before it.
+    /// The error from spawning the last item's task, returned after the results of the earlier items.
     refused: Option<Error>,
 }
 
 impl<T: Send + 'static> Task<T> {
-    /// Runs `work` on each item in a task [`isolated`](Task::isolated) from `me`, so many at once as `options` say. Items
-    /// are taken as values are: what is not asked for is not begun. OTP's `async_stream`.
+    /// Runs `work` on each item in a task [`isolated`](Task::isolated) from `me`, with the concurrency set in
+    /// `options`, like OTP's `async_stream`. The stream is lazy: items are started only as values are
+    /// consumed.
     ///
     /// ```
     /// use mnemon_otp::{Context, ExitReason, StreamOptions, System, Task};
@@ -86,7 +89,7 @@ where
     Fut: Future<Output = T> + Send + 'static,
     T: Send + 'static,
 {
-    /// The next value; `None` when all have come. O(items at once).
+    /// Returns the next result, or `None` at the end of the stream. O(concurrent items).
     pub async fn next(&mut self) -> Option<Result<T>> {
         while self.refused.is_none() && self.running.len() < self.options.max_concurrency.max(1) {
             let Some(item) = self.items.next() else { break };
@@ -107,7 +110,7 @@ where
             }
             Poll::Pending
         });
-        // All have the same limit, so the first that began is the first that is late.
+        // All items have the same timeout, so the oldest expires first.
         match tokio::time::timeout_at(first_limit, any).await {
             Ok((at, value)) => {
                 self.running.remove(at);
@@ -122,10 +125,10 @@ where
         }
     }
 
-    /// All values that are left.
+    /// Collects all remaining values.
     ///
     /// # Errors
-    /// The first error; items that are at work then are killed.
+    /// Returns the first error and kills the tasks that are still running.
     pub async fn collect(mut self) -> Result<Vec<T>> {
         let mut values = Vec::new();
         while let Some(value) = self.next().await {

@@ -1,4 +1,4 @@
-//! Applications: order, errors, and what the end of one means.
+//! Applications: start order, errors, and the effect of an application's exit.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,5 @@
-//! Dynamic supervisors against a model: any number of children, any sequence of exits, starts that fail, orders and pauses.
+//! Model-based test of dynamic supervisors, with random children and random sequences of exits, failed
+//! starts, requests and pauses.
 
 #![expect(clippy::unwrap_used, reason = "all of this file is one test")]
 
@@ -20,7 +21,7 @@ const WITHIN_MS: u64 = 1_000;
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Add(Restart),
-    /// A child ends, orderly or not, and so many of its next starts fail.
+    /// A child exits, orderly or not, and its next `refusals` starts fail.
     End {
         number: usize,
         orderly: bool,
@@ -36,7 +37,7 @@ struct ModelChild {
     refusals: Arc<AtomicU32>,
 }
 
-/// The rules, for children that are known oldest first.
+/// The reference model. Children are stored oldest first.
 #[derive(Default)]
 struct Model {
     limit: usize,
@@ -106,7 +107,7 @@ fn spec(child: &ModelChild, journal: &Journal) -> ChildSpec {
     ChildSpec::new(child.id.as_str(), start).restart(child.restart)
 }
 
-/// The children once none waits to be tried again.
+/// Returns the children once no restart is pending.
 async fn settled(top: &DynamicSupervisor) -> Vec<ChildInfo> {
     loop {
         let children = top.which_children().await.unwrap_or_default();
@@ -163,7 +164,7 @@ async fn compare(limit: u32, steps: Vec<Step>) {
     if model.has_given_up {
         assert_eq!(given_up.await, ExitReason::Shutdown);
         assert_eq!(system.process_count(), 0);
-        // All are stopped at once, in no order.
+        // Children are stopped concurrently, so their order is unspecified.
         let mut real = journal.lock().unwrap().clone();
         real.sort();
         model.journal.sort();

@@ -1,4 +1,4 @@
-//! Event managers: handlers that come, go and fail alone.
+//! Event managers: adding and removing handlers, and isolation of handler failures.
 
 use mnemon_otp::{
     ChildSpec, Error, EventHandler, EventManager, ExitReason, Handled, HandlerGone, Me, Message, Payload,
@@ -8,7 +8,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::{LIMIT, idle, system, trapping};
 
-/// Notes events; leaves at 0, panics at 13.
+/// Records events. Removes itself on event 0 and panics on event 13.
 struct Noting(&'static str, UnboundedSender<String>);
 
 impl EventHandler<u8> for Noting {

@@ -1,4 +1,4 @@
-//! How processes end: by themselves, asked, killed, in a panic.
+//! Process exits: by returning, by an exit signal, by a kill and by a panic.
 
 use mnemon_otp::{Context, Error, ExitReason, Message, Settings, System};
 
@@ -197,7 +197,7 @@ async fn messages_that_panic_when_they_are_dropped_end_nothing_else() {
         }
     }
     let system = system();
-    // Some lie in the queue, some were taken out of it.
+    // Cover messages in the shared queue and messages already moved to the local buffer.
     for taken in [false, true] {
         let pid = system
             .spawn(async move |mut me: Context| {

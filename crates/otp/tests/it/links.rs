@@ -1,4 +1,4 @@
-//! Links: both ways, once, with a reason, until they are taken away.
+//! Links: bidirectional, idempotent, carrying the exit reason, and removable.
 
 use mnemon_otp::{Context, ExitReason, Message};
 

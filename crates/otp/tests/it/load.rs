@@ -1,4 +1,5 @@
-//! Two real threads, many processes, crashes at any moment: every call is answered, and nothing is left.
+//! Stress tests with two real threads, many processes and random crashes: every call completes and no process
+//! leaks.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ fn name(number: usize) -> String {
     format!("server {number}")
 }
 
-/// Calls servers by name until it has `goal` answers; an error is only borne where it can be tried again.
+/// Calls servers by name until it has `goal` replies. Only retryable errors are tolerated.
 async fn call(system: System, caller: usize, goal: u32) -> Result<(), Error> {
     let mut answers = 0;
     while answers < goal {
@@ -89,7 +90,7 @@ async fn a_crash_runs_through_thousands_of_links_made_at_the_same_time() {
                 Ok::<_, Error>(obey(me).await)
             })
             .unwrap();
-        // Some of the links are still to be made.
+        // Some links have not been created yet at this point.
         assert!(pids.recv().await.is_some());
         let end = system.watch(root);
         system.exit(root, ExitReason::error("crash"));

@@ -1,4 +1,4 @@
-//! Looking at processes from outside.
+//! Process introspection.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Mailboxes: order, bounds, and what does not count against them.
+//! Mailboxes: ordering, capacity, and messages that are exempt from the capacity.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

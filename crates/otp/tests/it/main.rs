@@ -1,5 +1,5 @@
-//! The crate as its users see it. Time is virtual wherever it matters: tokio's clock is paused and moves when all wait. A few
-//! tests take two real threads and no time.
+//! Tests of the public API. Tests that depend on time use virtual time: tokio's clock is paused and advances
+//! when all tasks are idle. A few tests use two real threads and do not depend on time.
 
 mod agents;
 mod applications;
@@ -25,17 +25,17 @@ use std::time::Duration;
 
 use mnemon_otp::{Context, ExitReason, Message, Pid, System};
 
-/// Longer than any wait of a test that succeeds, in virtual time.
+/// Longer than any wait in a passing test, in virtual time.
 const LIMIT: Duration = Duration::from_secs(3600);
 
 fn system() -> System {
     System::new().expect("a test runs in a runtime")
 }
 
-/// What only a test's own processes send: an end with a reason.
+/// A test message that makes a process exit with the given reason.
 struct End(ExitReason);
 
-/// A process that waits until it is told to end.
+/// Spawns a process that waits for an `End` message.
 fn idle(system: &System) -> Pid {
     system.spawn(obey).expect("room for a process")
 }
@@ -50,7 +50,7 @@ async fn obey(mut me: Context) -> ExitReason {
     }
 }
 
-/// A process that traps exits and passes all it receives on.
+/// Spawns a process that traps exits and forwards every message to a channel.
 fn trapping(system: &System) -> (mnemon_otp::Me, tokio::sync::mpsc::UnboundedReceiver<Message>) {
     let (sender, receiver) = tokio::sync::mpsc::unbounded_channel();
     let mut given = None;

@@ -1,4 +1,4 @@
-//! Monitors: one way, as many as asked for, one `Down` each.
+//! Monitors: unidirectional, one per call, each delivering one `Down`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Registries: keys, values, and their end with the process.
+//! Registries: keys, values, and their removal when the process exits.
 
 use mnemon_otp::{Error, ExitReason, Message, Registry, RegistryEvent};
 
@@ -39,7 +39,7 @@ async fn a_name_is_gone_before_anyone_hears_of_the_end() {
 
 #[test]
 fn a_lookup_asks_no_process() {
-    // Nobody drives this runtime, so no process can answer anything.
+    // This runtime is never driven, so no process can reply.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let system = mnemon_otp::System::with(mnemon_otp::Settings::default(), runtime.handle().clone());
     let registry = Registry::<String, u8>::unique(&system);
@@ -145,7 +145,7 @@ async fn a_value_that_panics_when_it_is_dropped_keeps_no_process_from_its_end() 
 #[tokio::test(start_paused = true)]
 async fn a_process_that_is_ending_is_neither_counted_nor_listed() {
     type Seen = Vec<usize>;
-    /// Looks at another registry while its process is forgotten by this one.
+    /// Inspects another registry while the first registry removes the exiting process.
     struct Looking(Registry<u8>, mnemon_otp::Pid, tokio::sync::mpsc::UnboundedSender<Seen>);
     impl Drop for Looking {
         fn drop(&mut self) {

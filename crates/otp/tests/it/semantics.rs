@@ -1,4 +1,4 @@
-//! The page that compares with OTP names tests that exist.
+//! Checks that every test named on the OTP comparison page exists.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ fn sources(directory: &Path, into: &mut String) {
     }
 }
 
-/// The names in the last cell of each row that compares something.
+/// Returns the test names in the last cell of each comparison row.
 fn named(page: &str) -> Vec<(String, Vec<String>)> {
     let rows = page.lines().filter(|line| line.starts_with("| ") && !line.starts_with("| OTP |"));
     rows.map(|row| {

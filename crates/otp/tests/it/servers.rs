@@ -1,4 +1,4 @@
-//! Servers: init, calls, casts, what comes next, and the end.
+//! Servers: init, calls, casts, next steps and termination.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::{LIMIT, idle, system, trapping};
 
-/// A server that does what it is told and notes what happens to it.
+/// A server that executes test commands and records its callbacks.
 struct Probe {
     notes: UnboundedSender<String>,
     later: Vec<ReplyTo<u32>>,

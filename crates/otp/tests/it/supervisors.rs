@@ -1,4 +1,4 @@
-//! Supervisors: who is started again, who with it, in what order, and when it is too much.
+//! Supervisors: restart policies, strategies, ordering and restart limits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -12,7 +12,7 @@ use mnemon_otp::{
 
 use crate::{End, LIMIT, obey, system};
 
-/// What happened, in order.
+/// An ordered log of events.
 mod journal {
     use std::sync::{Arc, Mutex};
 
@@ -38,7 +38,7 @@ impl Drop for Leaving {
     }
 }
 
-/// A child that notes when it comes and when it goes.
+/// A child that records its start and its exit.
 fn child(id: &'static str, journal: &Journal) -> ChildSpec {
     let journal = journal.clone();
     ChildSpec::new(id, move |me| {

@@ -1,7 +1,8 @@
-//! Supervisors against a model of OTP's rules: any children, any strategy, any sequence of exits, orders and pauses.
+//! Model-based test of supervisors against OTP's rules, with random children, strategies and sequences of
+//! exits, requests and pauses.
 //!
-//! The model says what starts and stops, in what order, and when the supervisor gives up. The journal of the real one has
-//! to be the same after each step.
+//! The model predicts which children start and stop, in what order, and when the supervisor gives up. The
+//! real supervisor's journal must match it after each step.
 
 #![expect(clippy::unwrap_used, reason = "all of this file is one test")]
 
@@ -113,7 +114,7 @@ impl Model {
 
 pub(crate) type Journal = Arc<Mutex<Vec<String>>>;
 
-/// Notes that a child has ended.
+/// Records a child's exit when dropped.
 pub(crate) struct Leaving(pub(crate) Journal, pub(crate) String);
 
 impl Drop for Leaving {
@@ -137,7 +138,8 @@ fn spec(child: &ModelChild, journal: &Journal) -> ChildSpec {
     .restart(child.restart)
 }
 
-/// Does `step` to both. The model is asked for a child by number, so that steps mean something whatever came before.
+/// Applies `step` to the model and the supervisor. Children are chosen by index, so that a step is meaningful
+/// after any history.
 async fn take(step: Step, model: &mut Model, system: &System, top: &Supervisor, journal: &Journal) {
     let at = |number: usize| (!model.children.is_empty()).then(|| number % model.children.len());
     match step {

@@ -1,4 +1,4 @@
-//! Trees that are ended from outside, and supervisors that take over from one that was killed.
+//! Shutting down trees from outside, and replacing a supervisor that was killed.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ async fn a_system_that_shuts_down_stops_its_supervisors_in_order() {
     assert_eq!(end.await, ExitReason::Shutdown);
 }
 
-/// A process that has a name and takes its time to end once its supervisor has gone.
+/// A named process that is slow to exit after its supervisor has exited.
 fn slow(time: Duration) -> ChildSpec {
     let child = ChildSpec::new("slow", move |me| async move {
         let body = move |mut me: Context| async move {

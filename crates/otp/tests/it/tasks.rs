@@ -1,4 +1,4 @@
-//! Tasks: values awaited, with limits that are shared, and nothing left behind.
+//! Tasks: awaiting values, shared deadlines and cleanup.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::{LIMIT, obey, system, trapping};
 
-/// Waits in virtual time, as work does that takes this long.
+/// Simulates `ms` milliseconds of work in virtual time.
 async fn work(ms: u64) -> u64 {
     sleep_until(Instant::now() + Duration::from_millis(ms)).await;
     ms

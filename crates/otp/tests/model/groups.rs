@@ -1,4 +1,4 @@
-//! Groups: keys that many share, joined and left while members end.
+//! Groups: joins and leaves that race with the exit of a member.
 
 use std::sync::Arc;
 
@@ -82,7 +82,8 @@ fn what_listeners_hear_ends_as_the_entries_do() {
             let names = if shared { Names::shared() } else { Names::new() };
             let (process, listener) = (names.process(), names.listener());
             names.registry.listen(listener.pid);
-            // The registry is known to the process already, so that its end asks the registry whatever happens.
+            // Install the registry's exit hook first, so that the exit calls the registry in every
+            // interleaving.
             names.registry.register(process.pid, 1, ()).unwrap();
             let other = names.ending(&process);
             let taken = names.registry.register(process.pid, 2, ());

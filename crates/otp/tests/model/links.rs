@@ -1,4 +1,4 @@
-//! Links made, taken away and used at once.
+//! Races between linking, unlinking and exit signals.
 
 use shuttle::thread;
 
@@ -114,7 +114,8 @@ fn a_kill_at_the_time_of_a_normal_end_is_one_end_with_one_reason_for_all() {
         let (_, mut outside) = world.kernel.watch(&ending);
         let (w, target) = (world.clone(), ending.pid);
         let killer = thread::spawn(move || w.kernel.exit(target, target, &ExitReason::Kill));
-        // As its task does when its body is done, and as the task is dropped when a runtime ends.
+        // Race the two callers of `finish`: the task completing its body, and the task being dropped at
+        // runtime shutdown.
         let (w, own) = (world.clone(), ending.clone());
         let dropper = thread::spawn(move || drop(w.kernel.finish(&own, &ExitReason::Killed)));
         let reason = if ending.is_doomed() { ending.doom().expect("a reason") } else { ExitReason::Normal };
@@ -151,7 +152,7 @@ fn who_links_a_process_that_has_ended_gets_noproc() {
         world.kernel.link(&a, b.pid);
         let at_once = drain(&a);
         if known {
-            // Told of the end before: the answer does not wait for anybody.
+            // The exit was already observed, so `noproc` must be delivered immediately.
             assert!(
                 matches!(&at_once[..], [Message::Exit { reason: ExitReason::NoProcess, .. }]),
                 "{at_once:?}"

@@ -1,4 +1,4 @@
-//! Senders that wait for room, a receiver that waits for messages: nobody waits forever, nothing is lost.
+//! Senders waiting for space and a receiver waiting for messages: no wake-up and no message is lost.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;

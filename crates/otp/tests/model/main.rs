@@ -1,7 +1,7 @@
-//! Races between processes, tried in many interleavings.
+//! Model checking of races between processes.
 //!
-//! The kernel's files are compiled here a second time, over the locks and atomics of shuttle's scheduler, which chooses who
-//! runs at each of them. A failure prints the schedule that replays it.
+//! The kernel's files are compiled a second time here, against the locks and atomics of shuttle, whose
+//! scheduler chooses the next thread at each operation. A failure prints the schedule that replays it.
 
 #![expect(dead_code, reason = "the kernel's files are compiled whole, and only their races are tried")]
 #![expect(unreachable_pub, reason = "their public items are public in the crate they belong to")]
@@ -57,14 +57,14 @@ use crate::message::{Envelope, Message};
 use crate::process::Process;
 use crate::reason::ExitReason;
 
-/// Interleavings tried of each race in each way, unless `MNEMON_MODEL_TRIES` says how many.
+/// The default number of interleavings tried per race. `MNEMON_MODEL_TRIES` overrides it.
 const TRIES: usize = 2_000;
 
-/// Switches of threads at chosen places that are tried together, one depth after the other.
+/// The bug depths for probabilistic concurrency testing (PCT), tried in turn.
 const DEPTHS: std::ops::RangeInclusive<usize> = 2..=3;
 
-/// Tries a race at random, and then with few switches at chosen places, which finds other mistakes. `MNEMON_MODEL_SEED` replays
-/// a choice; a new one is made and printed otherwise.
+/// Runs a race under a random scheduler and then under PCT, which finds different bugs. `MNEMON_MODEL_SEED`
+/// replays a run; without it, a new seed is generated and printed.
 #[expect(clippy::print_stdout, reason = "a test's output is shown when it fails")]
 fn check(race: impl Fn() + Send + Sync + 'static) {
     let tries = number("MNEMON_MODEL_TRIES").map_or(TRIES, |tries| usize::try_from(tries).unwrap_or(TRIES));
@@ -86,7 +86,7 @@ fn number(variable: &str) -> Option<u64> {
     Some(text.parse().unwrap_or_else(|_| panic!("{variable}={text} is no number")))
 }
 
-/// What the processes of a model are.
+/// The role of every process in a model.
 const ROLE: Role = Role::new(kind::ProcessKind::Process, "model");
 
 struct World {
@@ -114,7 +114,7 @@ impl World {
     }
 }
 
-/// All that lies in a mailbox.
+/// Removes and returns all messages in a mailbox.
 fn drain(process: &Process) -> Vec<Message> {
     let mut local = VecDeque::new();
     let mut found = Vec::new();

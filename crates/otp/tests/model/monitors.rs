@@ -1,4 +1,4 @@
-//! Monitors set, ended and fired at once.
+//! Races between creating, removing and firing monitors.
 
 use shuttle::thread;
 
@@ -105,7 +105,7 @@ fn a_demonitor_with_flush_leaves_no_down_of_its_own_and_every_other() {
             (world.kernel.monitor(&watcher, target.pid), world.kernel.monitor(&watcher, target.pid));
         let (w, ending) = (world.clone(), target.clone());
         let other = thread::spawn(move || w.crash(&ending));
-        // As `demonitor_flush` does.
+        // The same steps as `demonitor_flush`.
         let mut seen = Vec::new();
         if !world.kernel.demonitor(&watcher, ended) {
             seen = references(drain(&watcher));

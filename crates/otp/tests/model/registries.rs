@@ -1,4 +1,4 @@
-//! Names taken and lost at once.
+//! Races between registering and releasing names.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ impl Names {
         Self::with(true)
     }
 
-    /// With keys that many may have.
+    /// Creates a registry with duplicate keys.
     pub(crate) fn shared() -> Self {
         Self::with(false)
     }
@@ -108,7 +108,7 @@ fn after_the_down_of_its_holder_a_name_is_free() {
         names.kernel.monitor(&watcher, holder.pid);
         let other = names.ending(&holder);
         if !drain(&watcher).is_empty() {
-            // Not only hidden: nothing of it is left.
+            // The entry must be removed, not just hidden.
             assert_eq!((names.registry.count(), names.registry.keys(holder.pid).len()), (0, 0));
             assert_eq!(names.registry.whereis(&1), None, "told of the end, and still found");
             assert_eq!(
@@ -131,7 +131,8 @@ fn a_name_given_back_while_its_holder_is_ending_is_given_back_once() {
         names.registry.listen(listener.pid);
         let other = names.ending(&holder);
         let given_back = names.registry.unregister(holder.pid, &1);
-        // Given back by whomever, it may be taken, and what is left of the end takes it from nobody else.
+        // Once released by either thread, the name can be registered, and the rest of the exit must not
+        // remove the new holder.
         let taken = names.registry.register(next.pid, 1, ());
         assert!(taken.is_ok() || !given_back, "{taken:?}");
         other.join().unwrap();

@@ -1,4 +1,4 @@
-//! The kernel's locks and atomics, as shuttle schedules them, with the names and ways of those it has in production.
+//! Shuttle's locks and atomics, wrapped to match the API that the kernel uses in production.
 
 pub(crate) use shuttle::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 pub(crate) use shuttle::sync::{MutexGuard, RwLockReadGuard, RwLockWriteGuard};

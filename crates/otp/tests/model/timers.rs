@@ -1,4 +1,4 @@
-//! Timers that run out while they are cancelled, or while their process ends.
+//! Timers that fire while they are being cancelled or while their process exits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::message::{Message, Payload};
 use crate::timer::{Step, TimerRef, Timers};
 use crate::{World, check, drain};
 
-/// Timers that are due at once.
+/// Adds a timer that is due immediately.
 fn due(world: &World, timers: &Timers, process: &Arc<crate::process::Process>, value: u32) -> TimerRef {
     let reference = world.kernel.new_reference();
     timers.add(reference, process.clone(), Duration::ZERO, Payload::new(value)).expect("room").0
@@ -29,7 +29,7 @@ fn a_timer_is_delivered_or_cancelled_and_who_cancels_is_told_which() {
         let own = timers.clone();
         let other = thread::spawn(move || run(&own));
         let cancelled = timers.cancel(timer).is_some();
-        // Told that it has run out, the canceller finds the message in the mailbox already.
+        // If the cancel reports that the timer has fired, its message must already be in the mailbox.
         let now = drain(&process).len();
         assert_eq!(now, usize::from(!cancelled), "cancelled: {cancelled}");
         other.join().unwrap();
@@ -51,7 +51,7 @@ fn timers_are_delivered_once_whoever_else_is_cancelled_or_added() {
         let cancelled = timers.cancel(second).is_some();
         let third = adder.join().unwrap();
         runner.join().unwrap();
-        // Whatever came after the runner had looked for the last time.
+        // Deliver any timer added after the runner's last check.
         run(&timers);
         let mut references: Vec<_> = drain(&process)
             .into_iter()
