@@ -1,4 +1,4 @@
-//! What only a process without other threads can show, so this is one without the test harness, which has some.
+//! These tests need a single-threaded process, so they run without the test harness, which spawns threads.
 
 #![expect(unsafe_code, reason = "what was set is told by the allocator alone")]
 
@@ -10,9 +10,9 @@ use mnemon_allocator::keep_freed_memory;
 
 const VARIABLE: &str = "MIMALLOC_PURGE_DELAY";
 
-/// The delay of a purge, and how many times as long large stretches wait.
+/// Returns the purge delay and its multiplier for arenas.
 fn delays() -> [c_long; 2] {
-    // SAFETY: it reads a number of a table, while no thread writes there.
+    // SAFETY: this reads a table entry while no thread writes to the table.
     [15, 24].map(|option| unsafe { mi_option_get(option) })
 }
 
@@ -36,7 +36,7 @@ fn what_a_user_has_set_stays(delay: c_long) {
 }
 
 fn freed_memory_is_kept_when_nobody_else_runs() {
-    // Another mimalloc, with other numbers or defaults, is noticed here.
+    // Detects a mimalloc version with different option numbers or defaults.
     assert_eq!(delays(), [10, 10], "mimalloc's defaults");
     let is_linux = cfg!(target_os = "linux");
     assert_eq!(keep_freed_memory(), is_linux);
