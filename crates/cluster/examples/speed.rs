@@ -1,4 +1,5 @@
-//! How fast messages go between two nodes of this process: `cargo run --release -p mnemon-cluster --example speed`.
+//! Measures message latency and throughput between two nodes in one process:
+//! `cargo run --release -p mnemon-cluster --example speed`.
 #![expect(clippy::print_stdout, reason = "the figures are for anyone who runs it")]
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +13,7 @@ use tokio::time::Instant;
 const ROUNDS: u32 = 20_000;
 const WITHIN: Duration = Duration::from_secs(30);
 
-/// Counts what arrives, and sends it back if it is short.
+/// Counts received bytes and echoes short messages.
 #[derive(Default)]
 struct Echo {
     links: OnceLock<Links>,

@@ -1,4 +1,4 @@
-//! Connections that other nodes open: the handshake, then their messages and requests to the handler.
+//! Inbound connections: performs the handshake, then passes messages and requests to the handler.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,16 +22,16 @@ use crate::local::{HANDSHAKE_WITHIN, Local, Task};
 use crate::queue::Queue;
 use crate::tls::{Socket, prepare};
 
-/// Connections at a time whose other end has not proved the secret yet. Others wait in the system's queue.
+/// The maximum number of unauthenticated connections. Further connections wait in the listen backlog.
 const STRANGERS: usize = 64;
-/// Bytes of replies that wait for one connection.
+/// The maximum bytes of replies queued for one connection.
 const REPLY_BYTES: usize = 64 << 20;
-/// Requests that are answered at a time, for all nodes together.
+/// The maximum number of requests in progress, across all nodes.
 const ANSWERS: usize = 65_536;
-/// How long nothing is accepted after the system has refused to.
+/// The back-off after `accept` fails.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Accepts until its task is ended.
+/// Accepts connections until the task is aborted.
 pub(crate) async fn accept(local: Arc<Local>, listener: TcpListener) {
     let strangers = Arc::new(Semaphore::new(STRANGERS));
     let mut handshakes = tokio::task::JoinSet::new();
@@ -49,7 +49,7 @@ pub(crate) async fn accept(local: Arc<Local>, listener: TcpListener) {
                 });
             }
             Err(cause) => {
-                // Too many open files, mostly: it ends when others are closed.
+                // Usually too many open files, which resolves when other files are closed.
                 if !std::mem::replace(&mut has_failed, true) {
                     tracing::warn!(%cause, "cannot accept connections of other nodes; trying again");
                 }
@@ -59,13 +59,13 @@ pub(crate) async fn accept(local: Arc<Local>, listener: TcpListener) {
     }
 }
 
-/// The handshake with the peer, and a task for the connection if all is well.
+/// Performs the handshake and, if it succeeds, spawns a task for the connection.
 async fn meet(local: &Arc<Local>, stream: TcpStream, from: SocketAddr) {
     let handshake = async {
         let mut stream = local.tls.acceptor.accept(prepare(stream)?).await?;
         let met = handshake::accept(&mut stream, local, from).await;
         if met.is_err() {
-            // The peer reads first what was said.
+            // Close gracefully, so that the peer can read the rejection.
             stream.shutdown().await?;
         }
         io::Result::Ok((stream, met))
@@ -82,7 +82,7 @@ async fn meet(local: &Arc<Local>, stream: TcpStream, from: SocketAddr) {
 fn admit(local: &Arc<Local>, stream: TlsStream<Socket>, met: Met, purpose: Purpose) {
     let node = met.peer.node;
     let mut incoming = local.incoming.lock();
-    // Looked at under the lock: once the handler is gone, nothing may be added to what is ended after it.
+    // Check under the lock: once the handler is removed, no connection may be added to the set being closed.
     let Some(handler) = local.handler.read().clone() else { return };
     incoming.retain(|_, task| !task.is_finished());
     let place = match purpose {
@@ -99,7 +99,8 @@ fn admit(local: &Arc<Local>, stream: TlsStream<Socket>, met: Met, purpose: Purpo
             known.consensus.encourage();
         }
     }
-    // Its node has given the earlier one up. What it still holds must not come after what the new one brings.
+    // The peer has abandoned its previous connection. That connection's remaining frames must not be
+    // delivered after frames from the new one.
     let earlier = incoming.remove(&(node, place));
     let queue = Arc::new(Queue::new(REPLY_BYTES));
     let task = local.spawn(serve(stream, Incoming { local: local.clone(), handler, met, queue }, earlier));
@@ -121,7 +122,7 @@ struct Incoming {
     local: Arc<Local>,
     handler: Arc<dyn Handler>,
     met: Met,
-    /// Replies.
+    /// Outgoing replies.
     queue: Arc<Queue>,
 }
 
@@ -130,7 +131,7 @@ impl Endpoint for Incoming {
         match kind {
             Kind::Message => self.handler.receive(&self.met.peer, body),
             Kind::Request(number) => self.answer(number, body),
-            // Nothing was asked through this connection.
+            // This end sends no requests, so it expects no replies.
             Kind::Heartbeat | Kind::Reply(_) | Kind::NoReply(_) | Kind::Busy(_) => {}
         }
     }
@@ -158,7 +159,7 @@ impl Incoming {
     }
 }
 
-/// A reply that the caller waits for. It is sent when this is dropped, so that a handler that panics is noticed there.
+/// A pending reply. It is sent on drop, so that the caller is notified even if the handler panics.
 struct Promised {
     queue: Arc<Queue>,
     number: u64,
@@ -188,7 +189,7 @@ impl Drop for Promised {
                 (Kind::NoReply(self.number), Vec::new())
             }
         };
-        // Without room the caller's time runs out: it reads nothing.
+        // If the queue is full, the caller is not reading and will time out.
         self.queue.push(kind, body);
     }
 }

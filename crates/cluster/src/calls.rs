@@ -1,4 +1,4 @@
-//! Requests that wait for their replies.
+//! Tracks requests that are waiting for a reply.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +21,7 @@ struct Waiting {
     callers: BTreeMap<u64, oneshot::Sender<Reply>>,
 }
 
-/// A request whose reply is waited for. Dropping it ends the wait.
+/// A pending request. Dropping it cancels the wait.
 pub(crate) struct Call<'a> {
     pub(crate) number: u64,
     calls: &'a Calls,
@@ -38,7 +38,7 @@ impl Calls {
         Call { number, calls: self, reply }
     }
 
-    /// Whether somebody still waits for this reply.
+    /// Whether a caller is still waiting for this reply.
     pub(crate) fn is_waiting(&self, number: u64) -> bool {
         self.0.lock().callers.contains_key(&number)
     }
@@ -50,24 +50,24 @@ impl Calls {
     fn finish(&self, number: u64, reply: Reply) {
         let caller = self.0.lock().callers.remove(&number);
         if let Some(caller) = caller {
-            // Who has gone meanwhile wants no reply.
+            // The caller may have stopped waiting.
             let _ = caller.send(reply);
         }
     }
 
-    /// Gives the caller what came back from `address`.
+    /// Completes a call with the frame received from `address`.
     pub(crate) fn settle(&self, kind: Kind, body: Vec<u8>, address: &str) {
         let to = || format!("the node at {address}");
         match kind {
             Kind::Reply(number) => self.finish(number, Ok(body)),
             Kind::NoReply(number) => self.finish(number, Err(ClusterError::NoReply { to: to() })),
             Kind::Busy(number) => self.finish(number, Err(ClusterError::Busy { to: to() })),
-            // Nothing else comes back to who has dialled.
+            // The dialling side receives only replies.
             Kind::Heartbeat | Kind::Message | Kind::Request(_) => {}
         }
     }
 
-    /// Ends the calls that `is_over` names with this error.
+    /// Fails the calls selected by `is_over` with `error`.
     pub(crate) fn fail(&self, error: &ClusterError, mut is_over: impl FnMut(u64) -> bool) {
         let mut waiting = self.0.lock();
         let callers = std::mem::take(&mut waiting.callers);
@@ -82,7 +82,7 @@ impl Calls {
 }
 
 impl Call<'_> {
-    /// The reply of `to`, or `TimedOut`.
+    /// Waits for the reply from `to`, or fails with `TimedOut`.
     pub(crate) async fn reply(mut self, to: impl Fn() -> String, within: Duration) -> Reply {
         match tokio::time::timeout(within, &mut self.reply).await {
             Ok(Ok(reply)) => reply,

@@ -1,9 +1,11 @@
-//! An authenticated connection while it lasts, alike for both ends: frames in, frames out, and a heartbeat.
+//! An established, authenticated connection: reads frames, writes frames and sends heartbeats. Both ends use
+//! the same code.
 //!
-//! One task does it all. What waits in the queue goes out together, small frames put side by side and large ones as they are.
-//! Time is counted in beats: each side sends a heartbeat each beat, and one that heard nothing for [`SILENT_BEATS`] ends the
-//! connection, as does one whose bytes nobody takes. A process that was stopped itself has missed the beats, too, so it does
-//! not take the others for dead when it goes on.
+//! One task runs the connection. Queued frames are written in batches: small frames are copied into one
+//! buffer, and large frames are written without copying. Time is counted in beats. Each side sends one
+//! heartbeat per beat, and closes the connection if it receives nothing, or its writes make no progress, for
+//! [`SILENT_BEATS`]. A paused process counts no beats, so it does not consider its peers dead when it
+//! resumes.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -27,39 +29,39 @@ use crate::terms::Terms;
 pub(crate) const BEAT: Duration = Duration::from_millis(500);
 /// Three seconds.
 pub(crate) const SILENT_BEATS: u32 = 6;
-/// Beats without a word after which the other side may be gone.
+/// Silent beats after which the peer is suspected to be down.
 pub(crate) const HUSHED_BEATS: u32 = 2;
 
-/// What TLS gives at once, at most.
+/// The maximum size of a TLS record, and so of one read.
 const RECORD: usize = 16 << 10;
-/// About how much is written at once.
+/// The approximate size of a write batch.
 const BATCH: usize = 64 << 10;
-/// Frames from this length on are written from where they are.
+/// Frames of at least this length are written without copying.
 const LARGE: usize = 16 << 10;
 
 /// One end of a connection.
 pub(crate) struct Connection<'a> {
     node: NodeId,
     address: SocketAddr,
-    /// The other node's cluster, as far as it has said.
+    /// The cluster that the peer last reported.
     cluster: Mutex<Option<NodeId>>,
     queue: &'a Queue,
     terms: &'a Terms,
-    /// Since the last beat.
+    /// Whether anything was received since the last beat.
     heard: AtomicBool,
     wrote: AtomicBool,
     has_sent: AtomicBool,
-    /// Bytes wait for the other side to take them.
+    /// A write is waiting for the peer to read.
     is_writing: AtomicBool,
     needs_heartbeat: AtomicBool,
     is_finishing: AtomicBool,
-    /// The other side was told that no more comes.
+    /// The write side was shut down.
     has_finished: AtomicBool,
     has_carried: AtomicBool,
 }
 
 impl<'a> Connection<'a> {
-    /// To the node that was met, for what waits in `queue`.
+    /// Creates a connection to the peer `met` that sends the frames in `queue`.
     pub(crate) fn new(met: &Met, queue: &'a Queue, terms: &'a Terms) -> Self {
         let no = || AtomicBool::new(false);
         Self {
@@ -79,13 +81,13 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Whether messages went out through it that may not have arrived.
+    /// Whether any message sent on this connection may not have arrived.
     pub(crate) fn may_have_lost(&self, end: &End) -> bool {
         let has_read_all = self.has_finished.load(Relaxed) && matches!(end, End::Closed);
         self.has_carried.load(Relaxed) && !has_read_all
     }
 
-    /// Carries frames both ways until something ends it.
+    /// Transfers frames in both directions until the connection ends.
     pub(crate) async fn carry(&self, stream: impl AsyncRead + AsyncWrite, endpoint: &impl Endpoint) -> End {
         let (from, mut to) = tokio::io::split(stream);
         let end = tokio::select! {
@@ -94,7 +96,7 @@ impl<'a> Connection<'a> {
             end = self.watch(endpoint) => end,
         };
         if matches!(end, End::Closed) {
-            // Tells the other side that all was read. If it has gone, it does not matter.
+            // Confirm to the peer that everything was read. Failure is harmless if the peer is gone.
             let _ = timeout(BEAT, to.shutdown()).await;
         }
         end
@@ -124,7 +126,8 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Returns only if it fails: a connection that finishes is ended by its reader, when the other side has read all.
+    /// Returns only on failure. In a graceful close, the reader ends the connection once the peer has read
+    /// everything.
     async fn write(
         &self,
         mut to: impl AsyncWrite + Unpin,
@@ -161,7 +164,7 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// A heartbeat says to which cluster its sender belongs by now, if to any.
+    /// A heartbeat carries the sender's current cluster ID, if it has one.
     fn fill_heartbeat(&self, batch: &mut Vec<u8>) {
         batch.clear();
         let cluster = self.terms.cluster().map(|cluster| cluster.0.to_be_bytes());
@@ -176,7 +179,8 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Puts frames side by side, until there are enough or one is large: its body comes back, to be written next.
+    /// Copies frames into `batch` until it is full or a large frame is reached. Returns the large frame's
+    /// body, which must be written next.
     fn fill(&self, batch: &mut Vec<u8>, waiting: &mut impl Iterator<Item = Entry>) -> Option<Vec<u8>> {
         batch.clear();
         while batch.len() < BATCH {
@@ -256,7 +260,7 @@ mod tests {
     use super::*;
     use crate::identity::Peer;
 
-    /// Notes nothing; finishes after so many idle beats.
+    /// Ignores frames, and finishes after the given number of idle beats.
     struct Quiet(u32);
 
     impl Endpoint for Quiet {

@@ -1,4 +1,4 @@
-//! Opens a connection to a node: resolve, connect, TLS, handshake, each within its time.
+//! Opens a connection to a node: name resolution, TCP connect, TLS and handshake, with timeouts.
 
 use std::io;
 use std::time::Duration;
@@ -14,10 +14,11 @@ use crate::identity::NodeId;
 use crate::local::{HANDSHAKE_WITHIN, Local};
 use crate::tls::{Socket, prepare, server_name};
 
-/// How long one address may take to answer: time for one packet that is lost, no more, as the next attempt follows soon.
+/// The connect timeout per address. It allows for only one lost packet, because the next attempt follows
+/// soon.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
-/// Connects to `address`, host and port. `expected` is who should be there.
+/// Connects to `address` (host and port). `expected` is the node that should be listening there.
 pub(crate) async fn dial(
     local: &Local,
     address: &str,
@@ -44,7 +45,7 @@ pub(crate) async fn dial(
     timeout(HANDSHAKE_WITHIN, attempt).await.map_err(late)?
 }
 
-/// The first of the host's addresses that takes the connection.
+/// Connects to the first of the host's addresses that accepts.
 async fn connect(address: &str) -> Result<Socket, ClusterError> {
     let unreachable = |cause: String| ClusterError::Unreachable { address: address.to_owned(), cause };
     let found = lookup_host(address).await.map_err(|cause| match cause.kind() {

@@ -1,4 +1,4 @@
-//! What an end of a connection does beside carrying frames, and why a connection ends.
+//! The callbacks of one end of a connection, and the reasons that a connection ends.
 
 use std::io;
 
@@ -10,7 +10,7 @@ use crate::queue::Entry;
 /// Why a connection has ended.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum End {
-    /// The other side has closed it in good order, and has read all that was sent if this side finished first.
+    /// The peer closed the connection gracefully. If this side finished first, the peer has read everything.
     #[error("the other node has closed it")]
     Closed,
     #[error("the other node has gone without a word")]
@@ -23,31 +23,31 @@ pub(crate) enum End {
     Broken(#[from] io::Error),
     #[error("{0}")]
     Garbled(#[from] BadFrame),
-    /// The nodes have joined two clusters since they met.
+    /// The nodes have joined different clusters since the handshake.
     #[error("{0}")]
     Parted(ClusterError),
 }
 
-/// What an end of a connection does beside carrying frames.
+/// The role-specific behaviour of one end of a connection.
 pub(crate) trait Endpoint {
-    /// A frame has arrived. Must not wait.
+    /// Handles a received frame. Must not block.
     fn receive(&self, kind: Kind, body: Vec<u8>);
 
-    /// Whether a frame that has waited is still worth sending.
+    /// Whether a queued frame should still be sent.
     fn is_wanted(&self, _: &Entry) -> bool {
         true
     }
 
-    /// Nothing has come from the other side for a second: [`HUSHED_BEATS`](crate::connection::HUSHED_BEATS).
+    /// Called when nothing was received for a second: [`HUSHED_BEATS`](crate::connection::HUSHED_BEATS).
     fn fell_silent(&self) {}
 
-    /// Asked each beat; the last `idle` ones have seen no frame go out but heartbeats.
+    /// Called on each beat. `idle` is the number of consecutive beats in which only heartbeats were sent.
     fn next(&self, idle: u32) -> Next;
 }
 
-/// How a connection goes on.
+/// Whether a connection stays open.
 pub(crate) enum Next {
     Go,
-    /// Close it in good order once the queue is empty.
+    /// Close the connection gracefully once the queue is empty.
     Finish,
 }

@@ -1,23 +1,23 @@
-//! Why a node cannot be talked to.
+//! Errors in communication between nodes.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::identity::NodeId;
 
-/// Why links cannot be opened, or a call has no reply.
+/// An error from opening links or calling another node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClusterError {
-    /// The address to listen at cannot be had.
+    /// The listen address cannot be bound.
     #[error("cannot listen for other nodes at {address}: {cause}; choose another address or port")]
     Listen {
         /// The address.
         address: SocketAddr,
-        /// What the system says.
+        /// The operating system's error.
         cause: String,
     },
-    /// The address can be reached from other machines, and there is no secret.
+    /// The address is reachable from other machines, and no secret is set.
     #[error(
         "listening for other nodes at {address} without a secret would let anybody in: set the cluster's secret, or listen at 127.0.0.1"
     )]
@@ -25,16 +25,16 @@ pub enum ClusterError {
         /// The address.
         address: SocketAddr,
     },
-    /// The secret has no characters but white space.
+    /// The secret is empty or only white space.
     #[error("the cluster's secret is empty: give the same long random text to all nodes")]
     EmptySecret,
-    /// No certificate for this start could be made.
+    /// The TLS certificate could not be generated at startup.
     #[error("cannot make a certificate for the connections between nodes: {cause}")]
     Certificate {
         /// What failed.
         cause: String,
     },
-    /// The address is none.
+    /// The address is malformed.
     #[error("`{address}` is no address of a node: {cause}; write it as host:port")]
     BadAddress {
         /// The address, as it was given.
@@ -42,19 +42,19 @@ pub enum ClusterError {
         /// What is wrong with it.
         cause: String,
     },
-    /// No address is known of this node.
+    /// The node has no known address.
     #[error("no address of node {node} is known")]
     Unknown {
         /// The node.
         node: NodeId,
     },
-    /// The machine of this address answers, and no program listens there.
+    /// The connection was refused: the host is up, but nothing listens at this address.
     #[error("no node listens at {address}; check that it runs")]
     NotRunning {
         /// The address.
         address: String,
     },
-    /// Nothing was sent: there is no connection to this address.
+    /// No connection to this address could be opened. Nothing was sent.
     #[error(
         "cannot reach the node at {address}: {cause}; check that it runs and that the network lets its port through"
     )]
@@ -64,15 +64,15 @@ pub enum ClusterError {
         /// What failed.
         cause: String,
     },
-    /// What is at this address is no node of Mnemon.
+    /// The program at this address is not a Mnemon node.
     #[error("what is at {address} does not speak as Mnemon's nodes do: {cause}; check the port")]
     OtherProtocol {
         /// The address.
         address: String,
-        /// What was heard instead.
+        /// The protocol error.
         cause: String,
     },
-    /// Both nodes have a secret, but not the same.
+    /// The two nodes have different secrets.
     #[error(
         "the node at {address} has another secret than this one: give all nodes of the cluster the same secret"
     )]
@@ -80,7 +80,7 @@ pub enum ClusterError {
         /// The other node's address.
         address: String,
     },
-    /// The other node has a secret, this one has none.
+    /// The other node has a secret and this node has none.
     #[error(
         "the node at {address} has a secret and this one has none: give all nodes of the cluster the same secret"
     )]
@@ -88,7 +88,7 @@ pub enum ClusterError {
         /// The other node's address.
         address: String,
     },
-    /// This node has a secret, the other one has none.
+    /// This node has a secret and the other node has none.
     #[error(
         "the node at {address} has no secret and this one has one: give all nodes of the cluster the same secret"
     )]
@@ -108,7 +108,7 @@ pub enum ClusterError {
         /// The other node's cluster.
         theirs: NodeId,
     },
-    /// The nodes have no version of the protocol in common.
+    /// The nodes have no protocol version in common.
     #[error(
         "the node at {address} speaks versions {} to {} of the protocol between nodes, this one {} to {}: upgrade the older node", theirs.0, theirs.1, ours.0, ours.1
     )]
@@ -120,17 +120,17 @@ pub enum ClusterError {
         /// The other node's oldest and newest version.
         theirs: (u16, u16),
     },
-    /// Another node has taken the place of the one that was looked for.
+    /// A different node than expected listens at the address.
     #[error("at {address} is node {found}, not {expected}: the address belongs to another node now")]
     OtherNode {
         /// The address.
         address: String,
-        /// Who was looked for.
+        /// The expected node.
         expected: NodeId,
-        /// Who is there.
+        /// The node that responded.
         found: NodeId,
     },
-    /// The address leads back to this node, or to one with the same number.
+    /// The address belongs to this node, or to a node with the same ID.
     #[error(
         "the node at {address} has this node's own number: it is this node itself, or one that was started with a copy of its data directory"
     )]
@@ -138,31 +138,31 @@ pub enum ClusterError {
         /// The address.
         address: String,
     },
-    /// No reply in time. The request may have been carried out.
+    /// No reply arrived in time. The request may have been executed.
     #[error("no reply from {to} within {within:?}; whether the request was carried out is not known")]
     TimedOut {
         /// The node or its address.
         to: String,
-        /// How long was waited.
+        /// The timeout.
         within: Duration,
     },
-    /// The message is longer than what nodes send each other.
+    /// The value exceeds the size limit for transfers between nodes.
     #[error("{what} of {bytes} bytes is too large: at most {limit} bytes go from node to node at once")]
     TooLarge {
-        /// What is too large.
+        /// A description of the oversized value.
         what: &'static str,
         /// Its length.
         bytes: usize,
         /// The limit.
         limit: usize,
     },
-    /// Too much waits already. The request was not carried out.
+    /// Too many requests or bytes are already queued. The request was not executed.
     #[error("too many requests or bytes wait for {to} already; try again later")]
     Busy {
         /// The node or its address.
         to: String,
     },
-    /// The connection ended before the reply came. The request may have been carried out.
+    /// The connection closed before the reply arrived. The request may have been executed.
     #[error(
         "the connection to {to} ended before its reply came; whether the request was carried out is not known"
     )]
@@ -179,7 +179,7 @@ pub enum ClusterError {
 }
 
 impl ClusterError {
-    /// Whether a request that ended so may have been carried out. If not, it can be sent again without harm.
+    /// Whether the request may have been executed despite this error. If not, it is safe to retry.
     #[must_use]
     pub fn is_outcome_unknown(&self) -> bool {
         matches!(self, Self::TimedOut { .. } | Self::Closed { .. } | Self::NoReply { .. })

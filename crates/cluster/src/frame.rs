@@ -1,28 +1,29 @@
-//! Bytes to frames and back.
+//! Frame encoding and decoding.
 //!
-//! A frame is the length of its head in a byte, the head in `postcard`'s form, and the body: a message costs three to seven
-//! bytes more than it has. A body grows as it arrives; a length that somebody only claims allocates nothing.
+//! A frame consists of a one-byte header length, the header in `postcard` encoding, and the body. The
+//! overhead per message is three to seven bytes. The body buffer grows as data arrives, so a claimed length
+//! alone allocates nothing.
 
 use serde::{Deserialize, Serialize};
 
-/// No message, request or reply is longer.
+/// The maximum length of a message, request or reply.
 pub const LONGEST_BODY: usize = 64 << 20;
 
-/// No head is longer: a number of five bytes, one of ten, and the kind.
+/// The maximum header length: a five-byte varint, a ten-byte varint and the kind.
 const LONGEST_HEAD: usize = 16;
 
-/// What a frame is.
+/// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Kind {
-    /// Says that the sender is there.
+    /// Signals that the sender is alive.
     Heartbeat,
     Message,
-    /// Wants a reply of this number.
+    /// A request. Its reply carries the same number.
     Request(u64),
     Reply(u64),
     /// There will be no reply: the handler has dropped the request.
     NoReply(u64),
-    /// The request was not begun: too many are under way.
+    /// The request was rejected because too many are in progress.
     Busy(u64),
 }
 
@@ -32,7 +33,7 @@ struct Head {
     length: u32,
 }
 
-/// The bytes are no frame.
+/// A malformed frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum BadFrame {
     #[error("a frame has a head that cannot be read")]
@@ -41,7 +42,7 @@ pub(crate) enum BadFrame {
     TooLarge(u32),
 }
 
-/// Appends all of a frame but its body.
+/// Appends the header length and header of a frame.
 pub(crate) fn encode_head(kind: Kind, length: usize, into: &mut Vec<u8>) {
     let head = Head { kind, length: u32::try_from(length).expect("bodies were held against their limit") };
     let mut bytes = [0; LONGEST_HEAD];
@@ -50,17 +51,18 @@ pub(crate) fn encode_head(kind: Kind, length: usize, into: &mut Vec<u8>) {
     into.extend_from_slice(bytes);
 }
 
-/// Puts frames together from the pieces in which they arrive.
+/// Reassembles frames from arbitrary chunks of input.
 #[derive(Default)]
 pub(crate) struct Decoder {
-    /// A head of which a part has arrived, with its length in front.
+    /// A partially received header, including its length prefix.
     head: Vec<u8>,
-    /// A frame of which the head is known.
+    /// A frame with a complete header and a partial body.
     begun: Option<(Head, Vec<u8>)>,
 }
 
 impl Decoder {
-    /// The next frame that ends in `input`, which is shortened by what was used. `None`: all of it was.
+    /// Consumes bytes from `input` and returns the next complete frame, or `None` if the input runs out
+    /// first.
     pub(crate) fn next(&mut self, input: &mut &[u8]) -> Result<Option<(Kind, Vec<u8>)>, BadFrame> {
         let (head, mut body) = match self.begun.take() {
             Some(begun) => begun,
@@ -73,7 +75,7 @@ impl Decoder {
         let (part, rest) = input.split_at(input.len().min(length - body.len()));
         *input = rest;
         if body.capacity() - body.len() < part.len() {
-            // Doubled, so that each byte is moved a few times at most, but never past the end.
+            // Double the capacity for amortised copying, but never beyond the frame's length.
             let wanted = (2 * (body.len() + part.len())).min(length);
             body.reserve_exact(if body.is_empty() { part.len() } else { wanted - body.len() });
         }

@@ -1,4 +1,4 @@
-//! What a node does with what others send it.
+//! The callbacks for messages and requests from other nodes.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -12,27 +12,30 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 ///
 /// A handler that holds the [`Links`](crate::Links) it serves keeps them alive until [`Links::shutdown`](crate::Links::shutdown).
 pub trait Handler: Send + Sync + 'static {
-    /// A message, in the order in which its node has sent those of one class. Must not wait: what comes after it waits, too.
+    /// Handles a message. Messages of one class from one node arrive in the order they were sent. Must not
+    /// block, because that delays all later messages.
     fn receive(&self, from: &Peer, message: Vec<u8>);
 
-    /// A request; what the future gives is the reply. It runs to its end also if the caller has gone meanwhile.
+    /// Handles a request; the future's output is the reply. The future runs to completion even if the caller
+    /// is gone.
     fn answer(&self, from: Peer, request: Vec<u8>) -> BoxFuture<'static, Vec<u8>>;
 
-    /// Messages to this node may be lost: those sent last over a connection that has ended, or those that have waited for one
-    /// while the node could not be reached for ten seconds. Must not wait.
+    /// Reports that messages to `node` may have been lost: either the last messages sent on a connection that
+    /// closed, or messages queued while the node was unreachable for ten seconds. Must not block.
     fn lost(&self, node: NodeId);
 
-    /// The connection to this node has ended, or nothing has come through it for `silence`, which is a second then. Told of each end, also
-    /// when nothing was lost. Must not wait.
+    /// Reports that the connection to the node closed, or that it has been silent for `silence` (one second).
+    /// Called on every close, even if nothing was lost. Must not block.
     fn parted(&self, _node: NodeId, _silence: Duration) {}
 }
 
-/// What a message is for. Each class has a connection of its own, so that a snapshot does not hold up a vote. Messages of one
-/// class keep their order.
+/// The traffic class of a message. Each class has a separate connection, so that a snapshot does not delay a
+/// vote. Messages within a class keep their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Class {
-    /// Small and urgent; the connection stands for as long as the node is known and [kept](crate::Links::keep).
+    /// Small, urgent messages. The connection stays open while the node is known and
+    /// [kept](crate::Links::keep).
     Consensus,
-    /// Large; the connection is opened when there is something to send and closed when there was nothing for ten seconds.
+    /// Large messages. The connection is opened on demand and closed after ten idle seconds.
     Bulk,
 }

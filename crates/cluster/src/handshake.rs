@@ -1,4 +1,4 @@
-//! The handshake over a TLS session, from either side: [`crate::hello`] says what is said.
+//! Both sides of the handshake over a TLS session. [`crate::hello`] defines the messages.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,17 +16,18 @@ use crate::local::Local;
 use crate::secret::{Binding, Proof, Side};
 use crate::tls::Socket;
 
-/// Who is at the other end, and what was agreed.
+/// The result of a handshake: the peer and its cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Met {
     pub(crate) peer: Peer,
     pub(crate) cluster: Option<NodeId>,
 }
 
-/// What went wrong, and the node that the other side claims to be, if it came to that.
+/// A handshake error, with the node ID that the peer claimed if the handshake got that far.
 pub(crate) type Failure = (Option<NodeId>, ClusterError);
 
-/// The dialler's side. `address` is what errors call the other one; `expected`, who should be there.
+/// The dialler's side. `address` identifies the peer in errors, and `expected` is the node that should
+/// respond.
 pub(crate) async fn dial(
     stream: &mut client::TlsStream<Socket>,
     local: &Local,
@@ -78,7 +79,7 @@ pub(crate) async fn accept(
     let broken = |cause| named(unreachable(address, &cause));
     let greeting = greet(local);
     let ours = greeting.encode();
-    // Before it is judged, so that the other side can judge, too.
+    // Send our greeting before validating the peer's, so that the peer can detect a mismatch too.
     send(stream, &ours).await.map_err(broken)?;
     greeting.agree(&other, address).map_err(named)?;
 
@@ -110,7 +111,7 @@ fn introduce(local: &Local, side: Side, binding: &Binding<'_>) -> Introduction {
     Introduction { proof, name: local.name.clone(), cluster: local.terms.cluster() }
 }
 
-/// Whether a side may be talked to: it has proved the secret, or this node has none.
+/// Whether the peer is authenticated: it has proved the secret, or this node has no secret.
 fn is_trusted(local: &Local, side: Side, binding: &Binding<'_>, proof: Option<&Proof>) -> bool {
     match &local.secret {
         Some(secret) => proof.is_some_and(|proof| secret.is_proved(side, binding, proof)),
@@ -127,7 +128,7 @@ fn export<D>(
     })
 }
 
-/// Sends one part of the handshake: its length in two bytes, then itself.
+/// Sends one handshake message with a two-byte length prefix.
 async fn send(stream: &mut (impl AsyncWriteExt + Unpin), part: &[u8]) -> io::Result<()> {
     let length = u16::try_from(part.len()).expect("names are bounded, and all else is short");
     stream.write_all(&[&length.to_be_bytes(), part].concat()).await?;

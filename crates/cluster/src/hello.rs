@@ -1,4 +1,4 @@
-//! What two nodes tell each other before the first message, and what they make of it.
+//! The handshake messages that two nodes exchange on a new connection, and their validation.
 //!
 //! ```text
 //! dialler → Greeting             versions, number, whether there is a secret, a nonce
@@ -6,8 +6,8 @@
 //!         → Claim                proof, name, cluster, what the connection is for
 //!         ← Admission              wrong secret; or welcome: proof, name, cluster
 //! ```
-//! The greeting has a fixed form that no version changes, so that nodes of any two versions can name what parts them. A node that
-//! cannot prove the secret learns no more of a node than its greeting.
+//! The greeting has the same fixed format in every version, so that nodes of any two versions can report why
+//! they are incompatible. A peer that cannot prove the secret learns only the greeting.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,10 +15,10 @@ use crate::error::ClusterError;
 use crate::identity::NodeId;
 use crate::secret::Proof;
 
-/// The oldest and the newest version of the protocol that this node speaks.
+/// The oldest and newest protocol versions that this node supports.
 pub(crate) const VERSIONS: (u16, u16) = (1, 1);
 
-/// No part of the handshake is longer.
+/// The maximum length of a handshake message.
 pub(crate) const LONGEST: usize = 1024;
 
 /// The longest name of a node, in bytes.
@@ -26,7 +26,7 @@ pub(crate) const LONGEST_NAME: usize = 255;
 
 const MAGIC: [u8; 8] = *b"mnemon\0\x01";
 
-/// The first thing that each side says.
+/// The first message from each side.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Greeting {
     pub(crate) versions: (u16, u16),
@@ -40,11 +40,11 @@ pub(crate) struct Greeting {
 pub(crate) enum Purpose {
     Consensus,
     Bulk,
-    /// One request to a node of which only the address is known.
+    /// A single request to a node that is known only by its address.
     Call,
 }
 
-/// Who a node is, for those who have the secret.
+/// A node's identity and its proof of the secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Introduction {
     pub(crate) proof: Option<Proof>,
@@ -52,14 +52,14 @@ pub(crate) struct Introduction {
     pub(crate) cluster: Option<NodeId>,
 }
 
-/// What the dialler says second.
+/// The dialler's second message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Claim {
     pub(crate) introduction: Introduction,
     pub(crate) purpose: Purpose,
 }
 
-/// What the acceptor says of it.
+/// The acceptor's response to a claim.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Admission {
     WrongSecret,
@@ -77,7 +77,8 @@ impl Greeting {
         bytes
     }
 
-    /// `None`: not a greeting. What a later version may append is passed over.
+    /// Returns `None` if the bytes are not a greeting. Ignores trailing bytes that a later version may
+    /// append.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (from, rest) = bytes.strip_prefix(&MAGIC)?.split_first_chunk()?;
         let (to, rest) = rest.split_first_chunk()?;
@@ -92,7 +93,8 @@ impl Greeting {
         })
     }
 
-    /// The newest version that both speak, if nothing in the greetings of this node and of the one at `address` parts them.
+    /// Checks that this node's greeting is compatible with the greeting from `address`, and returns the
+    /// newest common version.
     pub(crate) fn agree(&self, theirs: &Self, address: &str) -> Result<u16, ClusterError> {
         let address = || address.to_owned();
         let version = self.versions.1.min(theirs.versions.1);
@@ -109,8 +111,8 @@ impl Greeting {
     }
 }
 
-/// Whether a node of cluster `ours` and one of `theirs`, which is at `address`, may talk. A node without a cluster may
-/// talk to all: it wants to join one.
+/// Checks that a node of cluster `ours` may communicate with the node of cluster `theirs` at `address`. A
+/// node without a cluster may communicate with any node, so that it can join.
 pub(crate) fn agree_on_cluster(
     ours: Option<NodeId>,
     theirs: Option<NodeId>,

@@ -1,4 +1,4 @@
-//! Who a node is, and how its number is written.
+//! Node identities and their encodings.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -6,18 +6,19 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-/// A node's lasting number, a UUID. No two nodes have had the same, and a node that lost its data gets a new one.
+/// A node's persistent ID, a UUID. IDs are never reused, and a node that loses its data gets a new ID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u128);
 
-/// Another node, as the secret has proved it.
+/// Another node, authenticated by the cluster secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Its number.
+    /// Its ID.
     pub node: NodeId,
     /// Its name.
     pub name: String,
-    /// The other end of the connection. If the peer has opened it, this is not where it listens.
+    /// The remote address of the connection. For an inbound connection, this is not the peer's listen
+    /// address.
     pub address: SocketAddr,
 }
 
@@ -42,7 +43,7 @@ impl fmt::Debug for NodeId {
     }
 }
 
-/// The text is no UUID.
+/// The error returned when a string is not a UUID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a node's number is a UUID, such as 67e55044-10b1-426f-9247-bb680e5fe0c8")]
 pub struct NotAnId;
@@ -59,7 +60,7 @@ impl FromStr for NodeId {
     }
 }
 
-/// As text where people read it, else as 16 bytes.
+/// Serialises as text in human-readable formats, and as 16 bytes otherwise.
 impl Serialize for NodeId {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {

@@ -1,27 +1,31 @@
-//! Links between the nodes of a cluster: who may talk, and how messages get from one node to another.
+//! Links between the nodes of a cluster: authentication and message transport.
 //!
 //! # How it works
 //!
-//! Each node dials those that it sends to. A connection carries messages and requests from who has dialled, and replies back; so
-//! two nodes have one connection each way, and nobody has to agree on who dials. Large messages have a second connection, opened
-//! on demand, so that they do not hold up small ones.
+//! Each node dials the nodes that it sends to. A connection carries messages and requests from the dialler,
+//! and replies in the other direction. Two nodes therefore have one connection in each direction and need not
+//! agree on which of them dials. Large messages use a second connection, opened on demand, so that they do
+//! not delay small messages.
 //!
-//! A connection is TLS 1.3 with a certificate made at the start, which nobody checks. Instead both sides prove, in each session,
-//! that they have the cluster's secret; before that they say no more than their number and the versions they speak. Then a node of
-//! another cluster is refused.
+//! Connections use TLS 1.3 with a certificate that is generated at startup and not verified. Instead, both
+//! sides prove in each session that they have the cluster secret. Before that, they reveal only their node ID
+//! and protocol versions. After authentication, a node of another cluster is rejected.
 //!
-//! Connections for small messages stand though nothing is sent, or only those to [some nodes](Links::keep) in a large cluster.
+//! Connections for small messages stay open while idle. In a large cluster, this can be limited to [some
+//! nodes](Links::keep).
 //!
-//! [`Links::send`] puts a message into a bounded queue and returns. The connection's task takes all that waits and writes it at
-//! once. Without a connection the queue is kept for ten seconds, and the node is dialled again: after 50 ms at first, later each second, and at
-//! once when it has dialled this node.
+//! [`Links::send`] adds a message to a bounded queue and returns. The connection's task writes all queued
+//! messages in one batch. Without a connection, the queue is kept for ten seconds and the node is redialled
+//! with a back-off from 50 ms to one second, or immediately when it dials this node.
 //!
-//! # What holds
+//! # Guarantees
 //!
-//! - Messages of one class arrive in their order, at most once. Some may be missing after [`Handler::lost`].
-//! - Every queue is bounded, and nobody waits for a slow node: [`Links::send`] says `false` instead.
-//! - A side from which nothing was heard for three seconds is gone; heartbeats make sure that something is.
-//! - Links know no tables and no consensus: bytes in, bytes out.
+//! - Messages of one class arrive in order and at most once. Some may be missing after [`Handler::lost`].
+//! - Every queue is bounded, and a sender never waits for a slow node: [`Links::send`] returns `false`
+//!   instead.
+//! - A peer that is silent for three seconds is considered down. Heartbeats keep a healthy connection from
+//!   being silent.
+//! - Links carry opaque bytes and do not depend on tables or consensus.
 //!
 //! # Example
 //!

@@ -1,7 +1,7 @@
-//! One class of messages to one node: a queue, and the connection that empties it.
+//! The link for one class of messages to one node: a queue and the connection that drains it.
 //!
-//! The link dials, carries, and dials again, for as long as the node is known. It says in the log when a node is reached and
-//! when it is lost, not at each attempt.
+//! The link reconnects for as long as the node is known. It logs when the node is reached or lost, not on
+//! each attempt.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,25 +25,27 @@ use crate::local::Local;
 use crate::queue::{Entry, Queue};
 
 const QUEUE_BYTES: usize = 64 << 20;
-/// Beats without a frame after which a connection is closed that is not kept: ten seconds.
+/// Idle beats after which an on-demand connection is closed: ten seconds.
 const IDLE_BEATS: u32 = 20;
 
-/// How long messages wait for a node that cannot be reached. Later they would only tell it what was, all at once.
+/// How long messages are kept for an unreachable node. Keeping them longer would only deliver a burst of
+/// stale messages.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
 const FIRST_DELAY: Duration = Duration::from_millis(50);
 const LONGEST_DELAY: Duration = Duration::from_secs(1);
 
-/// How a node is seen from another one.
+/// The state of the connection to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reachability {
     /// There is a connection.
     Connected,
-    /// It has ended, or is not reached for another reason that is known.
+    /// The node has stopped, or cannot be reached for another known reason.
     Stopped,
-    /// Nothing answers: the network between is cut, its machine is off, or it is frozen.
+    /// The node does not respond: the network is partitioned, its machine is off, or it is frozen.
     Silent,
-    /// There is no connection, as none is needed now, or it is about to be tried: see [`Links::keep`](crate::Links::keep).
+    /// There is no connection because none is needed, or the first attempt is pending; see
+    /// [`Links::keep`](crate::Links::keep).
     Unused,
 }
 
@@ -53,14 +55,15 @@ pub(crate) struct Link {
     address: Mutex<String>,
     pub(crate) queue: Queue,
     pub(crate) calls: Calls,
-    /// The connection stands though nothing is sent.
+    /// Whether the connection stays open while idle.
     is_kept: AtomicBool,
-    /// It is to stand from now on and was not dialled since, so nobody knows yet whether the node is there.
+    /// The link just became persistent and has not been dialled since, so the node's state is unknown.
     is_awaited: AtomicBool,
     is_up: AtomicBool,
-    /// The node, or the way to it, has fallen silent; else it was seen to end.
+    /// Whether the last failure was silence from the node or the network, as opposed to an explicit close or
+    /// refusal.
     is_silent: AtomicBool,
-    /// There is reason to believe that the node can be reached now.
+    /// Notified when the node is likely to be reachable again.
     hope: Notify,
 }
 
@@ -97,7 +100,7 @@ impl Link {
         self.is_kept.load(Ordering::Relaxed)
     }
 
-    /// From now on the connection stands, or ends when it is idle.
+    /// Sets whether the connection stays open while idle.
     pub(crate) fn keep_if(&self, is_kept: bool) {
         if self.is_kept.swap(is_kept, Ordering::Relaxed) != is_kept {
             self.is_awaited.store(is_kept && !self.is_up(), Ordering::Relaxed);
@@ -112,7 +115,7 @@ impl Link {
         }
     }
 
-    /// From the next connection on.
+    /// Changes the address, starting with the next connection.
     pub(crate) fn move_to(&self, address: &str) {
         let mut before = self.address.lock();
         if *before != address {
@@ -121,23 +124,23 @@ impl Link {
         }
     }
 
-    /// Where the node is dialled.
+    /// The address at which the node is dialled.
     pub(crate) fn address(&self) -> String {
         self.address.lock().clone()
     }
 
-    /// Dials at once instead of after its delay, if it has no connection.
+    /// Skips the reconnect delay if the link is disconnected.
     pub(crate) fn encourage(&self) {
         self.hope.notify_one();
     }
 
-    /// Takes nothing more, and ends the calls that wait.
+    /// Closes the queue and fails all pending calls.
     pub(crate) fn hang_up(&self) {
         self.queue.close();
         self.calls.fail(&ClusterError::Closed { to: format!("node {}", self.node) }, |_| true);
     }
 
-    /// Keeps a connection, or has one when it is needed, until its task is ended, or the queue is closed.
+    /// Maintains the connection, persistently or on demand, until the task is aborted or the queue is closed.
     pub(crate) async fn keep(self: Arc<Self>, local: Arc<Local>) {
         let purpose = match self.class {
             Class::Consensus => Purpose::Consensus,
@@ -186,13 +189,14 @@ impl Link {
             if self.queue.is_closed() {
                 return;
             }
-            // Either it is time, or there is hope: both are reasons to try.
+            // Retry when the delay expires or the node is likely to be reachable again.
             let _ = timeout(with_jitter(delay), self.hope.notified()).await;
             delay = (2 * delay).min(LONGEST_DELAY);
         }
     }
 
-    /// Ends the calls, as the node cannot be reached, and drops the messages if it is long away; whether there were any.
+    /// Fails all calls to an unreachable node, and drops queued messages if `is_long_away`. Returns whether
+    /// any message was dropped.
     fn give_up(&self, error: &ClusterError, is_long_away: bool) -> bool {
         let mut has_dropped = false;
         self.queue.retain(|entry| {
@@ -204,7 +208,7 @@ impl Link {
         has_dropped
     }
 
-    /// Ends the calls whose requests went out; the others wait for the next connection.
+    /// Fails the calls whose requests were already sent. The others wait for the next connection.
     fn fail_sent(&self, address: &str) {
         let mut waiting = Vec::new();
         self.queue.retain(|entry| {
@@ -216,10 +220,11 @@ impl Link {
     }
 }
 
-/// Between half of the delay and all of it, so that nodes that lost each other at one moment do not return at one.
+/// Returns a random delay between 50% and 100% of `delay`, so that nodes disconnected together do not
+/// reconnect together.
 fn with_jitter(delay: Duration) -> Duration {
     let mut byte = [0];
-    // Without random bytes there is no handshake either; the whole delay is as good.
+    // If the random source fails, the handshake fails too, so the full delay is acceptable.
     let _ = SystemRandom::new().fill(&mut byte);
     delay - delay * u32::from(byte[0]) / 512
 }

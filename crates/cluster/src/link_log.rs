@@ -1,4 +1,4 @@
-//! What the log says of other nodes: each change once, however often it is tried again.
+//! Logs changes in the connections to other nodes, once per change regardless of retries.
 
 use std::collections::HashSet;
 use std::mem::{Discriminant, discriminant};
@@ -9,15 +9,16 @@ use crate::endpoint::End;
 use crate::error::ClusterError;
 use crate::identity::NodeId;
 
-/// Failures that are remembered. Past them no new ones are told: somebody makes up numbers of nodes.
+/// The maximum number of failures remembered. Further failures are not logged, because this many suggests
+/// forged node IDs.
 const MOST: usize = 1_000;
 
-/// The failures that were told and still hold.
+/// The failures that were logged and are still current.
 #[derive(Default)]
 pub(crate) struct Told(Mutex<HashSet<(NodeId, Discriminant<ClusterError>)>>);
 
 impl Told {
-    /// This failure is between this node and `node`, no matter who has dialled.
+    /// Logs a new failure between this node and `node`, regardless of which side dialled.
     pub(crate) fn failed(&self, node: NodeId, error: &ClusterError) {
         let mut told = self.0.lock();
         if told.len() < MOST && told.insert((node, discriminant(error))) {
@@ -34,7 +35,7 @@ impl Told {
         }
     }
 
-    /// The nodes have come to terms: what fails from now on is news.
+    /// Clears the failures of `node` after a successful handshake, so that later failures are logged again.
     pub(crate) fn met(&self, node: NodeId) {
         self.0.lock().retain(|(other, _)| *other != node);
     }

@@ -1,4 +1,4 @@
-//! What a node has of its links: whom it may dial, what it sends, who answers.
+//! The public handle to a node's links: known peers, sending and the inbound handler.
 
 use std::collections::{BTreeSet, btree_map};
 use std::net::SocketAddr;
@@ -24,23 +24,24 @@ use crate::secret::Secret;
 use crate::terms::Terms;
 use crate::tls::Tls;
 
-/// How long [`Links::shutdown`] waits for what was sent to arrive.
+/// How long [`Links::shutdown`] waits for queued messages to be delivered.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// How a node takes part.
+/// The configuration of a node's links.
 #[derive(Clone, Debug)]
 pub struct LinksConfig {
     /// Where other nodes connect; port 0 lets the system choose one.
     pub listen: SocketAddr,
-    /// This node's number.
+    /// This node's ID.
     pub node: NodeId,
     /// This node's name, of at most 255 bytes. Others see it in their logs and in [`Peer`](crate::Peer).
     pub name: String,
-    /// What all nodes of the cluster know. Without one, only nodes on this machine can connect.
+    /// The secret shared by all nodes of the cluster. Without a secret, only nodes on this machine can
+    /// connect.
     pub secret: Option<Secret>,
 }
 
-/// The links of one node. Clones are the same links; when the last one is dropped, all connections end.
+/// The links of one node. Clones share the same links, and dropping the last clone closes all connections.
 #[derive(Clone)]
 pub struct Links(pub(crate) Arc<Owner>);
 
@@ -51,12 +52,12 @@ pub(crate) struct Owner {
 }
 
 impl Links {
-    /// Takes the address. Others can connect from then on, and wait until [`Links::serve`]. Must run inside a tokio
-    /// runtime with a timer and I/O; all tasks run there.
+    /// Binds the listen address. Other nodes can then connect, but wait until [`Links::serve`] is called.
+    /// Must be called in a tokio runtime with timers and I/O enabled; all tasks run on that runtime.
     ///
     /// # Errors
-    /// `Unprotected` for an address that other machines can reach, without a secret; `EmptySecret`; `TooLarge` for the
-    /// name; `Listen` if the address cannot be had.
+    /// `Unprotected` if other machines can reach the address and there is no secret; `EmptySecret`;
+    /// `TooLarge` if the name is too long; `Listen` if the address cannot be bound.
     pub async fn bind(config: LinksConfig) -> Result<Self, ClusterError> {
         let LinksConfig { listen, node, name, secret } = config;
         if name.len() > LONGEST_NAME {
@@ -93,7 +94,7 @@ impl Links {
         Ok(Self(Arc::new(Owner { local: Arc::new(local), listener: Mutex::new(Some(listener)), address })))
     }
 
-    /// Starts accepting: `handler` gets what others send from now on.
+    /// Starts accepting connections and passes inbound messages and requests to `handler`.
     pub fn serve(&self, handler: Arc<dyn Handler>) {
         let local = &self.0.local;
         *local.handler.write() = Some(handler);
@@ -102,20 +103,20 @@ impl Links {
         }
     }
 
-    /// Where this node listens, with the port that the system has chosen.
+    /// Returns the bound address, including the port that the system chose.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.0.address
     }
 
-    /// This node belongs to `cluster` from now on: nodes of another one are refused, and their connections end within
-    /// a second. Nodes without a cluster may still connect: they may want to join.
+    /// Sets this node's cluster. Nodes of other clusters are then rejected, and their connections close
+    /// within a second. Nodes without a cluster can still connect, so that they can join.
     pub fn join_cluster(&self, cluster: u128) {
         self.0.local.terms.join(NodeId(cluster));
     }
 
-    /// From now on `node` is dialled at `address`, host and port; the host is looked up at each attempt. An earlier address
-    /// is replaced; a connection that stands is kept.
+    /// Sets the address (host and port) at which `node` is dialled. The host is resolved on each attempt.
+    /// This replaces any previous address but does not close an open connection.
     pub fn know(&self, node: NodeId, address: &str) {
         let local = &self.0.local;
         if node == local.node {
@@ -137,8 +138,8 @@ impl Links {
         }
     }
 
-    /// From now on connections to these nodes stand though nothing is sent. One to another node is opened when there is something to send, and closed
-    /// after ten idle seconds. `None`, and until this is called: they stand to all.
+    /// Sets the nodes whose connections stay open while idle. Connections to other nodes are opened on demand
+    /// and closed after ten idle seconds. `None`, the default, means all nodes.
     pub fn keep(&self, nodes: Option<BTreeSet<NodeId>>) {
         let local = &self.0.local;
         if *local.kept.read() == nodes {
@@ -151,7 +152,7 @@ impl Links {
         *local.kept.write() = nodes;
     }
 
-    /// Closes all connections to and from `node`, and drops what waits for it. It may connect again.
+    /// Closes all connections to and from `node` and drops its queued messages. The node may connect again.
     pub fn forget(&self, node: NodeId) {
         let local = &self.0.local;
         let known = local.known.write().remove(&node);
@@ -160,11 +161,11 @@ impl Links {
         drop(known.map(Known::hang_up));
     }
 
-    /// Sends a message, and never waits. Without a connection up to 64 MiB of a class are kept for the next one, unless the node
-    /// stays away for more than ten seconds.
-    /// `false`: it was dropped, as the node is not known, too much waits already, or the message has more than 64 MiB.
+    /// Queues a message without blocking. While there is no connection, up to 64 MiB per class is kept for
+    /// the next connection, unless the node is unreachable for more than ten seconds. Returns `false` if the
+    /// message was dropped because the node is unknown, the queue is full, or the message exceeds 64 MiB.
     ///
-    /// `true` does not say that it arrives: see [`Handler::lost`].
+    /// `true` does not guarantee delivery; see [`Handler::lost`].
     pub fn send(&self, to: NodeId, class: Class, message: Vec<u8>) -> bool {
         if message.len() > LONGEST_BODY {
             return false;
@@ -173,14 +174,14 @@ impl Links {
         known.get(&to).is_some_and(|known| known.link(class).queue.push(Kind::Message, message))
     }
 
-    /// The nodes to which this one has a connection now, in the order of their numbers.
+    /// Returns the currently connected nodes, ordered by ID.
     #[must_use]
     pub fn connected(&self) -> Vec<NodeId> {
         let known = self.0.local.known.read();
         known.iter().filter(|(_, known)| known.consensus.is_up()).map(|(node, _)| *node).collect()
     }
 
-    /// The nodes to which this one has a connection now, and where it has found them.
+    /// Returns the currently connected nodes with their addresses.
     #[must_use]
     pub fn found(&self) -> Vec<(NodeId, String)> {
         let known = self.0.local.known.read();
@@ -188,38 +189,40 @@ impl Links {
         up.map(|(node, known)| (*node, known.consensus.address())).collect()
     }
 
-    /// How the nodes are seen that may be dialled, in the order of their numbers.
+    /// Returns the reachability of all known nodes, ordered by ID.
     #[must_use]
     pub fn reachability(&self) -> Vec<(NodeId, Reachability)> {
         let known = self.0.local.known.read();
         known.iter().map(|(node, known)| (*node, known.consensus.reachability())).collect()
     }
 
-    /// How a node is seen that may be dialled.
+    /// Returns the reachability of a known node.
     #[must_use]
     pub fn presence_of(&self, node: NodeId) -> Option<Reachability> {
         self.0.local.known.read().get(&node).map(|known| known.consensus.reachability())
     }
 
-    /// Frames that went out since the start, heartbeats among them.
+    /// Returns the number of frames sent since startup, including heartbeats.
     #[must_use]
     pub fn frames_sent(&self) -> u64 {
         self.0.local.terms.frames_sent()
     }
 
-    /// Cuts the cable to these nodes, and mends it to all others; an empty list heals. As with a real cable nobody is told: what is
-    /// sent waits, connections end after three seconds of silence, and after a shorter cut all arrives. For tests.
+    /// Simulates a network partition from `nodes` and heals it for all other nodes; an empty list heals it
+    /// fully. As in a real partition, there is no notification: sent data stalls, connections close after
+    /// three seconds of silence, and a shorter partition loses nothing. For tests.
     pub fn cut_off(&self, nodes: &[NodeId]) {
         self.0.local.terms.cut_off(nodes, false);
     }
 
-    /// The same in one direction: these nodes hear this one, and it does not hear them.
+    /// Simulates a one-way partition: `nodes` receive from this node, but this node receives nothing from
+    /// them.
     pub fn deafen_to(&self, nodes: &[NodeId]) {
         self.0.local.terms.cut_off(nodes, true);
     }
 
-    /// Sends what waits for nodes that are connected, for at most a second, then ends all connections and lets go of the
-    /// handler. The address is free afterwards.
+    /// Flushes the queues of connected nodes for at most a second, then closes all connections and releases
+    /// the handler. The listen address is free afterwards.
     pub async fn shutdown(&self) {
         let local = &self.0.local;
         drop(self.0.listener.lock().take());
@@ -230,7 +233,7 @@ impl Links {
         for known in known.values_mut() {
             for (link, task) in [&known.consensus, &known.bulk].into_iter().zip(&mut known.tasks) {
                 if link.is_up() {
-                    // In time or not: it ends below.
+                    // If this times out, the task is stopped below.
                     let _ = timeout_at(until, task.ended()).await;
                 }
             }

@@ -1,4 +1,4 @@
-//! This node, as all its links share it.
+//! The local node's state, shared by all its links.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,7 +17,7 @@ use crate::secret::Secret;
 use crate::terms::Terms;
 use crate::tls::Tls;
 
-/// How long may pass from the connection to the end of the handshake.
+/// The timeout from connecting to the end of the handshake.
 pub(crate) const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 
 pub(crate) struct Local {
@@ -30,11 +30,11 @@ pub(crate) struct Local {
     pub(crate) handler: RwLock<Option<Arc<dyn Handler>>>,
     /// The nodes with a known address.
     pub(crate) known: RwLock<BTreeMap<NodeId, Known>>,
-    /// Those to which connections stand though nothing is sent; `None`: all.
+    /// The nodes whose connections stay open while idle. `None` means all nodes.
     pub(crate) kept: RwLock<Option<BTreeSet<NodeId>>>,
-    /// Connections that others have opened, by what they are for.
+    /// Inbound connections, by node and purpose.
     pub(crate) incoming: Mutex<BTreeMap<(NodeId, u64), Task>>,
-    /// Requests that are being answered.
+    /// Inbound requests in progress.
     pub(crate) answers: Mutex<JoinSet<()>>,
     pub(crate) acceptor: Mutex<Option<Task>>,
     pub(crate) told: Told,
@@ -55,7 +55,7 @@ impl Known {
         }
     }
 
-    /// Ends its calls and takes no more.
+    /// Fails the node's pending calls and closes its queues.
     pub(crate) fn hang_up(self) -> [Task; 2] {
         for link in [self.consensus, self.bulk] {
             link.hang_up();
@@ -64,7 +64,7 @@ impl Known {
     }
 }
 
-/// A task that ends when this is dropped.
+/// A task that is aborted on drop.
 pub(crate) struct Task(JoinHandle<()>);
 
 impl Local {
@@ -72,17 +72,17 @@ impl Local {
         Task(self.runtime.spawn(work))
     }
 
-    /// Tells the handler that messages to `node` may be lost.
+    /// Notifies the handler that messages to `node` may be lost.
     pub(crate) fn tell_lost(&self, node: NodeId) {
         self.tell(node, |handler| handler.lost(node));
     }
 
-    /// Tells the handler that the connection to `node` has ended, or has been silent for so long.
+    /// Notifies the handler that the connection to `node` has closed or has been silent for `silence`.
     pub(crate) fn tell_parted(&self, node: NodeId, silence: Duration) {
         self.tell(node, |handler| handler.parted(node, silence));
     }
 
-    /// A handler that panics must not end the link.
+    /// Calls the handler and catches any panic, which must not stop the link.
     fn tell(&self, node: NodeId, what: impl FnOnce(&dyn Handler)) {
         let handler = self.handler.read().clone();
         if let Some(handler) = handler
@@ -92,9 +92,10 @@ impl Local {
         }
     }
 
-    /// Lets go of the handler, and gives what still runs: it ends when it is dropped.
+    /// Releases the handler and returns the remaining tasks, which are aborted when dropped.
     pub(crate) fn close(&self) -> Vec<Task> {
-        // The handler first: see `acceptor::admit`. Each is taken out before it is dropped, as that may lead back here.
+        // Remove the handler first; see `acceptor::admit`. Each value is dropped outside its lock, because
+        // its destructor may re-enter this code.
         let handler = self.handler.write().take();
         let acceptor = self.acceptor.lock().take();
         let known = std::mem::take(&mut *self.known.write());
@@ -111,16 +112,16 @@ impl Task {
         self.0.is_finished()
     }
 
-    /// Waits until it has ended by itself.
+    /// Waits for the task to finish, without aborting it.
     pub(crate) async fn ended(&mut self) {
-        // A handle gives its result once, so this may have been asked before.
+        // A join handle yields its result only once, and it may already have been awaited.
         if !self.0.is_finished() {
-            // Whether it has panicked or not: it has ended.
+            // A panic also counts as finished.
             let _ = (&mut self.0).await;
         }
     }
 
-    /// Ends it, and returns when it does nothing more.
+    /// Aborts the task and waits until it has stopped.
     pub(crate) async fn stop(mut self) {
         self.0.abort();
         self.ended().await;

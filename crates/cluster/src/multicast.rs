@@ -1,11 +1,13 @@
-//! Nodes of one network find each other without a list: who looks for them asks a multicast group, and each node answers with its address.
+//! Node discovery on a local network without a seed list. A node sends a query to a multicast group, and each
+//! node responds with its address.
 //!
 //! ```text
 //! who looks → all     MAGIC, nonce, proof
 //! each node → asker   MAGIC, nonce, proof, address
 //! ```
-//! Both prove the cluster's secret, and an answer holds for its question alone. So nobody else learns where nodes are, or can name others. What is
-//! found are addresses, no more: the handshake decides who may talk. Datagrams do not leave the network: no router passes them on.
+//! Queries and responses both prove the cluster secret, and a response is valid only for its query. A host
+//! without the secret therefore cannot discover nodes or advertise false ones. Discovery yields only
+//! addresses; the handshake still authenticates each peer. Routers do not forward the datagrams.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,11 +26,11 @@ const MAGIC: [u8; 8] = *b"mnemon?\x01";
 const PROOF: usize = 32;
 /// Magic, nonce, proof.
 const QUESTION: usize = 8 + 32 + PROOF;
-/// No answer is longer: a host name and a port.
+/// The maximum length of a response, which includes a host name and a port.
 const LONGEST: usize = QUESTION + 262;
-/// A datagram may be lost, so the question is asked several times.
+/// The interval at which the query is repeated, because datagrams can be lost.
 const ASK_EVERY: Duration = Duration::from_millis(100);
-/// After the system has refused to receive.
+/// The back-off after a receive error.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A multicast group in which the nodes of a cluster find each other.
@@ -39,12 +41,13 @@ pub struct Multicast {
     secret: Secret,
 }
 
-/// What a proof is for: that of a question is none of an answer.
+/// Domain separation labels, so that a query's proof is not valid for a response.
 const ASKS: &[u8] = b"asks";
 const ANSWERS: &[u8] = b"answers";
 
 impl Multicast {
-    /// `interface`: the address of this machine in the network in question; `0.0.0.0` leaves the choice to the system.
+    /// `interface` is this machine's address on the target network. With `0.0.0.0`, the system chooses the
+    /// interface.
     #[must_use]
     pub fn new(group: SocketAddrV4, interface: Ipv4Addr, secret: Secret) -> Self {
         Self { group, interface, secret }
@@ -67,10 +70,11 @@ impl Multicast {
         self.secret.has_signed(&[&b"multicast "[..], what, nonce, address].concat(), proof)
     }
 
-    /// Asks who is there, for so long, and gives the addresses of those that have answered; this node may be among them.
+    /// Queries the group for the duration `within` and returns the addresses of the nodes that responded,
+    /// which may include this node.
     ///
     /// # Errors
-    /// When the network does not take the question.
+    /// Fails if the query cannot be sent.
     pub async fn find(&self, within: Duration) -> io::Result<BTreeSet<String>> {
         let socket = self.socket()?;
         socket.bind(&SocketAddr::from((self.interface, 0)).into())?;
@@ -92,7 +96,7 @@ impl Multicast {
         Ok(found)
     }
 
-    /// The address in the answer to the question with this nonce, if it is one.
+    /// Returns the address in `answer` if it is a valid response to the query with this nonce.
     fn address_in(&self, answer: &[u8], nonce: &[u8]) -> Option<String> {
         let (head, address) = answer.split_at_checked(QUESTION)?;
         let (start, proof) = head.split_at_checked(QUESTION - PROOF)?;
@@ -100,7 +104,7 @@ impl Multicast {
         is_ours.then(|| String::from_utf8(address.to_vec()).ok()).flatten()
     }
 
-    /// The answer to a question, if it is one of somebody with the secret.
+    /// Returns the response to `question` if it is a query with a valid proof.
     fn answer_to(&self, question: &[u8], address: &str) -> Option<Vec<u8>> {
         let (nonce, proof) = question.strip_prefix(&MAGIC)?.split_at_checked(32)?;
         let answer = || {
@@ -110,17 +114,17 @@ impl Multicast {
         self.is_proved(ASKS, nonce, b"", proof).then(answer)
     }
 
-    /// Answers those who look for nodes with `address`, until it is dropped.
+    /// Responds to queries with `address` until the future is dropped.
     ///
     /// # Errors
-    /// When the group cannot be joined.
+    /// Fails if the group cannot be joined.
     pub async fn answer(&self, address: &str) -> io::Result<std::convert::Infallible> {
         let socket = self.socket()?;
-        // Several nodes of one machine listen at the same port.
+        // Several nodes on one machine share the port.
         socket.set_reuse_address(true)?;
         #[cfg(target_os = "macos")]
         socket.set_reuse_port(true)?;
-        // Bound to the group, the socket hears nothing else.
+        // Binding to the group address filters out all other traffic.
         socket.bind(&SocketAddr::V4(self.group).into())?;
         socket.join_multicast_v4(self.group.ip(), &self.interface)?;
         let (socket, mut bytes) = (UdpSocket::from_std(socket.into())?, [0; LONGEST]);
@@ -128,7 +132,7 @@ impl Multicast {
             match socket.recv_from(&mut bytes).await {
                 Ok((length, from)) => {
                     if let Some(answer) = self.answer_to(&bytes[..length], address) {
-                        // One that is lost is asked for again.
+                        // If the response is lost, the query is repeated.
                         let _ = socket.send_to(&answer, from).await;
                     }
                 }
@@ -141,7 +145,8 @@ impl Multicast {
     }
 }
 
-/// A node that listens at all addresses of its machine does not know which of them this one reaches. The answer has come from there.
+/// Replaces an unspecified IP with the source of the response. A node that listens on all interfaces does not
+/// know which of its addresses this node can reach.
 fn seen_from(address: String, from: SocketAddr) -> String {
     match address.parse::<SocketAddr>() {
         Ok(named) if named.ip().is_unspecified() => SocketAddr::new(from.ip(), named.port()).to_string(),
@@ -153,7 +158,7 @@ fn seen_from(address: String, from: SocketAddr) -> String {
 mod tests {
     use super::*;
 
-    /// On this machine only, with a port that no other test has.
+    /// A loopback-only group on a port that no other test uses.
     fn group(port: u16, secret: &str) -> Multicast {
         let group = SocketAddrV4::new(Ipv4Addr::new(239, 255, 71, 1), port);
         Multicast::new(group, Ipv4Addr::LOCALHOST, Secret::new(secret))
@@ -168,7 +173,7 @@ mod tests {
         let port = free_port();
         let (ours, theirs) = (group(port, "cobalt"), group(port, "nickel"));
         let find = async {
-            // Who begins to listen late is found by a later question.
+            // A node that starts listening late is found by a later query.
             for _ in 0..50 {
                 let found = ours.find(Duration::from_millis(200)).await.unwrap();
                 if found.len() == 2 {
@@ -203,7 +208,7 @@ mod tests {
         assert_eq!(ours.address_in(&answer, &[8; 32]), None);
         let forged = [&answer[..QUESTION], b"n2:1"].concat();
         assert_eq!(ours.address_in(&forged, &nonce), None);
-        // Neither is a question an answer, nor an answer a question.
+        // A query is not accepted as a response, nor a response as a query.
         assert_eq!(ours.address_in(&question, &nonce), None);
         assert_eq!(ours.answer_to(&answer[..QUESTION], "n1:1"), None);
         assert!((0..QUESTION).all(|length| ours.answer_to(&question[..length], "n1:1").is_none()));

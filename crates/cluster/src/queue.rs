@@ -1,4 +1,4 @@
-//! What waits to be sent through one connection: bounded by its bytes, and kept while there is no connection.
+//! The send queue of one connection. It is bounded in bytes and is kept while there is no connection.
 
 use std::collections::VecDeque;
 use std::collections::vec_deque::IntoIter;
@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 use crate::frame::Kind;
 
-/// What an entry takes beside its body.
+/// The size of an entry, excluding its body.
 const ENTRY_BYTES: usize = size_of::<Entry>();
 
 pub(crate) struct Entry {
@@ -36,7 +36,8 @@ impl Queue {
         }
     }
 
-    /// Appends a frame; `false`: there is no room. An empty queue has room for any frame.
+    /// Appends a frame, or returns `false` if the queue is full or closed. An empty queue accepts a frame of
+    /// any size.
     pub(crate) fn push(&self, kind: Kind, body: Vec<u8>) -> bool {
         let size = body.len() + ENTRY_BYTES;
         let mut entries = self.entries.lock();
@@ -58,7 +59,7 @@ impl Queue {
         self.entries.lock().is_empty()
     }
 
-    /// Refuses all that comes from now on; what waits is still sent.
+    /// Rejects further frames. Frames already queued are still sent.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Relaxed);
         self.wake();
@@ -68,7 +69,7 @@ impl Queue {
         self.is_closed.load(Ordering::Relaxed)
     }
 
-    /// Wakes who waits in [`Queue::woken`], though nothing was added.
+    /// Wakes the task waiting in [`Queue::woken`] without adding a frame.
     pub(crate) fn wake(&self) {
         self.filled.notify_one();
     }
@@ -78,13 +79,13 @@ impl Queue {
         self.filled.notified().await;
     }
 
-    /// Takes all that waits. What is not taken out of it goes back to the front.
+    /// Takes all queued entries. Entries that are not consumed return to the front of the queue.
     pub(crate) fn take(&self) -> Taken<'_> {
         let entries = std::mem::take(&mut *self.entries.lock());
         Taken { queue: self, entries: entries.into_iter() }
     }
 
-    /// Removes the entries that `is_kept` refuses.
+    /// Removes the entries for which `is_kept` returns `false`.
     pub(crate) fn retain(&self, mut is_kept: impl FnMut(&Entry) -> bool) {
         self.entries.lock().retain(|entry| {
             let kept = is_kept(entry);
@@ -96,7 +97,7 @@ impl Queue {
     }
 }
 
-/// Entries on their way out, in order.
+/// Entries taken for sending, in order.
 pub(crate) struct Taken<'a> {
     queue: &'a Queue,
     entries: IntoIter<Entry>,

@@ -1,4 +1,4 @@
-//! Requests to other nodes, from the side that asks.
+//! The client side of requests to other nodes.
 
 use std::time::Duration;
 
@@ -16,15 +16,15 @@ use crate::identity::{NodeId, Peer};
 use crate::links::Links;
 use crate::queue::Queue;
 
-/// Requests from this length on go over the bulk connection.
+/// Requests of at least this length use the bulk connection.
 const LARGE_REQUEST: usize = 64 << 10;
 
 impl Links {
-    /// Asks `to` and waits for its reply, for at most `within`.
+    /// Sends a request to `to` and waits up to `within` for the reply.
     ///
     /// # Errors
-    /// `Unknown`, `TooLarge`, `Busy`: the request was not sent. What keeps the node from being dialled, such as `Unreachable` or
-    /// `WrongSecret`: neither. `TimedOut`, `Closed`, `NoReply`: it may have been carried out.
+    /// The request was not sent after `Unknown`, `TooLarge`, `Busy`, or a dial error such as `Unreachable` or
+    /// `WrongSecret`. It may have been executed after `TimedOut`, `Closed` or `NoReply`.
     pub async fn call(
         &self,
         to: NodeId,
@@ -35,10 +35,10 @@ impl Links {
         self.call_on(to, class, request, within).await
     }
 
-    /// The same over the connection of a class: it keeps its place among the messages of that one.
+    /// Sends a request on the connection of `class`, in order with that class's messages.
     ///
     /// # Errors
-    /// As of [`call`](Self::call).
+    /// As [`call`](Self::call).
     pub async fn call_on(
         &self,
         to: NodeId,
@@ -62,10 +62,11 @@ impl Links {
         call.reply(name, within).await
     }
 
-    /// Asks the node at `address`, host and port, over a connection of its own: for joining, when nothing else is known.
+    /// Sends a request to `address` (host and port) on a dedicated connection. Used for joining, when only
+    /// the address is known.
     ///
     /// # Errors
-    /// As [`Links::call`]; `Itself` if the address leads back to this node.
+    /// As [`Links::call`], and `Itself` if the address belongs to this node.
     pub async fn call_address(
         &self,
         address: &str,

@@ -1,14 +1,15 @@
-//! The secret that the nodes of a cluster share, and its proof.
+//! The shared cluster secret, and proofs that a node has it.
 //!
-//! The secret itself is never sent. Each side shows that it has it by an HMAC over what only this one connection has: the
-//! value that TLS exports, and the greetings with their random nonces. So a proof is worth nothing in another connection,
-//! and somebody between the two nodes, who would have a TLS session with each, cannot pass it on.
+//! The secret is never sent. Each side proves that it has the secret with an HMAC over values unique to the
+//! connection: the TLS exported keying material and both greetings, with their random nonces. This channel
+//! binding makes a proof invalid on any other connection. A man in the middle has a separate TLS session with
+//! each node, and so cannot relay it.
 
 use std::fmt;
 
 use ring::hmac;
 
-/// What all nodes of a cluster know and nobody else.
+/// The secret shared by the nodes of a cluster.
 #[derive(Clone)]
 pub struct Secret {
     key: hmac::Key,
@@ -18,14 +19,14 @@ pub struct Secret {
 /// A proof as it is sent.
 pub(crate) type Proof = [u8; 32];
 
-/// Who proves. A proof of one side is none of the other, so that it cannot be sent back.
+/// The side that produces a proof. A proof is valid for one side only, which prevents reflection attacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
     Dialler,
     Acceptor,
 }
 
-/// What only this connection has.
+/// The values that bind a proof to one connection.
 #[derive(Clone, Copy)]
 pub(crate) struct Binding<'a> {
     /// Exported by the TLS session.
@@ -36,18 +37,18 @@ pub(crate) struct Binding<'a> {
 }
 
 impl Secret {
-    /// A secret of this text; white space around it, such as the line's end in a file, does not count. Anybody who can
-    /// reach a node's port can test guesses, so take a long random one.
+    /// Creates a secret from `text`, ignoring surrounding white space such as a file's trailing newline.
+    /// Anyone who can reach a node's port can test guesses, so use a long random secret.
     #[must_use]
     pub fn new(text: &str) -> Self {
         let text = text.trim();
         Self { key: hmac::Key::new(hmac::HMAC_SHA256, text.as_bytes()), is_empty: text.is_empty() }
     }
 
-    /// The text of a new secret: 256 random bits.
+    /// Generates the text of a new secret from 256 random bits.
     ///
     /// # Errors
-    /// When the operating system gives no random bytes.
+    /// Fails if the operating system cannot provide random bytes.
     pub fn random_text() -> Result<String, ring::error::Unspecified> {
         let bytes: [u8; 32] = ring::rand::generate(&ring::rand::SystemRandom::new())?.expose();
         Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
@@ -61,7 +62,7 @@ impl Secret {
         hmac::sign(&self.key, bytes)
     }
 
-    /// Whether somebody with this secret has signed these bytes.
+    /// Whether `tag` is a valid HMAC of `bytes` under this secret.
     pub(crate) fn has_signed(&self, bytes: &[u8], tag: &[u8]) -> bool {
         hmac::verify(&self.key, bytes, tag).is_ok()
     }
@@ -73,7 +74,7 @@ impl Secret {
         proof
     }
 
-    /// Whether `side` has the same secret. Takes the same time for all wrong proofs.
+    /// Whether `proof` shows that `side` has the same secret. The comparison takes constant time.
     pub(crate) fn is_proved(&self, side: Side, binding: &Binding<'_>, proof: &Proof) -> bool {
         hmac::verify(&self.key, &binding.bytes(side), proof).is_ok()
     }
@@ -91,7 +92,7 @@ impl Binding<'_> {
             Side::Dialler => b"dialler",
             Side::Acceptor => b"accepts",
         };
-        // Lengths keep the end of one greeting from being taken for the beginning of the next.
+        // The length prefix makes the boundary between the two greetings unambiguous.
         let length = u32::try_from(self.dialler.len()).unwrap_or(u32::MAX).to_be_bytes();
         [side, self.session, &length, self.dialler, self.acceptor].concat()
     }

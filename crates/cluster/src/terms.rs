@@ -1,4 +1,5 @@
-//! On what terms this node talks to others at the moment: its cluster, and the cables that a test has cut. And how much it says.
+//! State shared by all connections: this node's cluster, the partitions simulated by tests, and a count of
+//! frames sent.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,16 +12,16 @@ use crate::identity::NodeId;
 pub(crate) struct Terms {
     cluster: Mutex<Option<NodeId>>,
     cut: watch::Sender<Cut>,
-    /// Whether there are any: all that the links of a healthy network look at.
+    /// Whether any partition is simulated. This is the only field that links check on a healthy network.
     is_any_cut_off: AtomicBool,
     frames_sent: AtomicU64,
 }
 
-/// What comes from these nodes waits, and nobody is told.
+/// A simulated partition: data from these nodes stalls without any notification.
 #[derive(Default)]
 struct Cut {
     nodes: BTreeSet<NodeId>,
-    /// Whether what is sent to them still arrives.
+    /// Whether data sent to these nodes still arrives.
     is_one_way: bool,
 }
 
@@ -49,25 +50,25 @@ impl Terms {
         *self.cluster.lock() = Some(cluster);
     }
 
-    /// Cuts the cable from these nodes, and to them unless `is_one_way`, and mends all others.
+    /// Blocks traffic from `nodes`, and to them unless `is_one_way`. Restores traffic for all other nodes.
     pub(crate) fn cut_off(&self, nodes: &[NodeId], is_one_way: bool) {
         self.is_any_cut_off.store(!nodes.is_empty(), Ordering::Release);
         self.cut.send_replace(Cut { nodes: nodes.iter().copied().collect(), is_one_way });
     }
 
-    /// Waits until what is sent to `node` arrives.
+    /// Waits until traffic to `node` is not blocked.
     pub(crate) async fn reaches(&self, node: NodeId) {
         self.wait_for(|cut| cut.is_one_way || !cut.nodes.contains(&node)).await;
     }
 
-    /// Waits until what `node` has sent arrives.
+    /// Waits until traffic from `node` is not blocked.
     pub(crate) async fn hears(&self, node: NodeId) {
         self.wait_for(|cut| !cut.nodes.contains(&node)).await;
     }
 
     async fn wait_for(&self, is_whole: impl FnMut(&Cut) -> bool) {
         if self.is_any_cut_off.load(Ordering::Acquire) {
-            // The sender is in `self`, so the wait ends only as it should.
+            // `self` owns the sender, so the wait cannot fail.
             let _ = self.cut.subscribe().wait_for(is_whole).await;
         }
     }

@@ -1,7 +1,7 @@
-//! TLS between nodes: version 1.3 alone, with a certificate that is made at each start.
+//! TLS between nodes: version 1.3 only, with a certificate generated at each startup.
 //!
-//! Certificates are not checked, as nobody has vouched for them. What makes a session trustworthy is the proof of the
-//! secret, which is bound to it (see [`crate::secret`]).
+//! Certificates are self-signed and not verified. A session is authenticated by the proof of the secret,
+//! which is bound to the session (see [`crate::secret`]).
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::error::ClusterError;
 
-/// A socket that is read in large pieces: by itself TLS asks the system for 4 KiB at a time.
+/// A socket with a large read buffer. Without it, TLS reads only 4 KiB per system call.
 pub(crate) type Socket = BufReader<TcpStream>;
 
 const READ_BYTES: usize = 64 << 10;
@@ -30,14 +30,14 @@ pub(crate) fn prepare(stream: TcpStream) -> io::Result<Socket> {
     Ok(BufReader::with_capacity(READ_BYTES, stream))
 }
 
-/// Both roles of a node.
+/// A node's TLS client and server.
 pub(crate) struct Tls {
     pub(crate) connector: TlsConnector,
     pub(crate) acceptor: TlsAcceptor,
 }
 
 impl Tls {
-    /// With a new certificate.
+    /// Creates both with a newly generated certificate.
     pub(crate) fn new() -> Result<Self, ClusterError> {
         let made = rcgen::generate_simple_self_signed([NAME.to_owned()]);
         let made = made.map_err(|cause| ClusterError::Certificate { cause: cause.to_string() })?;
@@ -65,21 +65,21 @@ impl Tls {
     }
 }
 
-/// In the certificates, where nobody reads it.
+/// The name in every certificate. It is never checked.
 const NAME: &str = "mnemon";
 
 pub(crate) fn server_name() -> ServerName<'static> {
     ServerName::try_from(NAME).expect("a word is a name")
 }
 
-/// The cheapest cipher first: the others give nothing more here.
+/// Lists the fastest cipher first, because the others offer no benefit here.
 fn provider() -> CryptoProvider {
     let cipher_suites =
         vec![cipher_suite::TLS13_AES_128_GCM_SHA256, cipher_suite::TLS13_CHACHA20_POLY1305_SHA256];
     CryptoProvider { cipher_suites, ..ring::default_provider() }
 }
 
-/// Takes any certificate whose key the other side has.
+/// Accepts any certificate for which the peer holds the private key.
 #[derive(Debug)]
 struct AnyCertificate(WebPkiSupportedAlgorithms);
 

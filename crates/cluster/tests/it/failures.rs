@@ -1,4 +1,4 @@
-//! Nodes that stop, freeze, or are cut off, and ports that hear nonsense.
+//! Nodes that stop, freeze or are partitioned, and invalid data sent to a node's port.
 
 use std::sync::Arc;
 use std::sync::mpsc;
@@ -71,7 +71,7 @@ async fn a_node_that_hears_nothing_is_heard() {
     one.until("the message in", |notes| notes.messages.lock().len() == 1).await;
 }
 
-/// Stops its whole node at the first message, until the other end of the channel is dropped.
+/// Blocks the whole node on the first message, until the channel's sender is dropped.
 struct Freezing(Mutex<mpsc::Receiver<()>>);
 
 impl Handler for Freezing {
@@ -105,7 +105,7 @@ async fn frozen_node_is_given_up_and_holds_up_nobody() {
     one.links.know(NodeId(3), &address.await.unwrap());
     one.links.call(NodeId(3), Vec::new(), SOON).await.unwrap();
 
-    // More than the system's buffers take.
+    // Send more than the socket buffers hold.
     while one.links.send(NodeId(3), Class::Consensus, vec![0; 1 << 20]) {}
     assert_eq!(one.links.call(NodeId(2), b"hi".to_vec(), SOON).await.unwrap(), b"n1: hi");
     one.until("the end of the connection", |notes| *notes.lost.lock() == [NodeId(3)]).await;
@@ -130,7 +130,7 @@ async fn nonsense_at_the_port_is_closed_and_does_no_harm() {
         let _ = stream.write_all(nonsense).await;
         others.push(stream);
     }
-    // Some who say nothing at all, but fewer than may be there at a time.
+    // Add silent connections, staying below the limit on unauthenticated connections.
     for _ in 0..30 {
         others.push(TcpStream::connect(two.links.local_addr()).await.unwrap());
     }

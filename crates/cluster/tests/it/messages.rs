@@ -1,4 +1,4 @@
-//! Messages: their order, their classes, and what becomes of them when a node goes.
+//! Messages: ordering, classes, and delivery when a node goes down.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,7 +73,7 @@ async fn node_that_shuts_down_sends_first_what_waits() {
 #[tokio::test(start_paused = true)]
 async fn messages_for_a_node_that_stays_away_are_dropped_and_told_lost() {
     let one = Node::with_secret(1).await;
-    // Takes connections and says nothing.
+    // Accepts connections but never responds.
     let absent = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();
     one.links.know(NodeId(2), &absent.local_addr().unwrap().to_string());
     while one.links.send(NodeId(2), Class::Consensus, vec![0; 1 << 20]) {}
@@ -105,7 +105,7 @@ async fn messages_never_come_twice_nor_out_of_order_when_connections_break() {
     one.links.know(NodeId(2), &two.address());
     let mut sent = 0_u32;
     for _ in 0..5 {
-        // What was under way when the connection broke fails; then there is a new one.
+        // Calls in flight on the broken connection fail until a new connection is open.
         while one.links.call(NodeId(2), Vec::new(), SOON).await.is_err() {}
         for _ in 0..20_000 {
             assert!(one.links.send(NodeId(2), Class::Consensus, sent.to_be_bytes().to_vec()));
@@ -113,7 +113,7 @@ async fn messages_never_come_twice_nor_out_of_order_when_connections_break() {
         }
         two.links.forget(NodeId(1));
     }
-    // What is sent right now may still go the way of the last connection, and be lost with it.
+    // A message sent now may still use the old connection and be lost with it.
     let (first, until) = (sent, tokio::time::Instant::now() + SOON);
     let last = || {
         let messages = two.notes.messages.lock();
@@ -159,12 +159,12 @@ async fn ten_nodes_of_one_process_talk_to_each_other_and_leave_nothing_behind() 
     for node in &nodes {
         node.until("all messages", |notes| notes.messages.lock().len() == 9 * EACH as usize).await;
         let mut got = std::mem::take(&mut *node.notes.messages.lock());
-        // Stable: those of one sender keep their order.
+        // The sort is stable, so each sender's messages keep their order.
         got.sort_by_key(|(from, _)| *from);
         let numbers = (0..EACH).map(|message| message.to_be_bytes().to_vec()).cycle();
         assert!(got.into_iter().map(|(_, message)| message).eq(numbers.take(9 * EACH as usize)));
     }
-    // Only now has each one's last message arrived, and so each has dialled all.
+    // Every node's last message has now arrived, so every node has dialled all others.
     assert!(nodes.iter().all(|node| node.links.connected().len() == 9));
     drop(nodes);
     let tasks = tokio::runtime::Handle::current().metrics();

@@ -1,4 +1,4 @@
-//! Nodes that note what they get.
+//! Test nodes that record what they receive.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl Handler for Notes {
         self.changed.notify_one();
     }
 
-    /// `wait` is never answered, `panic` panics, and all else comes back with the caller's name in front.
+    /// Never replies to `wait`, panics on `panic`, and echoes anything else prefixed with the caller's name.
     fn answer(&self, from: Peer, request: Vec<u8>) -> BoxFuture<'static, Vec<u8>> {
         Box::pin(async move {
             match &request[..] {
@@ -69,11 +69,11 @@ impl Node {
         self.links.local_addr().to_string()
     }
 
-    /// Waits until the notes are as they should be.
+    /// Waits until `is_so` holds.
     pub(crate) async fn until(&self, what: &str, is_so: impl Fn(&Notes) -> bool) {
         let until = Instant::now() + SOON;
         while !is_so(&self.notes) {
-            // What does not change the notes is looked at now and then.
+            // Also poll periodically, for conditions that do not depend on the recorded events.
             let next = Instant::now() + Duration::from_millis(10);
             let _ = timeout_at(next, self.notes.changed.notified()).await;
             assert!(Instant::now() < until, "not in time: {what}");

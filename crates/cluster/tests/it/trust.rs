@@ -1,4 +1,4 @@
-//! Who may talk to whom.
+//! Authentication and cluster membership checks.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -67,7 +67,7 @@ async fn address_that_belongs_to_another_node_now_is_no_way_to_the_one_before() 
     assert_eq!(refused, Err(expected));
 }
 
-/// The warnings of this thread.
+/// Collects the warnings logged on this thread.
 #[derive(Clone, Default)]
 struct Warnings(Arc<Mutex<Vec<String>>>);
 
@@ -107,7 +107,7 @@ async fn wrong_secret_is_one_line_in_each_log_however_often_it_is_tried() {
     one.links.know(NodeId(2), &two.address());
     two.links.know(NodeId(1), &one.address());
     for _ in 0..4 {
-        // Each waits for an attempt of its own.
+        // Each call waits for a separate dial attempt.
         for (from, to) in [(&one, 2), (&two, 1)] {
             let refused = from.links.call(NodeId(to), Vec::new(), SOON).await;
             assert!(matches!(refused, Err(ClusterError::WrongSecret { .. })), "{refused:?}");
