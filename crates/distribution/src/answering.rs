@@ -1,4 +1,4 @@
-//! Requests of other nodes, from the side that is asked.
+//! The server side of requests from other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use crate::functions::{Work, run};
 use crate::network::BoxFuture;
 use crate::wire::{Message, RemoteError, Reply, Request, open, seal};
 
-/// How long a function may run whose caller does not wait.
+/// The timeout for a function whose caller does not wait for it.
 const CAST_LIMIT: Duration = Duration::from_secs(24 * 3_600);
 
 impl Cluster {
-    /// Answers a request of another node. What it asks of a server has come to the server's mailbox when this returns, so that
-    /// requests and messages of one node keep their order.
+    /// Handles a request from another node. A call to a server is in the server's mailbox when this returns,
+    /// so requests and messages from one node keep their order.
     #[doc(hidden)]
     #[must_use]
     pub fn answer(&self, request: &[u8]) -> BoxFuture<Vec<u8>> {
@@ -59,7 +59,7 @@ impl Cluster {
         })
     }
 
-    /// Takes a message of another node.
+    /// Handles a message from another node.
     #[doc(hidden)]
     pub fn receive(&self, from: &str, message: &[u8]) {
         let system = &self.0.system;
@@ -93,13 +93,13 @@ impl Cluster {
         }
     }
 
-    /// The process that has this name here, or that is a member of a group under this pid.
+    /// Resolves `server` as a local name, or as the pid of a group member.
     fn process_of(&self, server: &str) -> Option<Pid> {
         let member = || server.parse().ok().filter(|pid| self.0.groups.server(*pid).is_some());
         self.0.system.whereis(server).or_else(member)
     }
 
-    /// A server that other nodes may call, and its process.
+    /// Looks up a server that other nodes may call, and its pid.
     fn server_of(&self, server: &str) -> Result<(Arc<dyn Exposed>, Pid), RemoteError> {
         let pid = self.process_of(server).ok_or(RemoteError::Unknown)?;
         let exposed = self.0.servers.read().get(server).cloned();

@@ -1,4 +1,4 @@
-//! Requests to other nodes, from the side that asks.
+//! The client side of requests to other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,23 +13,24 @@ use crate::deadline::{self, millis};
 use crate::error::Error;
 use crate::wire::{Message, RemoteError, Reply, Request, decode, encode, open, seal};
 
-/// What the nodes have answered.
+/// The results of a call to several nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Replies<R> {
-    /// The results with their nodes' names, in the order of the names.
+    /// The successful results with their node names, ordered by name.
     pub replies: Vec<(String, R)>,
-    /// The nodes that gave none, and why, in the same order.
+    /// The nodes that failed with their errors, ordered by name.
     pub failed: Vec<(String, Error)>,
 }
 
 impl Cluster {
-    /// Runs a function on a node, which may be this one, and waits up to 5 seconds for its result: Erlang's `rpc:call`.
+    /// Runs a function on a node, which may be this node, and waits up to 5 seconds for its result, like
+    /// Erlang's `rpc:call`.
     ///
-    /// Called from a function that another node has called, it has no more time than that one's caller.
+    /// Inside a function called by another node, the timeout is capped by that caller's deadline.
     ///
     /// # Errors
-    /// [`Error::is_outcome_unknown`] tells those after which the function may have run.
+    /// Use [`Error::is_outcome_unknown`] to check whether the function may have run.
     pub async fn call<R: DeserializeOwned>(
         &self,
         node: &str,
@@ -39,10 +40,10 @@ impl Cluster {
         self.call_within(node, function, argument, CALL_LIMIT).await
     }
 
-    /// As [`call`](Self::call), with another limit.
+    /// Like [`call`](Self::call), with an explicit timeout.
     ///
     /// # Errors
-    /// As of `call`.
+    /// The same as for `call`.
     pub async fn call_within<R: DeserializeOwned>(
         &self,
         node: &str,
@@ -54,10 +55,10 @@ impl Cluster {
         result(&reply, node, function)
     }
 
-    /// Runs a function on all nodes at once, this one included, under one limit for all.
+    /// Runs a function concurrently on all nodes, including this node, with one shared timeout.
     ///
     /// # Errors
-    /// `Unserializable`. What fails on a node stands in [`Replies::failed`].
+    /// `Unserializable`. Failures on individual nodes are returned in [`Replies::failed`].
     pub async fn multicall<R: DeserializeOwned>(
         &self,
         function: &str,
@@ -68,10 +69,10 @@ impl Cluster {
         self.multicall_on(&nodes, function, argument, limit).await
     }
 
-    /// As [`multicall`](Self::multicall), on some nodes.
+    /// Like [`multicall`](Self::multicall), on the given nodes.
     ///
     /// # Errors
-    /// As of `multicall`.
+    /// The same as for `multicall`.
     pub async fn multicall_on<R: DeserializeOwned>(
         &self,
         nodes: &[impl AsRef<str>],
@@ -102,11 +103,12 @@ impl Cluster {
         Ok(Replies { replies, failed })
     }
 
-    /// Has a node run a function, and does not wait for it. What the function gives is dropped; that there is none of the name, or that it
-    /// panics, stands in that node's log.
+    /// Runs a function on a node without waiting for it. The result is discarded. If the function does not
+    /// exist or panics, that node logs it.
     ///
     /// # Errors
-    /// Nothing was sent. Without an error, it may still be lost with the connection or the node.
+    /// An error means that nothing was sent. Even without an error, the cast is lost if the connection or the
+    /// node fails.
     pub fn cast(
         &self,
         node: &str,
@@ -116,7 +118,7 @@ impl Cluster {
         self.tell(node, &Message::Cast { function, argument: &encode(argument)? })
     }
 
-    /// Asks a node whether it is there, and gives how long the way there and back took.
+    /// Pings a node and returns the round-trip time.
     ///
     /// # Errors
     /// `NoNode`, `NoConnection`, `Timeout`, `ConnectionLost`.
@@ -126,15 +128,15 @@ impl Cluster {
         Ok(began.elapsed())
     }
 
-    /// Lets nothing through between this node and these, as if the cable had been cut: both sides are `silent` for each other after three
-    /// seconds. For tests.
+    /// Simulates a network partition between this node and `nodes`. After three seconds, each side sees the
+    /// other as `silent`. For tests.
     pub fn disconnect(&self, nodes: &[&str]) {
         if let Some(network) = &self.0.network {
             network.cut_off(nodes);
         }
     }
 
-    /// Ends what [`disconnect`](Self::disconnect) has done, for all nodes.
+    /// Undoes [`disconnect`](Self::disconnect) for all nodes.
     pub fn reconnect(&self) {
         self.disconnect(&[]);
     }
@@ -198,7 +200,7 @@ pub(crate) fn result<R: DeserializeOwned>(reply: &[u8], node: &str, name: &str) 
         .map_err(|cause| Error::Mismatch { what: format!("what `{name}` on node `{node}` gave"), cause })
 }
 
-/// Why there is no value, where the reply is none of those that only the caller understands.
+/// Converts a reply that the caller does not handle itself into an error.
 pub(crate) fn refused(reply: Reply, node: &str, name: &str, within: Duration) -> Error {
     let (node, name) = (node.to_owned(), name.to_owned());
     let mismatch = |what: String, cause: String| Error::Mismatch { what, cause };

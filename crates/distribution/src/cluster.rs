@@ -1,4 +1,5 @@
-//! A node's view of the others: who there is, and what they may call here.
+//! A node's view of the cluster: the member nodes, and the functions and servers that they may call on this
+//! node.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,7 +18,8 @@ use crate::groups::Groups;
 use crate::names::{GlobalNames, Held, OwnNames};
 use crate::network::Network;
 
-/// The nodes of a cluster, seen from one of them. Cheap to clone. A node without a cluster is one of one: it can call itself.
+/// The nodes of a cluster, as seen from one of them. Cheap to clone. A standalone node acts as a cluster of
+/// one and can call itself.
 #[derive(Clone)]
 pub struct Cluster(pub(crate) Arc<Inner>);
 
@@ -29,7 +31,7 @@ pub(crate) struct Inner {
     pub(crate) servers: RwLock<BTreeMap<String, Arc<dyn Exposed>>>,
     /// The other nodes.
     pub(crate) others: watch::Sender<Nodes>,
-    /// Global names as all nodes agree on them, and those that this one has.
+    /// The cluster-wide table of global names. `held` has the names that this node holds.
     pub(crate) names: Arc<dyn GlobalNames>,
     pub(crate) held: Mutex<Held>,
     pub(crate) groups: Groups,
@@ -41,14 +43,14 @@ pub(crate) struct Inner {
 pub struct NodeStatus {
     /// Its name.
     pub name: String,
-    /// Why it cannot be reached, if it cannot.
+    /// The reason that the node is unreachable, or `None` if it is up.
     pub down: Option<DownReason>,
-    /// Whether it is the node that was asked.
+    /// Whether this is the local node.
     pub is_this: bool,
 }
 
 impl Cluster {
-    /// That of a node which is alone, and whose processes live in `system`.
+    /// Creates the view of a standalone node whose processes run in `system`.
     #[must_use]
     pub fn new(name: impl Into<String>, system: &System) -> Self {
         let name = name.into();
@@ -56,7 +58,7 @@ impl Cluster {
         Self::over(name, system, None, names)
     }
 
-    /// As [`new`](Self::new), for a node that is connected to others.
+    /// Like [`new`](Self::new), for a node that is connected to others.
     #[doc(hidden)]
     #[must_use]
     pub fn connected(
@@ -93,13 +95,13 @@ impl Cluster {
         &self.0.name
     }
 
-    /// Where this node's processes live.
+    /// The system in which this node's processes run.
     #[must_use]
     pub fn system(&self) -> &System {
         &self.0.system
     }
 
-    /// All nodes of the cluster, this one among them, in the order of their names.
+    /// Returns all nodes of the cluster, including this node, ordered by name.
     #[must_use]
     pub fn nodes(&self) -> Vec<NodeStatus> {
         let others = self.0.others.borrow();
@@ -113,13 +115,14 @@ impl Cluster {
         nodes
     }
 
-    /// Tells of nodes that come and go from now on.
+    /// Subscribes to future node up, leaving and down events.
     #[must_use]
     pub fn events(&self) -> NodeEvents {
         NodeEvents::new(self.0.others.subscribe())
     }
 
-    /// Notes how the other nodes are seen now, and why those are down that are. Gives what has changed. For who carries the requests.
+    /// Records the current state of the other nodes, with a reason for each node that is down, and returns
+    /// the resulting events. Called by the transport.
     #[doc(hidden)]
     pub fn set_nodes(&self, nodes: BTreeMap<String, Option<DownReason>>) -> Vec<NodeEvent> {
         let mut events = Vec::new();
@@ -130,7 +133,7 @@ impl Cluster {
         events
     }
 
-    /// The same for a node that has begun to leave.
+    /// Records that a node has started to leave, and returns the resulting event.
     #[doc(hidden)]
     pub fn set_leaving(&self, name: &str) -> Option<NodeEvent> {
         let mut event = None;
@@ -141,11 +144,11 @@ impl Cluster {
         event
     }
 
-    /// Lets all nodes call `body` by this name. An earlier function of the name is replaced.
+    /// Registers `body` as a function that any node can call as `name`, replacing any function of that name.
     ///
-    /// The argument and the result are any types that serde can read and write. A function that may fail gives a `Result` whose error can be
-    /// written, too. Each call runs as a process of this node; it is ended when its caller waits no more, and a panic is the caller's
-    /// [`Error::Exit`](crate::Error::Exit).
+    /// The argument and the result can be any types that serde supports. A fallible function returns a
+    /// `Result` with a serialisable error. Each call runs as a process on this node and is cancelled when the
+    /// caller's timeout expires. A panic is returned to the caller as [`Error::Exit`](crate::Error::Exit).
     pub fn register<A, R, F, Fut>(&self, name: impl Into<String>, body: F)
     where
         A: DeserializeOwned,
@@ -156,13 +159,14 @@ impl Cluster {
         self.0.functions.write().insert(name.into(), function(body));
     }
 
-    /// Takes a function away; `false` where there is none of the name.
+    /// Unregisters a function. Returns `false` if no function has this name.
     pub fn unregister(&self, name: &str) -> bool {
         self.0.functions.write().remove(name).is_some()
     }
 
-    /// Lets all nodes call the server that has this name in this node's [`System`]. Which process that is, is looked up at each call, so a
-    /// server that its supervisor has started again is found. `S` has to be its type.
+    /// Allows any node to call the server registered as `server` in this node's [`System`]. The name is
+    /// resolved on each call, so a server restarted by its supervisor is still found. `S` must be the
+    /// server's type.
     pub fn expose<S>(&self, server: impl Into<String>)
     where
         S: GenServer<Call: DeserializeOwned, Cast: DeserializeOwned, Reply: Serialize>,

@@ -1,4 +1,4 @@
-//! One deadline over all hops: what a function asks of other nodes has no more time than the function itself.
+//! Deadline propagation: requests that a function sends to other nodes inherit the function's deadline.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ pub(crate) async fn until<T>(deadline: Instant, work: impl Future<Output = T>) -
     DEADLINE.scope(deadline, work).await
 }
 
-/// A time as requests carry it.
+/// Converts a duration to the milliseconds that requests carry.
 pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// How long a request may take that was given `within`.
+/// Returns `within`, capped by the time remaining until the inherited deadline.
 pub(crate) fn left(within: Duration) -> Duration {
     let until = DEADLINE.try_with(|deadline| deadline.saturating_duration_since(Instant::now()));
     until.map_or(within, |left| left.min(within))

@@ -1,10 +1,10 @@
-//! Why a call to another node has no reply.
+//! Errors from calls to other nodes.
 
 use std::time::Duration;
 
 use mnemon_otp::ExitReason;
 
-/// Why something could not be done on another node, or why it is not known whether it was.
+/// An operation on another node failed, or its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -13,7 +13,7 @@ pub enum Error {
     NoNode {
         /// The name.
         node: String,
-        /// The nodes that there are.
+        /// The names of the cluster's nodes.
         nodes: String,
     },
     /// The node cannot be reached, so nothing was done.
@@ -21,10 +21,11 @@ pub enum Error {
     NoConnection {
         /// The node.
         node: String,
-        /// What is known of it.
+        /// The connection failure.
         cause: String,
     },
-    /// No function of this name is registered there, or not yet: a node is up before its program has registered all.
+    /// The node has no function of this name. This can be temporary: a node is up before its program has
+    /// registered all its functions.
     #[error("node `{node}` has no function `{function}`; register it there before it is called")]
     NoFunction {
         /// The node.
@@ -32,7 +33,7 @@ pub enum Error {
         /// The function.
         function: String,
     },
-    /// No server of this name runs there, or none that other nodes may call.
+    /// The node runs no server of this name, or the server is not exposed.
     #[error("node `{node}` has no server `{server}`: none runs under this name, or it was not exposed")]
     NoServer {
         /// The node.
@@ -51,7 +52,7 @@ pub enum Error {
     NameTaken {
         /// The name.
         name: String,
-        /// The node of the server that has it.
+        /// The node whose server holds the name.
         node: String,
     },
     /// A global name that is empty or too long.
@@ -62,21 +63,21 @@ pub enum Error {
         /// The limit.
         limit: usize,
     },
-    /// There are as many global names as there can be.
+    /// The limit on the number of global names is reached.
     #[error("the cluster has its {limit} global names; end servers that are not needed")]
     TooManyNames {
-        /// How many.
+        /// The limit.
         limit: usize,
     },
-    /// The server that was to have a global name has not started. The name is free again.
+    /// The server for a global name failed to start. The name was released.
     #[error("the server `{name}` has not started: {cause}")]
     NotStarted {
         /// The name.
         name: String,
-        /// Why.
+        /// The start error.
         cause: mnemon_otp::Error,
     },
-    /// Too few nodes can be reached to agree on a global name. Nothing was done.
+    /// No quorum is reachable to agree on a global name. Nothing was done.
     #[error("the nodes cannot agree on global names now: {0}")]
     NoQuorum(String),
     /// The two programs disagree about a type.
@@ -90,7 +91,7 @@ pub enum Error {
     /// The value cannot be sent.
     #[error("the value cannot be sent to another node: {0}")]
     Unserializable(String),
-    /// Longer than what nodes send each other. Nothing was done.
+    /// The value exceeds the size limit for transfers between nodes. Nothing was done.
     #[error("{bytes} bytes are too many: at most {limit} go from node to node at once")]
     TooLarge {
         /// Its length.
@@ -98,31 +99,31 @@ pub enum Error {
         /// The limit.
         limit: usize,
     },
-    /// Too much waits for the node, or for the server there, already. Nothing was done.
+    /// The queue for the node, or the server's mailbox, is full. Nothing was done.
     #[error("too much waits for `{to}` already; try again later, or send slower")]
     Busy {
         /// The node or server.
         to: String,
     },
-    /// The function or the server ended before it answered, most often by a panic.
+    /// The function or server exited before replying, usually because of a panic.
     #[error("`{name}` on node `{node}` ended before it answered: {reason}")]
     Exit {
         /// The node.
         node: String,
         /// The function or server.
         name: String,
-        /// Why.
+        /// The exit reason.
         reason: ExitReason,
     },
-    /// No answer in time. Whether the request was carried out is not known.
+    /// No reply arrived in time. The request may have been executed.
     #[error("no answer from node `{node}` within {within:?}; the request may have been carried out")]
     Timeout {
         /// The node.
         node: String,
-        /// How long was waited.
+        /// The timeout.
         within: Duration,
     },
-    /// The connection ended before the answer came. Whether the request was carried out is not known.
+    /// The connection closed before the reply arrived. The request may have been executed.
     #[error(
         "the connection to node `{node}` ended before its answer came; the request may have been carried out"
     )]
@@ -133,7 +134,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the request may have been carried out, in whole or in part.
+    /// Whether the request may have been executed, in whole or in part.
     #[must_use]
     pub fn is_outcome_unknown(&self) -> bool {
         matches!(self, Self::Timeout { .. } | Self::ConnectionLost { .. } | Self::Exit { .. })

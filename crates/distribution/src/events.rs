@@ -1,4 +1,4 @@
-//! Nodes that come and go, as the subscribers of this node hear of it.
+//! Node up and down events for local subscribers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -11,11 +11,11 @@ use tokio::sync::watch;
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum DownReason {
-    /// It has ended: its machine answers, and no node listens there.
+    /// The node has stopped: its machine responds, but no node listens there.
     Stopped,
-    /// Nothing is heard of it. It may have lost its network and run on.
+    /// The node does not respond. It may be partitioned from the network and still running.
     Silent,
-    /// It is no member of the cluster any more.
+    /// The node is no longer a member of the cluster.
     Left,
 }
 
@@ -29,48 +29,48 @@ impl fmt::Display for DownReason {
     }
 }
 
-/// A node has come or gone, as this node sees it. As JSON `{"event":"up","node":"n2"}` and
-/// `{"event":"down","node":"n2","reason":"stopped"}`.
+/// A change in another node's state, as seen from this node. The JSON forms are `{"event":"up","node":"n2"}`
+/// and `{"event":"down","node":"n2","reason":"stopped"}`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum NodeEvent {
-    /// There is a connection to it: it can be called.
+    /// The node is connected and can be called.
     Up {
         /// Its name.
         node: String,
     },
-    /// It has begun to leave the cluster, and hands its tables over. It can still be called.
+    /// The node has started to leave the cluster and is handing over its tables. It can still be called.
     Leaving {
         /// Its name.
         node: String,
     },
-    /// There is no connection any more.
+    /// The node is no longer connected.
     Down {
         /// Its name.
         node: String,
-        /// Why.
+        /// The reason that it is down.
         reason: DownReason,
     },
 }
 
-/// How another node is seen.
+/// The observed state of another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Seen {
     /// Why it is down, if it is.
     pub(crate) down: Option<DownReason>,
-    /// Why it was down last.
+    /// The reason for its most recent down event.
     last: DownReason,
-    /// How often it has come or gone.
+    /// The number of up and down transitions.
     changes: u64,
-    /// After which of these changes it began to leave.
+    /// The value of `changes` when the node started to leave.
     leaving_after: Option<u64>,
 }
 
 /// All nodes that were ever seen, by name.
 pub(crate) type Nodes = BTreeMap<String, Seen>;
 
-/// Notes how the nodes are seen now; those that are not named have left. Gives what has changed.
+/// Records the current node states and returns the resulting events. Nodes missing from `now` have left.
 pub(crate) fn note(nodes: &mut Nodes, mut now: BTreeMap<String, Option<DownReason>>) -> Vec<NodeEvent> {
     for name in nodes.keys() {
         now.entry(name.clone()).or_insert(Some(DownReason::Left));
@@ -85,13 +85,13 @@ pub(crate) fn note(nodes: &mut Nodes, mut now: BTreeMap<String, Option<DownReaso
             leaving_after: None,
         });
         if !is_new && seen.down.is_some() == down.is_some() {
-            // Why it is away may become clearer, which is no event.
+            // A more precise down reason is not an event.
             seen.down = down;
             continue;
         }
         seen.down = down;
         seen.last = down.unwrap_or(seen.last);
-        // One that is down when it is first seen was never up.
+        // A node that is down when first seen was never up, so it produces no event.
         if down.is_none() || !is_new {
             seen.changes += 1;
             events.push(event(node, down));
@@ -100,7 +100,7 @@ pub(crate) fn note(nodes: &mut Nodes, mut now: BTreeMap<String, Option<DownReaso
     events
 }
 
-/// Notes that a node has begun to leave. Gives the event, if that is new.
+/// Records that a node has started to leave. Returns the event unless it was already recorded.
 pub(crate) fn note_leaving(nodes: &mut Nodes, name: &str) -> Option<NodeEvent> {
     let seen = nodes.get_mut(name).filter(|seen| seen.leaving_after != Some(seen.changes))?;
     seen.leaving_after = Some(seen.changes);
@@ -114,8 +114,8 @@ fn event(node: String, down: Option<DownReason>) -> NodeEvent {
     }
 }
 
-/// The comings and goings of nodes from when this was made: Erlang's `net_kernel:monitor_nodes`. It never lags: of a node that comes and
-/// goes many times before it is asked, it tells the last two.
+/// A subscription to node events, like Erlang's `net_kernel:monitor_nodes`. It never lags: if a node goes up
+/// and down many times between reads, only the last two transitions are reported.
 #[derive(Debug)]
 pub struct NodeEvents {
     nodes: watch::Receiver<Nodes>,

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use crate::functions::Work;
 use crate::wire::{RemoteError, decode, encode};
 
-/// A type of servers behind the bytes of its calls and casts.
+/// A type-erased server interface that takes encoded calls and casts.
 pub(crate) trait Exposed: Send + Sync {
     fn call(&self, system: &System, server: Pid, call: &[u8], within: Duration) -> Result<Work, RemoteError>;
 

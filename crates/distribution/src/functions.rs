@@ -1,4 +1,5 @@
-//! Functions that other nodes may call by name. Each call is a process of its own, so a panic in one is its caller's alone.
+//! Functions that other nodes may call by name. Each call runs in a separate process, so a panic affects only
+//! that call.
 
 use std::sync::Arc;
 
@@ -12,10 +13,10 @@ use crate::deadline;
 use crate::network::BoxFuture;
 use crate::wire::{RemoteError, decode, encode};
 
-/// A call that was not begun yet.
+/// A call that has not started yet.
 pub(crate) type Work = BoxFuture<Result<Vec<u8>, RemoteError>>;
 
-/// A function of the program behind its arguments' bytes.
+/// A type-erased registered function that takes an encoded argument.
 pub(crate) type Function = Arc<dyn Fn(&[u8]) -> Result<Work, RemoteError> + Send + Sync>;
 
 pub(crate) fn function<A, R, F, Fut>(body: F) -> Function
@@ -33,12 +34,12 @@ where
     })
 }
 
-/// Runs a call to its end, or until the caller waits no more.
+/// Runs a call until it completes or the caller's deadline passes.
 pub(crate) async fn run(system: &System, work: Work, until: Instant) -> Result<Vec<u8>, RemoteError> {
     let (begin, begun) = oneshot::channel::<()>();
     let (give, given) = oneshot::channel();
     let call = async move {
-        // It begins when its end is watched.
+        // Start only after the exit watch is in place.
         let _ = begun.await;
         let _ = give
             .send(timeout_at(until, deadline::until(until, work)).await.unwrap_or(Err(RemoteError::Late)));

@@ -1,4 +1,5 @@
-//! Servers that the whole cluster has once: started under a global name, and found by it from every node.
+//! Cluster-wide singleton servers, which are started under a global name and can be found by it from every
+//! node.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -19,20 +20,21 @@ use crate::error::Error;
 use crate::names::{Taken, local_name};
 use crate::remote_server::RemoteServer;
 
-/// How soon a call looks again for a server that cannot be reached.
+/// The retry interval for a call whose server is unreachable.
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 
-/// A global name that is taken.
+/// A registered global name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GlobalName {
     /// The name.
     pub name: String,
-    /// The node whose server has it.
+    /// The node whose server holds the name.
     pub node: String,
 }
 
-/// The server that has a global name: Erlang's `{global, Name}`. Which one that is, is looked up at each call. Clones are the same.
+/// A handle to the server that holds a global name, like Erlang's `{global, Name}`. The name is resolved on
+/// each call. Clones refer to the same name.
 pub struct GlobalServer<S> {
     cluster: Cluster,
     name: String,
@@ -52,17 +54,18 @@ impl<S> fmt::Debug for GlobalServer<S> {
 }
 
 impl Cluster {
-    /// The server of this global name, on whatever node it runs. That there is one is only known when it is called.
+    /// Returns a handle to the server with this global name, on any node. Whether the server exists is
+    /// checked only when it is called.
     #[must_use]
     pub fn global<S>(&self, name: impl Into<String>) -> GlobalServer<S> {
         GlobalServer { cluster: self.clone(), name: name.into(), server: PhantomData }
     }
 
-    /// Starts a server under a name that it alone has in the whole cluster. All nodes agree on that before it starts. The name is free when
-    /// the server has ended, or its node is gone.
+    /// Starts a server under a name that is unique in the cluster. The nodes agree on the name's holder
+    /// before the server starts. The name is released when the server exits or its node is gone.
     ///
     /// # Errors
-    /// `NameTaken`; `NotStarted` when its `init` fails; `BadName`, `TooManyNames`, `NoQuorum`.
+    /// `NameTaken`, `BadName`, `TooManyNames`, `NoQuorum`, or `NotStarted` if the server's `init` fails.
     pub async fn start_global<S>(&self, name: &str, start: Start<S>) -> Result<ServerRef<S>, Error>
     where
         S: GenServer<Call: DeserializeOwned, Cast: DeserializeOwned, Reply: Serialize>,
@@ -70,8 +73,9 @@ impl Cluster {
         self.take_name(name).await?.start(start, None).await
     }
 
-    /// A child for the supervisors of all nodes, of which one runs: its node gets the name and starts the server. The others wait, and one of
-    /// them takes over when the name is free again. `start` is called each time the server is to be started.
+    /// Returns a child specification for a singleton server, to be added to a supervisor on every node. The
+    /// node that acquires the name starts the server. The others stand by, and one of them takes over when
+    /// the name is released. `start` is called each time the server is started.
     ///
     /// ```
     /// # use mnemon_distribution::Cluster;
@@ -112,13 +116,13 @@ impl Cluster {
         })
     }
 
-    /// The node whose server has a global name: Erlang's `global:whereis_name`.
+    /// Returns the node whose server holds a global name, like Erlang's `global:whereis_name`.
     #[must_use]
     pub fn whereis(&self, name: &str) -> Option<String> {
         self.0.names.holder(name).map(|holder| holder.node)
     }
 
-    /// All global names that are taken, in their order.
+    /// Returns all registered global names in sorted order.
     #[must_use]
     pub fn global_names(&self) -> Vec<GlobalName> {
         let names = self.0.names.all().into_iter();
@@ -126,7 +130,7 @@ impl Cluster {
     }
 }
 
-/// Waits for the name, runs its server, and ends with it.
+/// Waits to acquire the name, runs the server, and exits when the server does.
 async fn stand_by<S>(
     mut ctx: Context,
     cluster: Cluster,
@@ -176,10 +180,10 @@ impl<S: 'static> GlobalServer<S> {
         &self.name
     }
 
-    /// The server that has the name now, to be watched, monitored or linked.
+    /// Returns the server that currently holds the name, for watching, monitoring or linking.
     ///
     /// # Errors
-    /// `NoName` when none has it.
+    /// `NoName` if no server holds the name.
     pub fn find(&self) -> Result<RemoteServer<S>, Error> {
         match self.cluster.whereis(&self.name) {
             Some(node) => Ok(self.cluster.server(node, local_name(&self.name))),
@@ -192,20 +196,20 @@ impl<S> GlobalServer<S>
 where
     S: GenServer<Call: Serialize, Cast: Serialize, Reply: DeserializeOwned>,
 {
-    /// Asks, and waits up to [`CALL_LIMIT`] for the answer. While nobody has the name, or its server cannot be reached, that is waited for
-    /// as well: another node may be taking it over.
+    /// Sends a request and waits up to [`CALL_LIMIT`] for the reply. Retries within that time while the name
+    /// has no holder or its server is unreachable, because another node may be taking over.
     ///
     /// # Errors
-    /// `NoName` when nobody has taken the name in time. [`Error::is_outcome_unknown`] tells those after which the server may have got the
-    /// call.
+    /// `NoName` if no server acquired the name in time. Use [`Error::is_outcome_unknown`] to check whether
+    /// the server may have received the call.
     pub async fn call(&self, call: &S::Call) -> Result<S::Reply, Error> {
         self.call_within(call, CALL_LIMIT).await
     }
 
-    /// As [`call`](Self::call), with another limit.
+    /// Like [`call`](Self::call), with an explicit timeout.
     ///
     /// # Errors
-    /// As of `call`.
+    /// The same as for `call`.
     pub async fn call_within(&self, call: &S::Call, limit: Duration) -> Result<S::Reply, Error> {
         let until = Instant::now() + deadline::left(limit);
         loop {
@@ -217,7 +221,7 @@ where
             };
             match answer {
                 Err(cause) if cause.is_retryable() && Instant::now() + ASK_AGAIN < until => {
-                    // That its server has started changes no name.
+                    // Also poll, because the start of the server does not change the name table.
                     drop(timeout(ASK_AGAIN, changed).await);
                 }
                 done => return done,
@@ -225,10 +229,11 @@ where
         }
     }
 
-    /// Tells, without an answer, and without waiting for anything.
+    /// Sends a request that has no reply, without waiting.
     ///
     /// # Errors
-    /// Nothing was sent. Without an error, it may still be lost with the connection or the server.
+    /// An error means that nothing was sent. Even without an error, the cast is lost if the connection or the
+    /// server fails.
     pub fn cast(&self, cast: &S::Cast) -> Result<(), Error> {
         self.find()?.cast(cast)
     }

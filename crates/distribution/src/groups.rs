@@ -1,8 +1,9 @@
 //! Groups of servers on all nodes: Erlang's `pg`.
 //!
-//! Nobody has to agree on them: each node says which servers of its own are in which groups, and forgets what a node has said that it loses.
-//! The changes of a node have numbers; who misses one asks for all members. Now and then a node that has members tells its last number, so
-//! that also the loss of the last change is found.
+//! Groups need no consensus. Each node announces the memberships of its own servers, and discards the
+//! announcements of a node that goes down. A node's changes have sequence numbers, and a receiver that
+//! detects a gap requests the full membership. A node with members also announces its latest sequence number
+//! periodically, so that the loss of its last change is detected.
 
 use std::collections::BTreeMap;
 use std::collections::hash_map::RandomState;
@@ -22,12 +23,12 @@ use crate::exposed::{Exposed, ServersOf};
 use crate::remote_server::RemoteServer;
 use crate::wire::{Message, Reply, Request};
 
-/// How often a node with members tells the number of its last change.
+/// The interval at which a node with members announces its latest sequence number.
 const TELL_EVERY: Duration = Duration::from_secs(5);
-/// How long another node may take to tell its members.
+/// The timeout for fetching another node's members.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
-/// How many servers of a node are in a group.
+/// The number of a node's servers in a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupMembers {
@@ -35,11 +36,11 @@ pub struct GroupMembers {
     pub group: String,
     /// The node.
     pub node: String,
-    /// Its members; one that has joined twice counts twice.
+    /// The number of members. A server that joined twice counts twice.
     pub members: usize,
 }
 
-/// Servers by their groups, in the order in which they have joined.
+/// The servers of each group, in join order.
 type Members = BTreeMap<String, Vec<String>>;
 
 /// A change of a node's members.
@@ -65,21 +66,21 @@ impl Change<'_> {
     }
 }
 
-/// What a node has said of its members.
+/// The membership that another node has announced.
 #[derive(Debug, Default)]
 struct Said {
     members: Members,
-    /// The last change that is among them.
+    /// The last change included in `members`.
     known: ChangeNumber,
-    /// The last one that was heard of.
+    /// The latest change announced.
     last: ChangeNumber,
     is_asked: bool,
 }
 
-/// The number of a node's last change since one of its starts.
+/// The sequence number of a change within one run of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ChangeNumber {
-    /// Differs from start to start.
+    /// A random ID that differs on each start of the node.
     start: u64,
     changes: u64,
 }
@@ -96,10 +97,10 @@ struct Own {
     servers: BTreeMap<Pid, Server>,
 }
 
-/// A process that was in a group.
+/// A local process that has joined a group.
 struct Server {
     exposed: Arc<dyn Exposed>,
-    /// Each as often as it is in it.
+    /// Its groups, with one entry per membership.
     groups: Vec<String>,
 }
 
@@ -111,14 +112,14 @@ impl Groups {
         Self { own: Mutex::new(own), others: Mutex::default() }
     }
 
-    /// What answers calls to a member that is named by its pid.
+    /// Returns the call interface of the group member `pid`.
     pub(crate) fn server(&self, pid: Pid) -> Option<Arc<dyn Exposed>> {
         let own = self.own.lock();
         let server = own.servers.get(&pid).filter(|server| !server.groups.is_empty())?;
         Some(server.exposed.clone())
     }
 
-    /// All members of this node, and their last change.
+    /// Returns this node's latest sequence number and all its members.
     pub(crate) fn own(&self) -> (ChangeNumber, Members) {
         let own = self.own.lock();
         (own.now, own.members.clone())
@@ -126,8 +127,9 @@ impl Groups {
 }
 
 impl Cluster {
-    /// Has a server of this node join a group of servers on all nodes, once more if it is in it: Erlang's `pg:join`. It leaves all groups
-    /// when it ends. `S` has to be its type; all members of a group are of one type.
+    /// Adds a local server to a cluster-wide group, like Erlang's `pg:join`. If it is already a member, it
+    /// gains another membership. It leaves all groups when it exits. `S` must be the server's type, and all
+    /// members of a group must have the same type.
     ///
     /// # Errors
     /// [`mnemon_otp::Error::NoProcess`].
@@ -153,7 +155,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Has a server of this node leave a group once; `false` where it was not in it.
+    /// Removes one membership of a local server from a group. Returns `false` if it was not a member.
     pub fn leave(&self, group: &str, server: Pid) -> bool {
         let mut own = self.0.groups.own.lock();
         let Some(known) = own.servers.get_mut(&server) else { return false };
@@ -163,7 +165,8 @@ impl Cluster {
         true
     }
 
-    /// The members of a group on all nodes that can be reached: those of this node first, each node's in the order in which they have joined.
+    /// Returns the members of a group on all reachable nodes. Local members come first, and each node's
+    /// members are in join order.
     #[must_use]
     pub fn members<S>(&self, group: &str) -> Vec<RemoteServer<S>> {
         let mut found: Vec<RemoteServer<S>> = Vec::new();
@@ -179,7 +182,7 @@ impl Cluster {
         found
     }
 
-    /// The groups that have members, with their numbers on each node; in the order of the groups, then of the nodes.
+    /// Returns the member count of each non-empty group on each node, ordered by group and then by node.
     #[must_use]
     pub fn groups(&self) -> Vec<GroupMembers> {
         let count = |node: &str, members: &Members| -> Vec<GroupMembers> {
@@ -207,7 +210,7 @@ impl Cluster {
         }
     }
 
-    /// Makes a change of this node's members, and tells the others.
+    /// Applies a local membership change and broadcasts it.
     fn tell_change(&self, own: &mut Own, change: &Change<'_>) {
         change.make(&mut own.members);
         own.now.changes += 1;
@@ -217,13 +220,13 @@ impl Cluster {
     fn tell_others(&self, message: &Message<'_>) {
         for node in self.nodes().iter().filter(|node| !node.is_this && node.down.is_none()) {
             if let Err(error) = self.tell(&node.name, message) {
-                // It finds out by the next number.
+                // The node detects the gap from the next sequence number.
                 tracing::debug!(node = node.name, %error, "a change of a group was not sent");
             }
         }
     }
 
-    /// Takes what another node says of its members.
+    /// Applies a membership announcement from another node.
     pub(crate) fn note_change(&self, node: &str, last: ChangeNumber, change: Option<&Change<'_>>) {
         let is_behind = {
             let mut others = self.0.groups.others.lock();
@@ -241,7 +244,7 @@ impl Cluster {
         }
     }
 
-    /// Asks a node for all its members, until there is no later change.
+    /// Fetches a node's full membership, repeating until it includes the latest announced change.
     async fn ask_members(self, node: String) {
         loop {
             let answer = self.ask(&node, &Request::Members, deadline::left(ANSWER_WITHIN)).await;
@@ -249,7 +252,7 @@ impl Cluster {
             let Some(said) = others.get_mut(&node) else { return };
             if let Ok(Reply::Members { last, members }) = answer {
                 (said.members, said.known) = (members, last);
-                // Changes may have come before the answer that are not in it.
+                // Changes announced before the reply arrived may be missing from it.
                 if said.last.start == last.start && said.last.changes > last.changes {
                     continue;
                 }
@@ -259,8 +262,8 @@ impl Cluster {
         }
     }
 
-    /// Follows nodes that come and go, and tells them of this one's members. For who connects the nodes, to be polled as long as they are
-    /// connected.
+    /// Tracks node up and down events, and announces this node's membership. The transport must poll this
+    /// future for as long as the nodes are connected.
     #[doc(hidden)]
     pub async fn keep_groups(self) {
         let mut events = self.events();
@@ -278,7 +281,7 @@ impl Cluster {
         }
     }
 
-    /// Tells the number of the last change.
+    /// Broadcasts the latest sequence number.
     fn tell_last(&self) {
         let own = self.0.groups.own.lock();
         if own.now.changes > 0 {

@@ -1,22 +1,26 @@
-//! What Erlang's distribution is for its processes: functions and servers on other nodes, and nodes that come and go.
+//! The equivalent of Erlang's distribution: calls to functions and servers on other nodes, and node up and
+//! down events.
 //!
 //! # How it works
 //!
-//! A [`Cluster`] is one node's view of all. It has the functions that were registered here, the names of servers that others may call,
-//! and a [`Network`] that carries bytes. A request runs as a process of the node that is asked, with the time that its caller has left.
-//! A link or monitor is a request that is answered when the server ends; when the connection is lost, it fails, and that is `noconnection`.
+//! A [`Cluster`] is one node's view of the cluster. It holds the locally registered functions, the names of
+//! the servers that other nodes may call, and a [`Network`] that transports bytes. A request runs as a
+//! process on the target node, with the caller's remaining time as its timeout. A link or monitor is a
+//! request that completes when the server exits. If the connection is lost, the request fails with
+//! `noconnection`.
 //!
-//! A global name belongs to one server of the whole cluster. All nodes agree on it before the server starts. Groups are looser: each node says
-//! which of its servers are members.
+//! A global name belongs to one server in the cluster, and the nodes agree on the holder before the server
+//! starts. Groups need no agreement: each node announces which of its servers are members.
 //!
-//! # What holds
+//! # Guarantees
 //!
-//! - A server runs under a global name only while its node can reach most others.
+//! - A server runs under a global name only while its node can reach a quorum.
 //!
-//! - Calls and casts from one node to a server arrive in their order, at most once.
-//! - One deadline holds over all hops: a function that calls further nodes has no more time than its own caller.
-//! - "Not done" and "may have been done" are different errors.
-//! - Values are written with the names of their fields, so that two versions of a program understand each other.
+//! - Calls and casts from one node to a server arrive in order and at most once.
+//! - One deadline applies across all hops: a function that calls further nodes has no more time than its
+//!   caller.
+//! - "Not executed" and "outcome unknown" are different errors.
+//! - Values are encoded with their field names, so that two versions of a program can interoperate.
 //!
 //! # Example
 //!
@@ -26,7 +30,7 @@
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! // A node of a cluster gets this from `Node::cluster`.
+//! // On a clustered node, get this from `Node::cluster`.
 //! let cluster = Cluster::new("n1", &System::new()?);
 //! cluster.register("sum", async |numbers: Vec<i64>| numbers.iter().sum::<i64>());
 //!

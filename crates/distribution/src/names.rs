@@ -1,7 +1,8 @@
-//! Global names on the side of those who have them: a name is taken before its server starts, and free when that has ended.
+//! The holder's side of global names: a name is claimed before its server starts and released after the
+//! server exits.
 //!
-//! What must stay true: a server runs under a global name only while this node can reach most others. When it has not for too long, the
-//! server is ended, before the others give the name away.
+//! Invariant: a server runs under a global name only while this node can reach a quorum. The claim is a
+//! lease. If it cannot be renewed in time, the server is stopped before the other nodes reassign the name.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,50 +18,51 @@ use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::network::BoxFuture;
 
-/// How often a node that has names makes sure that it may keep them.
+/// The interval at which a node that holds names renews its lease.
 const CONFIRM_EVERY: Duration = Duration::from_millis(500);
-/// How long a server that has lost its name may take to end before it is killed.
+/// How long a server that has lost its name may take to exit before it is killed.
 const END_WITHIN: Duration = Duration::from_secs(1);
 /// The longest name, in bytes.
 const NAME_MAX: usize = 255;
 
-/// Who has a global name.
+/// The holder of a global name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
     /// The node.
     pub node: String,
-    /// Which of all claims to names this is.
+    /// The ID of this claim, unique across all names.
     pub claim: u64,
 }
 
-/// Names that all nodes agree on. For who connects the nodes.
+/// The cluster-wide table of global names. Implemented by the transport.
 pub trait GlobalNames: Send + Sync {
-    /// Takes a name for this node, if nobody has it. Gives who has it then, and whether that is by this call.
+    /// Claims a name for this node if it is free. Returns the resulting holder and whether this call acquired
+    /// the name.
     ///
     /// # Errors
-    /// `NoQuorum`, `TooManyNames`, `ConnectionLost`: it may have been taken.
+    /// `NoQuorum`, `TooManyNames`, or `ConnectionLost`, after which the name may have been claimed.
     fn take(&self, name: &str) -> BoxFuture<Result<(Holder, bool), Error>>;
 
-    /// Ends a claim; `false`: it is to be tried again.
+    /// Releases a claim. Returns `false` if the release must be retried.
     fn free(&self, name: &str, claim: u64) -> BoxFuture<bool>;
 
-    /// Who has a name, as far as this node knows.
+    /// Returns the holder of a name according to this node's copy of the table.
     fn holder(&self, name: &str) -> Option<Holder>;
 
-    /// All names that are taken.
+    /// Returns all claimed names.
     fn all(&self) -> Vec<(String, Holder)>;
 
     /// Waits for the next change of any name after this call.
     fn changed(&self) -> BoxFuture<()>;
 
-    /// Whether this node can reach most others, and knows of all names that were taken or freed before.
+    /// Checks that this node can reach a quorum and has seen all earlier claims and releases.
     fn confirm(&self) -> BoxFuture<bool>;
 
-    /// For how long a claim holds after the last question that was confirmed.
+    /// How long a claim stays valid after the start of the last successful `confirm`.
     fn lease(&self) -> Duration;
 }
 
-/// Names of a node that is alone.
+/// The name table of a standalone node.
 pub(crate) struct OwnNames {
     own: String,
     names: watch::Sender<(BTreeMap<String, u64>, u64)>,
@@ -119,14 +121,14 @@ impl GlobalNames for OwnNames {
     }
 }
 
-/// The names that this node has.
+/// The names that this node holds.
 pub(crate) struct Held {
     names: BTreeMap<String, (u64, Option<Pid>)>,
-    /// When the last question was asked to which most nodes have answered.
+    /// When the last request that a quorum confirmed was sent.
     confirmed: Instant,
-    /// Requests for names that are under way.
+    /// The number of claims in progress.
     taking: usize,
-    /// One of them has ended without an answer.
+    /// A claim or release has an unknown outcome, so the cluster may list more names for this node.
     may_have_more: bool,
 }
 
@@ -137,12 +139,12 @@ impl Held {
     }
 }
 
-/// What a server with a global name is called in its own node's system.
+/// The local name of the server that holds a global name.
 pub(crate) fn local_name(name: &str) -> String {
     format!("global:{name}")
 }
 
-/// A name that this node has taken. It is free when this is dropped.
+/// A name claimed by this node. Dropping it releases the name.
 pub(crate) struct Taken {
     cluster: Cluster,
     name: String,
@@ -155,7 +157,7 @@ impl Drop for Taken {
         if held.names.get(&self.name).is_some_and(|(claim, _)| *claim == self.claim) {
             held.names.remove(&self.name);
         }
-        // The keeper looks whether it was done.
+        // `keep_names` checks later that the release succeeded.
         held.may_have_more = true;
         drop(held);
         drop(self.cluster.0.names.free(&self.name, self.claim));
@@ -163,7 +165,7 @@ impl Drop for Taken {
 }
 
 impl Taken {
-    /// Starts the server that is to have the name; linked to `me` if there is one.
+    /// Starts the server for this name, linked to `me` if given.
     pub(crate) async fn start<S>(self, start: Start<S>, me: Option<&Me>) -> Result<ServerRef<S>, Error>
     where
         S: GenServer<Call: DeserializeOwned, Cast: DeserializeOwned, Reply: Serialize>,
@@ -197,16 +199,17 @@ impl Taken {
 }
 
 impl Cluster {
-    /// Takes a name for a server of this node.
+    /// Claims a name for a server on this node.
     ///
     /// # Errors
-    /// `NameTaken`, `BadName`, `TooManyNames`, `NoQuorum`, and `ConnectionLost`, after which it is taken and freed again, or was not taken.
+    /// `NameTaken`, `BadName`, `TooManyNames`, `NoQuorum`, or `ConnectionLost`. After `ConnectionLost`, the
+    /// name was either not claimed or is released again.
     pub(crate) async fn take_name(&self, name: &str) -> Result<Taken, Error> {
         if name.is_empty() || name.len() > NAME_MAX {
             return Err(Error::BadName { bytes: name.len(), limit: NAME_MAX });
         }
         let (this, name) = (self.clone(), name.to_owned());
-        // Goes to its end whatever becomes of the caller, so that no name stays taken for nobody.
+        // Spawned so that it completes even if the caller is cancelled. Otherwise a claim could leak.
         let taken = tokio::spawn(async move { this.take(name).await });
         taken.await.unwrap_or_else(|_| Err(Error::ConnectionLost { node: self.name().to_owned() }))
     }
@@ -234,7 +237,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until this node gets a name.
+    /// Waits until this node acquires a name.
     pub(crate) async fn wait_for_name(&self, name: &str) -> Result<Taken, Error> {
         let mut told = None;
         loop {
@@ -257,8 +260,8 @@ impl Cluster {
         }
     }
 
-    /// Makes sure that this node may keep its names, and ends the servers whose names it has lost. For who connects the nodes, to be
-    /// polled as long as they are connected.
+    /// Renews the lease on this node's names, and stops the servers whose names are lost. The transport must
+    /// poll this future for as long as the nodes are connected.
     #[doc(hidden)]
     pub async fn keep_names(self) {
         loop {
@@ -287,7 +290,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until the names of servers that have ended are free, for a short time. For a node that stops.
+    /// Waits briefly until the names of exited servers are released. Called during node shutdown.
     #[doc(hidden)]
     pub async fn free_names(&self) {
         let is_ours = |(_, holder): (String, Holder)| holder.node == self.0.name;
@@ -300,11 +303,11 @@ impl Cluster {
                 changed.await;
             }
         };
-        // Without it they are free when the others have not heard of this node for a while.
+        // On timeout, the other nodes release the names once this node has been silent for a while.
         drop(tokio::time::timeout(END_WITHIN, freed).await);
     }
 
-    /// Compares what this node has with what all agree on.
+    /// Reconciles the names that this node holds with the cluster-wide table.
     async fn settle_names(&self) {
         self.lose_names(|name, claim| self.0.names.holder(name).is_none_or(|holder| holder.claim != claim));
         if !self.0.held.lock().may_have_more {
@@ -325,7 +328,7 @@ impl Cluster {
         held.may_have_more = is_left || held.taking > 0;
     }
 
-    /// Ends the servers of names that this node has no more.
+    /// Stops the servers whose names this node has lost.
     fn lose_names(&self, is_lost: impl Fn(&str, u64) -> bool) {
         let lost: Vec<_> = {
             let mut held = self.0.held.lock();

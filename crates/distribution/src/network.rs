@@ -1,4 +1,4 @@
-//! What carries requests from node to node, as this crate sees it.
+//! The transport interface that this crate needs between nodes.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -10,20 +10,21 @@ pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// The connections to the other nodes of a cluster. Nodes are named as in [`Cluster::nodes`](crate::Cluster::nodes).
 ///
-/// Requests and messages from one node to another arrive in the order in which they were given here.
+/// Requests and messages from one node to another arrive in the order in which they were submitted.
 pub trait Network: Send + Sync {
     /// Sends a request and waits for its reply.
     ///
     /// # Errors
-    /// `NoNode`, `NoConnection`, `Busy`, `TooLarge`: the request was not sent. `Timeout`, `ConnectionLost`: it may have been carried out.
+    /// The request was not sent after `NoNode`, `NoConnection`, `Busy` or `TooLarge`. It may have been
+    /// executed after `Timeout` or `ConnectionLost`.
     fn request(&self, node: &str, request: Vec<u8>, within: Duration) -> BoxFuture<Result<Vec<u8>, Error>>;
 
-    /// Sends a message, and never waits.
+    /// Sends a message without blocking.
     ///
     /// # Errors
-    /// `NoNode`, `NoConnection`, `Busy`, `TooLarge`: it was not sent.
+    /// `NoNode`, `NoConnection`, `Busy` or `TooLarge`. The message was not sent.
     fn send(&self, node: &str, message: Vec<u8>) -> Result<(), Error>;
 
-    /// Lets nothing through to and from these nodes, and all to and from the others. For tests.
+    /// Blocks all traffic to and from `nodes`, and restores it for all other nodes. For tests.
     fn cut_off(&self, nodes: &[&str]);
 }

@@ -1,4 +1,4 @@
-//! A server on another node, called as one on this node is.
+//! A handle for calling a server on another node in the same way as a local server.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -17,10 +17,10 @@ use crate::deadline::{self, millis};
 use crate::error::Error;
 use crate::wire::{Message, RemoteError, Reply, Request, encode};
 
-/// No request waits longer; who watches for longer asks again.
+/// The timeout of one watch request. A longer watch sends the request again.
 const WATCH_LIMIT: Duration = Duration::from_secs(30 * 24 * 3_600);
 
-/// The server that has a name on a node: Erlang's `{Name, Node}`. Clones are the same.
+/// A handle to a named server on a node, like Erlang's `{Name, Node}`. Clones refer to the same server.
 pub struct RemoteServer<S> {
     cluster: Cluster,
     node: String,
@@ -46,7 +46,8 @@ impl<S> fmt::Debug for RemoteServer<S> {
 }
 
 impl Cluster {
-    /// The server of this name on a node, which may be this one. That there is one is only known when it is called.
+    /// Returns a handle to the server `name` on `node`, which may be this node. Whether the server exists is
+    /// checked only when it is called.
     #[must_use]
     pub fn server<S>(&self, node: impl Into<String>, name: impl Into<String>) -> RemoteServer<S> {
         RemoteServer { cluster: self.clone(), node: node.into(), name: name.into(), server: PhantomData }
@@ -57,18 +58,18 @@ impl<S> RemoteServer<S>
 where
     S: GenServer<Call: Serialize, Cast: Serialize, Reply: DeserializeOwned>,
 {
-    /// Asks, and waits up to [`CALL_LIMIT`] for the answer.
+    /// Sends a request and waits up to [`CALL_LIMIT`] for the reply.
     ///
     /// # Errors
-    /// [`Error::is_outcome_unknown`] tells those after which the server may have got the call.
+    /// Use [`Error::is_outcome_unknown`] to check whether the server may have received the call.
     pub async fn call(&self, call: &S::Call) -> Result<S::Reply, Error> {
         self.call_within(call, CALL_LIMIT).await
     }
 
-    /// As [`call`](Self::call), with another limit.
+    /// Like [`call`](Self::call), with an explicit timeout.
     ///
     /// # Errors
-    /// As of `call`.
+    /// The same as for `call`.
     pub async fn call_within(&self, call: &S::Call, limit: Duration) -> Result<S::Reply, Error> {
         let (limit, call) = (deadline::left(limit), encode(call)?);
         let request = Request::CallServer { server: &self.name, left_ms: millis(limit), call: &call };
@@ -78,10 +79,12 @@ where
         }
     }
 
-    /// Tells, without an answer, and without waiting. Casts and calls from one node to a server arrive in the order in which they were made.
+    /// Sends a request that has no reply, without waiting. Casts and calls from one node to a server arrive
+    /// in the order they were sent.
     ///
     /// # Errors
-    /// Nothing was sent. Without an error, it may still be lost with the connection or the server.
+    /// An error means that nothing was sent. Even without an error, the cast is lost if the connection or the
+    /// server fails.
     pub fn cast(&self, cast: &S::Cast) -> Result<(), Error> {
         self.cluster.tell(&self.node, &Message::CastServer { server: &self.name, cast: &encode(cast)? })
     }
@@ -94,14 +97,14 @@ impl<S: 'static> RemoteServer<S> {
         &self.node
     }
 
-    /// The server's name there.
+    /// The server's name on its node.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Waits until the server ends, and gives the reason: `noproc` where none has the name, `noconnection` when its node cannot be reached
-    /// any more.
+    /// Waits for the server to exit and returns the reason. Returns `noproc` if no server has the name, and
+    /// `noconnection` if the node becomes unreachable.
     pub async fn watch(&self) -> ExitReason {
         loop {
             let request = Request::Watch { server: &self.name };
@@ -114,18 +117,20 @@ impl<S: 'static> RemoteServer<S> {
         }
     }
 
-    /// Asks it to end with `reason`, as `exit/2` does. Whether there is one is not told.
+    /// Sends the server an exit signal with `reason`, like `exit/2`. Does not report whether the server
+    /// exists.
     ///
     /// # Errors
-    /// Nothing was sent.
+    /// An error means that nothing was sent.
     pub fn exit(&self, reason: &ExitReason) -> Result<(), Error> {
         self.cluster.tell(&self.node, &Message::Exit { server: &self.name, reason: reason.into() })
     }
 
-    /// Has `me` receive one [`Message::Down`](Received::Down) when the server ends, with the reason that [`watch`](Self::watch) gives.
+    /// Monitors the server: `me` receives one [`Message::Down`](Received::Down) when it exits, with the
+    /// reason that [`watch`](Self::watch) returns.
     ///
     /// # Errors
-    /// [`mnemon_otp::Error::TooManyProcesses`]: a process of this node stands for the server.
+    /// [`mnemon_otp::Error::TooManyProcesses`], because the monitor needs a local proxy process.
     pub fn monitor(&self, me: &Me) -> Result<Ref, OtpError> {
         let watcher = me.pid();
         let this = self.clone();
@@ -136,7 +141,7 @@ impl<S: 'static> RemoteServer<S> {
                 async move {
                     tokio::select! {
                         reason = end => reason,
-                        // The watcher has ended: there is no one to tell.
+                        // The watcher has exited, so no notification is needed.
                         _ = proxy.receive() => ExitReason::Normal,
                     }
                 }
@@ -144,8 +149,9 @@ impl<S: 'static> RemoteServer<S> {
         Ok(proxy.monitor.expect("it was asked for"))
     }
 
-    /// Links `me` and the server: when one ends, the other gets an exit signal with the reason, and with `noconnection` when their nodes lose
-    /// each other. Gives the process of this node that stands for the server: [`Me::unlink`] ends the link.
+    /// Links `me` and the server. When either exits, the other receives an exit signal with the reason, or
+    /// with `noconnection` if their nodes disconnect. Returns the pid of the server's local proxy; pass it to
+    /// [`Me::unlink`] to remove the link.
     ///
     /// # Errors
     /// [`mnemon_otp::Error::TooManyProcesses`].
@@ -167,7 +173,7 @@ impl<S: 'static> RemoteServer<S> {
                     reason = end => reason,
                     reason = ended => {
                         if let Err(error) = this.exit(&reason) {
-                            // The other side hears of the lost connection by itself.
+                            // The other node detects the lost connection independently.
                             tracing::debug!(%error, "an exit signal was not sent");
                         }
                         reason

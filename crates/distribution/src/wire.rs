@@ -1,7 +1,8 @@
-//! What nodes say to each other about functions and servers.
+//! The wire format for remote functions and servers.
 //!
-//! The envelope is in `postcard`'s form, which both versions of Mnemon have to know. Arguments and results are the program's own
-//! types, in MessagePack with the names of their fields: two versions of a program can talk as long as new fields have defaults.
+//! The envelope is encoded with `postcard`, so the Mnemon versions on both nodes must know its layout.
+//! Arguments and results are the program's own types, encoded as MessagePack with field names. Two versions
+//! of a program can therefore interoperate as long as new fields have defaults.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use crate::error::Error;
 use crate::groups::{Change, ChangeNumber};
 
-/// What one node asks another.
+/// A request from one node to another.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request<'a> {
-    /// Is the node there?
+    /// Check that the node is up.
     Ping,
     /// Run a function.
     Call {
@@ -25,20 +26,20 @@ pub(crate) enum Request<'a> {
         #[serde(with = "serde_bytes")]
         argument: &'a [u8],
     },
-    /// Ask a server.
+    /// Call a server.
     CallServer {
         server: &'a str,
         left_ms: u64,
         #[serde(with = "serde_bytes")]
         call: &'a [u8],
     },
-    /// Say when this server ends, and why.
+    /// Reply with the exit reason when this server exits.
     Watch { server: &'a str },
-    /// Tell all servers that are in groups.
+    /// List all group members on the node.
     Members,
 }
 
-/// What one node tells another, without a reply.
+/// A one-way message from one node to another.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message<'a> {
     /// Run a function.
@@ -47,15 +48,15 @@ pub(crate) enum Message<'a> {
         #[serde(with = "serde_bytes")]
         argument: &'a [u8],
     },
-    /// Tell a server.
+    /// Cast to a server.
     CastServer {
         server: &'a str,
         #[serde(with = "serde_bytes")]
         cast: &'a [u8],
     },
-    /// End this server.
+    /// Send an exit signal to a server.
     Exit { server: &'a str, reason: Reason },
-    /// The last change of the sender's members of groups, and what it was, if that is new.
+    /// The sender's latest group sequence number, with the change itself if it is new.
     Group {
         last: ChangeNumber,
         #[serde(borrow)]
@@ -63,42 +64,42 @@ pub(crate) enum Message<'a> {
     },
 }
 
-/// What a request is answered.
+/// The reply to a request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
     Pong,
-    /// What the function or the server gave.
+    /// The result from the function or server.
     Value(#[serde(with = "serde_bytes")] Vec<u8>),
-    /// The watched server has ended.
+    /// The watched server has exited.
     Ended(Reason),
     Refused(RemoteError),
-    /// The servers that are in groups, after this change.
+    /// The group members as of sequence number `last`.
     Members {
         last: ChangeNumber,
         members: BTreeMap<String, Vec<String>>,
     },
 }
 
-/// Why there is no value.
+/// The reason that a request produced no value.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RemoteError {
     /// No function or server of this name.
     Unknown,
-    /// The argument cannot be read.
+    /// The argument cannot be decoded.
     Argument(String),
-    /// The result cannot be written.
+    /// The result cannot be encoded.
     Result(String),
     /// The mailbox is full, or there are too many processes.
     Busy,
-    /// The time was over.
+    /// The deadline passed.
     Late,
-    /// The function or server has ended.
+    /// The function or server exited.
     Exit(Reason),
-    /// The other version does not know the request.
+    /// The other node's version does not support the request.
     Older,
 }
 
-/// [`ExitReason`] on its way.
+/// The wire form of [`ExitReason`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Reason {
     Normal,
@@ -150,7 +151,7 @@ impl From<Reason> for ExitReason {
 }
 
 pub(crate) fn seal(envelope: &impl Serialize) -> Vec<u8> {
-    // Texts, numbers and bytes: this cannot fail.
+    // Envelopes contain only strings, numbers and bytes, so encoding cannot fail.
     postcard::to_stdvec(envelope).unwrap_or_default()
 }
 
@@ -158,7 +159,7 @@ pub(crate) fn open<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Option<T> {
     postcard::from_bytes(bytes).ok()
 }
 
-/// A value of the program.
+/// Encodes one of the program's own values.
 pub(crate) fn encode(value: &(impl Serialize + ?Sized)) -> Result<Vec<u8>, Error> {
     rmp_serde::to_vec_named(value).map_err(|cause| Error::Unserializable(cause.to_string()))
 }

@@ -83,7 +83,7 @@ async fn one_deadline_holds_over_all_hops_and_ends_what_runs() {
     let (_net, nodes) = Net::of(3);
     let (tell, mut told) = mpsc::unbounded_channel();
     let third = nodes[2].clone();
-    // It has a minute, if its caller has.
+    // The nested call asks for a minute, but is capped by its caller's deadline.
     nodes[1].register("ask_third", move |(): ()| {
         let (third, tell) = (third.clone(), tell.clone());
         async move {

@@ -32,7 +32,7 @@ async fn echo(node: &Cluster) -> ServerRef<Echo> {
     server
 }
 
-/// Waits until a node sees so many members.
+/// Waits until `node` sees `count` members.
 async fn see(node: &Cluster, count: usize) -> Vec<RemoteServer<Echo>> {
     let seen = async {
         loop {
@@ -81,7 +81,7 @@ async fn members_of_a_node_that_is_gone_are_gone_until_it_is_back() {
     see(&nodes[2], 1).await;
     net.cut(&["n1"]);
     see(&nodes[2], 0).await;
-    // What happens meanwhile is told when they see each other again.
+    // Changes made during the partition are announced after it heals.
     nodes[0].system().exit(first.pid(), ExitReason::Kill);
     nodes[0].system().watch(first.pid()).await;
     let (_second, _third) = (echo(&nodes[0]).await, echo(&nodes[2]).await);

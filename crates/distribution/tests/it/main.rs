@@ -1,4 +1,5 @@
-//! Functions and servers of several nodes in one program, over a network that can be cut.
+//! Tests of remote functions and servers, with several nodes in one program and a network that can be
+//! partitioned.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 

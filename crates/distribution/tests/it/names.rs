@@ -1,4 +1,4 @@
-//! Global names: one server has one, wherever it runs, and another takes over when it is gone.
+//! Global names: each has a single server on any node, and a standby takes over when that server is gone.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::net::{LEASE, Net};
 
-/// Says where it runs. It does not start where it is told not to.
+/// Replies with the name of its node. Fails to start if it is given no node name.
 struct Where(String);
 
 impl GenServer for Where {
@@ -92,7 +92,7 @@ async fn of_supervised_servers_one_runs_and_another_takes_over() {
     first.stop(Duration::from_secs(1)).await.unwrap();
     let second = ask(&nodes[0]).await.unwrap();
     assert_ne!(second, "n1");
-    // One that crashes is started again, here or there.
+    // A crashed server is restarted, on the same node or on the other standby.
     let at = nodes.iter().find(|node| node.name() == second).unwrap();
     let server = at.system().whereis("global:where").unwrap();
     at.system().exit(server, ExitReason::Kill);
@@ -116,7 +116,7 @@ async fn a_node_that_is_cut_off_ends_its_server_before_another_one_starts() {
     net.free_names_of("n1");
     assert_eq!(ask(&nodes[2]).await.as_deref(), Ok("n2"));
     net.cut(&[]);
-    // The first node waits for the name like any other.
+    // The first node is now a standby like the others.
     assert_eq!(ask(&nodes[0]).await.as_deref(), Ok("n2"));
     assert_eq!(system.whereis("global:where"), None);
 }

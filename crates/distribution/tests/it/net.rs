@@ -1,4 +1,4 @@
-//! A network in memory.
+//! An in-memory network.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -9,11 +9,11 @@ use mnemon_otp::System;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// All nodes, by name, and who is cut off.
+/// All nodes by name, and the list of partitioned nodes.
 pub(crate) struct Net {
     nodes: Mutex<BTreeMap<String, Cluster>>,
     cut: watch::Sender<Vec<String>>,
-    /// What those agree on that are not cut off.
+    /// The global names that the connected nodes agree on.
     names: watch::Sender<Names>,
 }
 
@@ -23,10 +23,10 @@ struct Names {
     claims: u64,
 }
 
-/// How long a node keeps its names that reaches no others.
+/// How long a partitioned node keeps its names.
 pub(crate) const LEASE: Duration = Duration::from_secs(6);
 
-/// The network as one node has it.
+/// One node's interface to the network.
 #[derive(Clone)]
 struct Port {
     own: String,
@@ -34,7 +34,7 @@ struct Port {
 }
 
 impl Net {
-    /// Nodes `n1`, `n2`, and so on, each with a system of its own.
+    /// Creates nodes `n1`, `n2` and so on, each with a separate system.
     pub(crate) fn of(count: usize) -> (Arc<Self>, Vec<Cluster>) {
         let cut = watch::Sender::new(Vec::new());
         let net = Arc::new(Self { nodes: Mutex::default(), cut, names: watch::Sender::default() });
@@ -58,12 +58,12 @@ impl Net {
         self.show();
     }
 
-    /// Frees the names of a node, as the others do that hear nothing of it.
+    /// Releases a node's names, as the remaining nodes do when it stays silent.
     pub(crate) fn free_names_of(&self, node: &str) {
         self.names.send_modify(|names| names.held.retain(|_, holder| holder.node != node));
     }
 
-    /// Has each node see who is there.
+    /// Updates each node's view of which nodes are reachable.
     fn show(&self) {
         let nodes = self.nodes.lock().clone();
         for (own, cluster) in &nodes {
@@ -148,7 +148,7 @@ impl GlobalNames for Port {
     }
 
     fn free(&self, name: &str, claim: u64) -> BoxFuture<bool> {
-        // A server may end after its test.
+        // A server may exit after its test has finished.
         let Some(net) = self.net.upgrade() else { return Box::pin(std::future::ready(true)) };
         let is_cut = self.is_cut();
         if !is_cut {

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::net::Net;
 
-/// Remembers what it was told.
+/// Records the casts that it receives.
 struct Log(Vec<u32>);
 
 #[derive(Serialize, Deserialize)]
@@ -44,7 +44,7 @@ impl GenServer for Log {
     }
 }
 
-/// A log on the second of these nodes, as the first one sees it.
+/// Starts a log on the second node and returns it with a remote handle from the first node.
 async fn log(nodes: &[Cluster], system: &System) -> (ServerRef<Log>, RemoteServer<Log>) {
     let server = Start::<Log>::new(()).name("log").start(system).await.unwrap();
     nodes[1].expose::<Log>("log");
@@ -131,13 +131,13 @@ async fn a_link_carries_ends_both_ways() {
     };
     let here = nodes[0].system();
 
-    // The server ends with a process of the other node,
+    // The server exits when a linked process on the other node exits.
     let (pid, linked_now) = linked(false);
     linked_now.await.unwrap();
     assert!(here.exit(pid, ExitReason::error("disc full")));
     assert_eq!(system.watch(server.pid()).await, ExitReason::error("disc full"));
 
-    // a process with the server,
+    // A linked process exits when the server exits.
     let server = Start::<Log>::new(()).name("log").start(&system).await.unwrap();
     let (pid, linked_now) = linked(false);
     let end = here.watch(pid);
@@ -146,7 +146,7 @@ async fn a_link_carries_ends_both_ways() {
     assert!(matches!(end.await, ExitReason::Panic(_)));
     assert!(!server.is_alive());
 
-    // and one that traps exits hears that the nodes have lost each other.
+    // A process that traps exits is notified when the nodes disconnect.
     Start::<Log>::new(()).name("log").start(&system).await.unwrap();
     let (pid, linked_now) = linked(true);
     let end = here.watch(pid);
