@@ -1,16 +1,18 @@
-//! Writing terms as `term_to_binary` does, with atoms in UTF-8, which every node since OTP 20 reads.
+//! Encodes terms as `term_to_binary` does. Atoms use UTF-8, which OTP 20 and later can read.
 
 use mnemon_term::{MAX_DEPTH, TermRef};
 
 use crate::error::{Error, Result};
 use crate::{VERSION, tag};
 
-/// Appends a term to `out`, behind the version byte.
+/// Appends the version byte and a term to `out`.
 ///
-/// A list of up to 65,535 bytes is written as Erlang writes its strings, which is the same list to it.
+/// A list of up to 65,535 bytes is written in Erlang's string encoding, which Erlang decodes as the same
+/// list.
 ///
 /// # Errors
-/// [`Error::TooDeep`], and [`Error::TooLarge`] for 4 GiB and more in one binary, list, tuple or map. `out` is as it was then.
+/// [`Error::TooDeep`], or [`Error::TooLarge`] if one binary, list, tuple or map has 2^32 or more bytes or
+/// elements. `out` is unchanged on error.
 pub fn encode<'t>(term: impl Into<TermRef<'t>>, out: &mut Vec<u8>) -> Result<()> {
     let start = out.len();
     out.push(VERSION);
@@ -21,7 +23,8 @@ pub fn encode<'t>(term: impl Into<TermRef<'t>>, out: &mut Vec<u8>) -> Result<()>
     written
 }
 
-/// Appends a term to `out` without the version byte: an element of a tuple or list whose head is there.
+/// Appends a term to `out` without the version byte, as an element of a tuple or list whose header is already
+/// written.
 ///
 /// # Errors
 /// As [`encode`].
@@ -109,14 +112,14 @@ fn write_integer(value: i64, out: &mut Vec<u8>) {
         out.extend_from_slice(&value.to_be_bytes());
     } else {
         let magnitude = value.unsigned_abs();
-        // As few bytes as hold it, as Erlang demands.
+        // Erlang requires the minimal number of bytes.
         let length = 8 - magnitude.leading_zeros() as usize / 8;
         out.extend_from_slice(&[tag::SMALL_BIG, length as u8, u8::from(value < 0)]);
         out.extend(magnitude.to_le_bytes().into_iter().take(length));
     }
 }
 
-/// A tag with a length or count in 4 bytes.
+/// Writes a tag followed by a 4-byte length or count.
 fn write_head(tag: u8, length: usize, out: &mut Vec<u8>) -> Result<()> {
     let limit = u32::MAX as usize;
     let length = u32::try_from(length).map_err(|_| Error::TooLarge { what: "bytes or elements", limit })?;

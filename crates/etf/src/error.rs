@@ -1,5 +1,5 @@
-//! The one error type of this crate. Offsets count from the byte behind the version byte, in a compressed term from the
-//! first byte of what was inflated.
+//! The crate's error type. Offsets are relative to the byte after the version byte or, in a compressed term,
+//! to the start of the decompressed data.
 
 use std::fmt;
 
@@ -8,42 +8,42 @@ use mnemon_term::MAX_DEPTH;
 /// The result of every fallible function of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why bytes are not read as a term, or a term is not written.
+/// An error from decoding or encoding a term.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The bytes do not begin as a term does.
+    /// The first byte is not the version byte.
     #[error("an encoded term begins with the byte 131, this begins with {found}")]
     Version {
         /// The first byte.
         found: u8,
     },
-    /// The term goes on behind the end of the bytes.
+    /// The input ends in the middle of a term.
     #[error("the bytes end within a term, at byte {offset}")]
     Truncated {
-        /// Where they end.
+        /// The end of the input.
         offset: usize,
     },
-    /// Something follows the term.
+    /// More bytes follow the term.
     #[error("the term ends at byte {offset}, and more bytes follow")]
     Trailing {
-        /// The first byte that is not of the term.
+        /// The first byte after the term.
         offset: usize,
     },
-    /// Bytes that are no term.
+    /// The bytes are not a valid term.
     #[error("malformed term at byte {offset}: {reason}")]
     Malformed {
-        /// Where the part begins that is wrong.
+        /// The start of the invalid part.
         offset: usize,
-        /// What is wrong there.
+        /// A description of the problem.
         reason: &'static str,
     },
     /// A term of a type that Mnemon does not have.
     #[error("{what} at byte {offset}: Mnemon has no type for it")]
     Foreign {
-        /// What it is.
+        /// The unsupported type.
         what: Foreign,
-        /// Where it begins.
+        /// The start of the term.
         offset: usize,
     },
     /// Tuples, lists and maps are nested deeper than [`MAX_DEPTH`].
@@ -52,14 +52,14 @@ pub enum Error {
     /// The term is larger than the limits allow.
     #[error("the term has more than {limit} {what}, which is the limit")]
     TooLarge {
-        /// What it has too many of.
+        /// The quantity that exceeds its limit.
         what: &'static str,
-        /// How many are allowed.
+        /// The limit.
         limit: usize,
     },
 }
 
-/// What Erlang has and [`Term`](mnemon_term::Term) has no type for.
+/// Erlang values that [`Term`](mnemon_term::Term) cannot represent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Foreign {
@@ -67,15 +67,15 @@ pub enum Foreign {
     Pid,
     /// The identifier of a port.
     Port,
-    /// A reference, as `make_ref()` gives.
+    /// A reference, as returned by `make_ref()`.
     Reference,
     /// A function, anonymous or `fun m:f/1`.
     Fun,
-    /// Bits that are not whole bytes.
+    /// A bit string that is not a whole number of bytes.
     BitString,
     /// An integer outside of `i64`.
     BigInteger,
-    /// A list that ends in something else than the empty list.
+    /// A list whose tail is not the empty list.
     ImproperList,
     /// A float that is not a finite number.
     NotFinite,

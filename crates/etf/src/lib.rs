@@ -1,16 +1,17 @@
-//! Erlang's external term format: the bytes that `term_to_binary` makes, as [`Term`]s and back.
+//! Erlang's external term format: converts between the output of `term_to_binary` and [`Term`]s.
 //!
-//! | to do | call |
+//! | task | call |
 //! |---|---|
-//! | read the one term that bytes hold | [`decode`] |
-//! | read the term that bytes begin with, and go on behind it | [`decode_prefix`] |
-//! | write a term | [`encode`] |
-//! | take a term apart without reading all of it, or carry a part of it as bytes | [`Reader`] |
+//! | decode input that holds exactly one term | [`decode`] |
+//! | decode the first term and get the remaining bytes | [`decode_prefix`] |
+//! | encode a term | [`encode`] |
+//! | decode part of a term, or keep a part as raw bytes | [`Reader`] |
 //!
-//! What must stay true: no bytes make this crate panic, recurse past [`mnemon_term::MAX_DEPTH`], or allocate more than
-//! [`Limits`] allow; every length and count is checked before anything is allocated for it. A term that [`Term`] has no
-//! type for is an error that names it ([`Foreign`]), never something similar. Two things have one form here and may have two
-//! in Erlang: a float's zero has no sign, and text in quotes (`"abc"`) is a list of integers.
+//! Invariants: no input makes this crate panic, recurse past [`mnemon_term::MAX_DEPTH`], or allocate more
+//! than [`Limits`] allow. Every length and count is checked before memory is allocated for it. A value that
+//! [`Term`] cannot represent is never approximated; it is an error that names the type ([`Foreign`]). Two
+//! things have one form here but may have two in Erlang: a float zero has no sign, and a quoted string
+//! (`"abc"`) is a list of integers.
 //!
 //! ```
 //! use mnemon_etf::{Limits, decode, encode};
@@ -45,12 +46,14 @@ use mnemon_term::Term;
 /// The byte with which every encoded term begins.
 pub const VERSION: u8 = 131;
 
-/// How much one term may take. What is beyond is refused before memory is allocated for it.
+/// Size limits for one term. Larger input is rejected before memory is allocated for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Bytes that a compressed term is inflated to. Any other term takes no more than the bytes it is read from.
+    /// The maximum decompressed size of a compressed term. An uncompressed term is bounded by the input's
+    /// length.
     pub bytes: usize,
-    /// Terms within the term: elements of lists and tuples, keys and values of maps. Each takes up to 32 bytes of memory.
+    /// The maximum number of nested terms: list and tuple elements, and map keys and values. Each takes up to
+    /// 32 bytes of memory.
     pub terms: usize,
 }
 
@@ -61,11 +64,11 @@ impl Default for Limits {
     }
 }
 
-/// Reads the term that `bytes` hold, from the version byte to the end.
+/// Decodes `bytes` as exactly one term, starting with the version byte.
 ///
 /// # Errors
-/// [`Error::Foreign`] when it holds what [`Term`] has no type for; [`Error::Trailing`] when something follows; the others
-/// when the bytes are no term or go beyond `limits`.
+/// [`Error::Foreign`] if the term contains a value that [`Term`] cannot represent; [`Error::Trailing`] if
+/// more bytes follow; other errors if the input is malformed or exceeds `limits`.
 pub fn decode(bytes: &[u8], limits: Limits) -> Result<Term> {
     match decode_prefix(bytes, limits)? {
         (term, []) => Ok(term),
@@ -73,16 +76,17 @@ pub fn decode(bytes: &[u8], limits: Limits) -> Result<Term> {
     }
 }
 
-/// Reads the term that `bytes` begin with, and returns it with the bytes behind it.
+/// Decodes the term at the start of `bytes`, and returns it with the remaining bytes.
 ///
 /// # Errors
-/// As [`decode`], but for what follows. [`Error::Truncated`] when the term goes on behind the end of `bytes`.
+/// As [`decode`], except that trailing bytes are allowed. [`Error::Truncated`] if `bytes` ends within the
+/// term.
 pub fn decode_prefix(bytes: &[u8], limits: Limits) -> Result<(Term, &[u8])> {
     let Unpacked { body, rest } = unpack(bytes, limits)?;
     let mut reader = Reader::new(&body, limits);
     let term = reader.term()?;
     match rest {
-        // All of what was inflated has to be the term.
+        // The term must use all of the decompressed data.
         Some(rest) if reader.rest().is_empty() => Ok((term, rest)),
         Some(_) => Err(Error::Trailing { offset: reader.offset() }),
         None => Ok((term, bytes.get(1 + reader.offset()..).unwrap_or_default())),

@@ -1,10 +1,10 @@
-//! Integers of any length and floats as text, as far as `i64` and `f64` hold them.
+//! Decodes bignums and text-encoded floats, within the range of `i64` and `f64`.
 
 use mnemon_term::Float;
 
 use crate::error::Foreign;
 
-/// The integer of a sign and a magnitude with its lowest byte first.
+/// Builds an integer from a sign and a little-endian magnitude.
 pub(crate) fn integer(is_negative: bool, magnitude: &[u8]) -> Result<i64, Foreign> {
     let digits = magnitude.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1);
     let mut bytes = [0; 8];
@@ -17,11 +17,12 @@ pub(crate) fn integer(is_negative: bool, magnitude: &[u8]) -> Result<i64, Foreig
     i64::try_from(value).map_err(|_| Foreign::BigInteger)
 }
 
-/// The float that old nodes write as 31 bytes of text with zeros behind it; `None` when it is no number.
+/// Parses the legacy float encoding: 31 bytes of zero-padded text. Returns `None` if the text is not a
+/// number.
 pub(crate) fn float_text(text: &[u8]) -> Option<Result<Float, Foreign>> {
     let end = text.iter().position(|&byte| byte == 0).unwrap_or(text.len());
     let text = std::str::from_utf8(text.get(..end)?).ok()?;
-    // `printf` may have put blanks before it.
+    // `printf` may have added leading spaces.
     let value: f64 = text.trim_start_matches(' ').parse().ok()?;
     Some(float(value))
 }

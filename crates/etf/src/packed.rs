@@ -1,4 +1,4 @@
-//! The version byte, and terms that `term_to_binary(_, [compressed])` has packed with zlib.
+//! The version byte, and zlib-compressed terms from `term_to_binary(_, [compressed])`.
 
 use std::borrow::Cow;
 
@@ -7,26 +7,28 @@ use flate2::{Decompress, FlushDecompress, Status};
 use crate::error::{Error, Result};
 use crate::{Limits, VERSION, tag};
 
-/// The tag and the length of the term in 4 bytes, behind which zlib's stream begins.
+/// The header before the zlib stream: the tag and the 4-byte uncompressed length.
 const HEAD_BYTES: usize = 5;
 
-/// Bytes by which a buffer grows at first.
+/// The initial size of the decompression buffer.
 const FIRST_BYTES: usize = 4 << 10;
 
-/// A term without the version byte, and not compressed any more.
+/// An uncompressed term without its version byte.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Unpacked<'a> {
-    /// For a [`Reader`](crate::Reader).
+    /// The input for a [`Reader`](crate::Reader).
     pub body: Cow<'a, [u8]>,
-    /// What follows a compressed term. `None` for any other: it ends where it is read to, and `body` has what follows.
+    /// The bytes after a compressed term. `None` for an uncompressed term, whose end is known only after
+    /// reading it; any following bytes are then part of `body`.
     pub rest: Option<&'a [u8]>,
 }
 
-/// Takes the version byte off and inflates a compressed term.
+/// Strips the version byte, and decompresses the term if it is compressed.
 ///
 /// # Errors
-/// [`Error::Version`], [`Error::Truncated`], [`Error::TooLarge`], and [`Error::Malformed`] when zlib cannot read it.
+/// [`Error::Version`], [`Error::Truncated`], [`Error::TooLarge`], or [`Error::Malformed`] if the zlib stream
+/// is invalid.
 pub fn unpack(bytes: &[u8], limits: Limits) -> Result<Unpacked<'_>> {
     let (&version, body) = bytes.split_first().ok_or(Error::Truncated { offset: 0 })?;
     if version != VERSION {
@@ -45,14 +47,15 @@ pub fn unpack(bytes: &[u8], limits: Limits) -> Result<Unpacked<'_>> {
     Ok(Unpacked { body: Cow::Owned(inflated), rest: Some(rest) })
 }
 
-/// Inflates the stream that `stream` begins with to exactly `length` bytes. The buffer grows with what really comes.
+/// Decompresses the zlib stream at the start of `stream` to exactly `length` bytes. The buffer grows with the
+/// actual output, not with the claimed length.
 fn inflate(stream: &[u8], length: usize) -> Result<(Vec<u8>, &[u8])> {
     let malformed = |reason| Error::Malformed { offset: 0, reason };
     let mut inflater = Decompress::new(true);
     let (mut inflated, mut rest) = (Vec::new(), stream);
     loop {
         if inflated.len() == inflated.capacity() {
-            // One byte more than it should have shows that it has more.
+            // Allow one extra byte, to detect output longer than the declared length.
             let missing = length.saturating_add(1) - inflated.len();
             inflated.reserve_exact(missing.min(inflated.len().max(FIRST_BYTES)));
         }

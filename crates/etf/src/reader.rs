@@ -1,4 +1,4 @@
-//! Reading terms from bytes that nobody has checked.
+//! Decodes terms from untrusted bytes.
 
 use std::collections::BTreeMap;
 
@@ -8,15 +8,16 @@ use crate::error::{Error, Foreign, Result};
 use crate::number::{float, float_text, integer};
 use crate::{Limits, tag};
 
-/// Reads terms one after another, and takes tuples apart.
+/// A cursor that reads terms in sequence and can read tuples element by element.
 ///
-/// The bytes have no version byte: [`unpack`](crate::unpack) takes it off. After an error the reader stands somewhere
-/// within the term; [`Reader::skip`] passes over a term of any type, also one that [`Reader::term`] refuses.
+/// The input has no version byte; [`unpack`](crate::unpack) strips it. After an error, the reader's position
+/// is somewhere inside the term. [`Reader::skip`] skips a term of any type, including types that
+/// [`Reader::term`] rejects.
 ///
 /// ```
 /// use mnemon_etf::{Limits, Reader, unpack};
 ///
-/// // term_to_binary({call, <0.9.0>, 7}): the pid is carried as the bytes it is.
+/// // term_to_binary({call, <0.9.0>, 7}): the pid is kept as raw bytes.
 /// let bytes = b"\x83h\x03w\x04callXw\x0dnonode@nohost\0\0\0\x09\0\0\0\0\0\0\0\0a\x07";
 /// let unpacked = unpack(bytes, Limits::default())?;
 /// let mut reader = Reader::new(&unpacked.body, Limits::default());
@@ -33,13 +34,13 @@ pub struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
     limits: Limits,
-    /// Terms that may still be read.
+    /// The remaining budget of terms.
     terms: usize,
 }
 
 impl<'a> Reader<'a> {
-    /// A reader at the beginning of `bytes`. All that it reads together may have as many terms as `limits` say; `bytes`
-    /// are there already, so their length is not limited again.
+    /// Creates a reader at the start of `bytes`. The term limit in `limits` applies to all reads together.
+    /// The byte limit does not apply, because `bytes` is already in memory.
     pub fn new(bytes: &'a [u8], limits: Limits) -> Self {
         Self { bytes, at: 0, limits, terms: limits.terms }
     }
@@ -57,16 +58,16 @@ impl<'a> Reader<'a> {
     /// Reads a term.
     ///
     /// # Errors
-    /// [`Error::Foreign`] when [`Term`] has no type for it or for a part of it; the others when the bytes are no term or go
-    /// beyond the limits.
+    /// [`Error::Foreign`] if [`Term`] cannot represent the term or a part of it; other errors if the input is
+    /// malformed or exceeds the limits.
     pub fn term(&mut self) -> Result<Term> {
         self.nested(0)
     }
 
-    /// Reads the head of a tuple, whose elements are next, and returns how many they are.
+    /// Reads a tuple header and returns the arity. The elements follow.
     ///
     /// # Errors
-    /// [`Error::Malformed`] when the next term is no tuple; [`Error::Truncated`]; [`Error::TooLarge`].
+    /// [`Error::Malformed`] if the next term is not a tuple; [`Error::Truncated`]; [`Error::TooLarge`].
     pub fn tuple(&mut self) -> Result<usize> {
         let start = self.at;
         let count = match self.byte()? {
@@ -80,7 +81,7 @@ impl<'a> Reader<'a> {
     /// Reads an atom.
     ///
     /// # Errors
-    /// [`Error::Malformed`] when the next term is no atom, [`Error::Truncated`].
+    /// [`Error::Malformed`] if the next term is not an atom; [`Error::Truncated`].
     pub fn atom(&mut self) -> Result<Atom> {
         let start = self.at;
         let malformed = |reason| Error::Malformed { offset: start, reason };
@@ -95,7 +96,7 @@ impl<'a> Reader<'a> {
         let name = match std::str::from_utf8(name) {
             Ok(name) if is_utf8 || name.is_ascii() => Atom::new(name),
             _ if is_utf8 => return Err(malformed("the name of an atom is not UTF-8")),
-            // Each byte of Latin-1 is the character of that number.
+            // In Latin-1, each byte is its own code point.
             _ => Atom::new(name.iter().map(|&byte| char::from(byte)).collect::<String>()),
         };
         name.map_err(|_| malformed("an atom has more than 255 characters"))
@@ -165,8 +166,8 @@ impl<'a> Reader<'a> {
         value.map(Term::Int).map_err(|what| Error::Foreign { what, offset: start })
     }
 
-    /// A list in pieces: the tail of a piece is the empty list at the end, or the next piece, which other programs than Erlang
-    /// itself may write.
+    /// Reads a list that may consist of several segments. A segment's tail is either the empty list or
+    /// another segment, which encoders other than Erlang's may produce.
     fn list(&mut self, depth: usize) -> Result<Term> {
         let mut elements = Vec::new();
         loop {
@@ -205,7 +206,8 @@ impl<'a> Reader<'a> {
         Ok(Term::Map(map))
     }
 
-    /// Takes `count` times `each` terms from what may be read, so that `count` may size a buffer. Each takes a byte at least.
+    /// Deducts `count * each` terms from the budget, so that `count` is safe to use as a buffer size. Each
+    /// term takes at least one byte of input.
     pub(crate) fn claim(&mut self, count: usize, each: usize) -> Result<usize> {
         let terms = count.saturating_mul(each);
         if terms > self.rest().len() {
@@ -225,7 +227,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn length(&mut self) -> Result<usize> {
-        // A length that the machine cannot address is longer than any bytes.
+        // A length that overflows `usize` exceeds any input.
         Ok(usize::try_from(u32::from_be_bytes(*self.chunk()?)).unwrap_or(usize::MAX))
     }
 
@@ -242,7 +244,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The depth of what is within a container at `depth`.
+/// Returns the depth of the contents of a container at `depth`.
 fn inside(depth: usize) -> Result<usize> {
     if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(Error::TooDeep) }
 }

@@ -1,18 +1,19 @@
-//! Passing over a term of any type, without recursion and without a value.
+//! Skips a term of any type, without recursion and without decoding it.
 
 use crate::error::{Error, Foreign, Result};
 use crate::reader::Reader;
 use crate::tag;
 
 impl<'a> Reader<'a> {
-    /// Passes over a term of any type and returns its bytes, which stand for it wherever an encoded term may stand. O(length).
+    /// Skips a term of any type and returns its bytes, which can be embedded wherever an encoded term is
+    /// expected. O(length).
     ///
     /// # Errors
-    /// [`Error::Truncated`], and [`Error::Malformed`] for a byte with which no term begins. What is within numbers, atoms and
-    /// binaries is not looked at.
+    /// [`Error::Truncated`], or [`Error::Malformed`] for an unknown tag. The contents of numbers, atoms and
+    /// binaries are not validated.
     pub fn skip(&mut self) -> Result<&'a [u8]> {
         let (start, bytes) = (self.offset(), self.rest());
-        // Terms that are still to be passed. Each takes a byte at least, so the loop ends with the bytes.
+        // Terms left to skip. Each takes at least one byte, so the input's length bounds the loop.
         let mut pending: u64 = 1;
         while pending > 0 {
             pending = pending - 1 + self.skip_head()?;
@@ -20,11 +21,11 @@ impl<'a> Reader<'a> {
         Ok(bytes.get(..self.offset() - start).unwrap_or_default())
     }
 
-    /// Reads a list and returns each element as its bytes, whatever type it has.
+    /// Reads a list and returns the raw bytes of each element, regardless of its type.
     ///
     /// # Errors
-    /// [`Error::Malformed`] when the next term is no list, or one that is written as text; [`Error::Foreign`] when the list is
-    /// improper; those of [`Reader::skip`]; [`Error::TooLarge`].
+    /// [`Error::Malformed`] if the next term is not a list or uses the string encoding; [`Error::Foreign`] if
+    /// the list is improper; [`Error::TooLarge`]; any error of [`Reader::skip`].
     pub fn elements(&mut self) -> Result<Vec<&'a [u8]>> {
         let start = self.offset();
         let count = match self.byte()? {
@@ -44,7 +45,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Passes over a term but for the terms within it, and returns how many those are.
+    /// Skips a term except for its nested terms, and returns the number of nested terms.
     fn skip_head(&mut self) -> Result<u64> {
         let start = self.offset();
         let length = match self.byte()? {
@@ -58,7 +59,7 @@ impl<'a> Reader<'a> {
             tag::SMALL_BIG => 1 + usize::from(self.byte()?),
             tag::LARGE_BIG | tag::BIT_BINARY => self.length()?.saturating_add(1),
             tag::BINARY => self.length()?,
-            // The length of a fun counts the 4 bytes that say it.
+            // A fun's length includes the 4-byte length field.
             tag::NEW_FUN => match self.length()?.checked_sub(4) {
                 Some(length) => length,
                 None => {
@@ -70,11 +71,11 @@ impl<'a> Reader<'a> {
             },
             tag::SMALL_TUPLE => return Ok(u64::from(self.byte()?)),
             tag::LARGE_TUPLE => return Ok(self.length()? as u64),
-            // The tail is one more.
+            // The tail counts as one more term.
             tag::LIST => return Ok(self.length()? as u64 + 1),
             tag::MAP => return Ok(self.length()? as u64 * 2),
             tag::EXPORT => return Ok(3),
-            // A pid, a module, two integers, and what the fun has taken from around it.
+            // A pid, a module, two integers and the captured variables.
             tag::FUN => return Ok(self.length()? as u64 + 4),
             tag::PID => self.behind_node(9)?,
             tag::NEW_PID | tag::V4_PORT => self.behind_node(12)?,
@@ -94,7 +95,7 @@ impl<'a> Reader<'a> {
         Ok(0)
     }
 
-    /// Passes over the name of a node, behind which an identifier has `length` bytes.
+    /// Skips the node name of an identifier and returns `length`, the number of bytes that follow the name.
     fn behind_node(&mut self, length: usize) -> Result<usize> {
         self.atom().map(|_| length)
     }

@@ -1,4 +1,4 @@
-//! The byte with which each kind of term begins, by the names of Erlang's documentation.
+//! The tag byte of each term type, named as in Erlang's documentation.
 
 pub(crate) const BIT_BINARY: u8 = 77;
 pub(crate) const COMPRESSED: u8 = 80;

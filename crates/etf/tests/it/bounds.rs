@@ -1,4 +1,4 @@
-//! Limits, and bytes that are no term.
+//! Limits and malformed input.
 
 use mnemon_etf::{Error, Foreign, Limits, Reader, decode, decode_prefix, encode};
 use mnemon_term::{MAX_DEPTH, Term};
@@ -21,7 +21,7 @@ fn count_beyond_the_bytes_is_refused_before_anything_is_made() {
 
 #[test]
 fn terms_are_counted_over_all_containers() {
-    // Eight elements in two lists, and nine.
+    // A tuple of two lists, with eight nested terms in total and then nine.
     let list = |count: u8| [&[108, 0, 0, 0, count][..], &vec![106; usize::from(count)], &[106]].concat();
     let tuple = |count| [&[104, 2][..], &list(3), &list(count)].concat();
     assert!(decode(&[&[131][..], &tuple(3)].concat(), SMALL).is_ok());
@@ -55,7 +55,7 @@ fn list_may_come_in_pieces_and_end_properly() {
 
 #[test]
 fn elements_of_a_list_are_given_as_their_bytes() {
-    // [ok, <0.9.0>], whose second element is no term of Mnemon's.
+    // [ok, <0.9.0>], whose second element Mnemon cannot represent.
     let list = b"l\0\0\0\x02w\x02okXw\x01n\0\0\0\x09\0\0\0\0\0\0\0\0jrest";
     let mut reader = Reader::new(list, SMALL);
     assert_eq!(reader.elements(), Ok(vec![&list[5..9], &list[9..25]]));
@@ -94,7 +94,7 @@ fn what_follows_a_term_is_given_back() {
     let bytes = [131, 97, 7, 131, 106];
     assert_eq!(decode_prefix(&bytes, SMALL), Ok((Term::from(7), &bytes[3..])));
     assert_eq!(decode(&bytes, SMALL), Err(Error::Trailing { offset: 3 }));
-    // A compressed list of four zeros, as zlib packs it without compression, and a byte behind it.
+    // A compressed list of four zeros in a stored (uncompressed) zlib block, followed by one extra byte.
     let packed =
         [131, 80, 0, 0, 0, 7, 0x78, 0x01, 1, 7, 0, 0xF8, 0xFF, 107, 0, 4, 0, 0, 0, 0, 0x03, 0x08, 0, 0x70, 9];
     assert_eq!(decode_prefix(&packed, SMALL), Ok((Term::list([0; 4].map(Term::from)), &packed[24..])));

@@ -1,4 +1,4 @@
-//! Bytes that OTP 25 has made, each with the expression that it was asked to encode.
+//! Encodings produced by OTP 25, each with the expression that was encoded.
 
 use mnemon_etf::{Error, Foreign, Limits, Reader, decode, encode};
 use mnemon_term::Term;
@@ -135,7 +135,7 @@ fn terms_without_a_type_are_refused_by_name_and_passed_over() {
         let mut reader = Reader::new(&bytes[1..], Limits::default());
         assert_eq!(reader.skip(), Ok(&bytes[1..]), "{hex}");
     }
-    // [a | b] ends in b, which is what is wrong.
+    // [a | b]: the error points at the tail, b.
     let improper = bytes("836c000000016400016164000162");
     let refused = Error::Foreign { what: Foreign::ImproperList, offset: 9 };
     assert_eq!(decode(&improper, Limits::default()), Err(refused));
@@ -154,7 +154,7 @@ fn compressed_term_is_inflated_up_to_the_limit() {
     assert!(decode(&packed, limits).is_ok());
     let limits = Limits { bytes: 0x8aa, ..Limits::default() };
     assert_eq!(decode(&packed, limits), Err(Error::TooLarge { what: "bytes", limit: 0x8aa }));
-    // One that says less than it has, and one that says more.
+    // Declared lengths that are one byte too small and one byte too large.
     for length in [0xaa, 0xac] {
         let mut wrong = packed.clone();
         wrong[5] = length;

@@ -1,4 +1,4 @@
-//! The format against bytes that Erlang's `term_to_binary` has made, against random terms, and against bytes that are none.
+//! Tests the format with output of Erlang's `term_to_binary`, with random terms and with malformed input.
 
 mod bounds;
 mod erlang;

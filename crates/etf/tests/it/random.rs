@@ -1,4 +1,4 @@
-//! Random terms, written and read again; random bytes, read or refused.
+//! Property tests: random terms round-trip, and random bytes are either decoded or rejected.
 
 use mnemon_etf::{Error, Limits, Reader, decode, decode_prefix, encode};
 use mnemon_term::{Float, Term};
@@ -30,7 +30,7 @@ proptest! {
         encode(&term, &mut bytes).unwrap();
         let length = bytes.len();
         prop_assert_eq!(decode(&bytes, Limits::default()), Ok(term.clone()));
-        // Cut anywhere, it is known to be cut.
+        // Truncated input is reported as truncated.
         let cut = &bytes[..length / 2];
         let is_cut = matches!(decode(cut, Limits::default()), Err(Error::Truncated { .. }));
         prop_assert!(is_cut);
