@@ -1,13 +1,13 @@
-//! What must hold for whatever comes as a value of Redis's.
+//! Fuzz target for serialised Redis values.
 
 use mnemon_rdb::{Item, Snapshot, dump, restore};
 
-/// The type of a value and the value, as `DUMP` has them without version and checksum.
+/// Treats the input as a type byte and a value: the `DUMP` format without version and checksum.
 ///
-/// Holds that the end of a value that can be read is found without reading it, and that such a value is written and read again.
+/// Checks that the end of a valid value is found without decoding it, and that the value round-trips.
 ///
 /// # Panics
-/// When any of this does not hold.
+/// Panics if a check fails.
 pub fn redis_value(bytes: &[u8]) {
     let Some((kind, value)) = bytes.split_first() else { return };
     for head in ["REDIS0013", "VALKEY080"] {

@@ -1,18 +1,18 @@
-//! What must hold for whatever comes as a term of Erlang.
+//! Fuzz target for Erlang's external term format.
 
 use mnemon_etf::{Error, Limits, Reader, decode, decode_prefix, encode, unpack};
 use mnemon_term::{Record, RecordRef};
 
-/// Small enough that a compressed term of a few bytes keeps nobody busy.
+/// Small enough that a short compressed input cannot cause much work.
 const LIMITS: Limits = Limits { bytes: 1 << 20, terms: 1 << 16 };
 
-/// Bytes in Erlang's external format, with or without the version byte.
+/// Treats the input as Erlang's external format, with or without the version byte.
 ///
-/// Holds that a term that is read can be stored, is written and read again as the same, and is as long as
-/// [`Reader::skip`] finds it; and that a term that is only too long for its bytes is called that.
+/// Checks that a decoded term can be stored, round-trips, and has the length that [`Reader::skip`] finds.
+/// Also checks that a truncated term is reported as truncated.
 ///
 /// # Panics
-/// When any of this does not hold.
+/// Panics if a check fails.
 pub fn external_term(bytes: &[u8]) {
     hold(bytes);
     hold(&[&[mnemon_etf::VERSION], bytes].concat());
@@ -37,7 +37,8 @@ fn hold(bytes: &[u8]) {
 
     let mut written = Vec::new();
     encode(&term, &mut written).expect("what was read can be written");
-    // It may be longer than it was: compressed terms are not compressed again, and a piece of a list may have been text.
+    // The output may be longer than the input: it is not compressed, and a list segment may have used the
+    // string encoding.
     let limits = Limits { bytes: usize::MAX, ..LIMITS };
     assert_eq!(decode(&written, limits), Ok(term), "what was written");
 }

@@ -1,4 +1,4 @@
-//! What must hold for whatever JSON people write.
+//! Fuzz target for JSON input.
 
 use mnemon_table::TableError;
 use mnemon_table::schema::{AttributeType, Schema};
@@ -7,14 +7,14 @@ use serde::de::IgnoredAny;
 
 use crate::test_table;
 
-/// JSON as a term, and as a record of tables with and without types.
+/// Parses the input as a JSON term, and as a record for a typed and an untyped table.
 ///
-/// Holds that what is read is at most [`MAX_DEPTH`] deep, can be stored, and reads back the same from what is written of
-/// it; that what is refused although it is JSON is refused for a reason of terms; that a record is taken by a table
-/// exactly if it has the table's types, and is then found under its key as it was written.
+/// Checks that a parsed term is at most [`MAX_DEPTH`] deep, can be stored and round-trips. Valid JSON may be
+/// rejected only because it is not a valid term. A table must accept a record exactly when its types match,
+/// and must then return it unchanged under its key.
 ///
 /// # Panics
-/// When any of this does not hold.
+/// Panics if a check fails.
 pub fn json_record(bytes: &[u8]) {
     hold_term(bytes);
     hold_record(bytes, plain());
@@ -26,7 +26,7 @@ fn plain() -> Schema {
     schema.attribute("v", AttributeType::Any).attribute("w", AttributeType::Any).build().expect("fixed")
 }
 
-/// An attribute of each type.
+/// A schema with one attribute of each type.
 fn typed() -> Schema {
     let schema = Schema::builder("typed").attribute("k", AttributeType::Number);
     let schema = schema.attribute("i", AttributeType::Int).attribute("d", AttributeType::Float);
@@ -55,8 +55,8 @@ fn hold_term(bytes: &[u8]) {
     assert_eq!(stored.key().map(|term| term.to_string()), Some(text), "the same from record bytes");
 }
 
-/// `serde_json` decides what is JSON; this product only what it means. It stops at 128 levels, which are fewer than
-/// a term's can be.
+/// Uses `serde_json` as the oracle for JSON syntax; Mnemon decides only the meaning. `serde_json` stops at
+/// 128 levels, which is less than the depth that a term can have.
 fn agree(bytes: &[u8], parsed: Result<&Term, &Error>) {
     match (serde_json::from_slice::<serde_json::Value>(bytes), parsed) {
         (Ok(_), Err(Error::Json(error))) => panic!("it is JSON, but refused as if not: {error}"),
@@ -97,7 +97,7 @@ fn hold_record(bytes: &[u8], schema: Schema) {
     write(&record, &terms, schema);
 }
 
-/// Writes the record into a table, which takes it exactly if its types fit.
+/// Writes the record to a table, which must accept it exactly when its types match.
 fn write(record: &Record, terms: &[Term], schema: Schema) {
     let typed = schema.attributes().iter().zip(terms).enumerate();
     let fits = typed.clone().all(|(place, (attribute, term))| {
@@ -123,7 +123,7 @@ fn write(record: &Record, terms: &[Term], schema: Schema) {
     }
 }
 
-/// The types as the documentation of [`AttributeType`] has them, said once more.
+/// An independent implementation of the documented rules of [`AttributeType`].
 fn belongs(term: &Term, takes: AttributeType) -> bool {
     match (takes, term.view()) {
         (AttributeType::Any, _)

@@ -1,4 +1,4 @@
-//! What must hold for the key bytes of whatever terms there are.
+//! Fuzz target for the key encoding of terms.
 
 use std::cmp::Ordering;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -7,15 +7,18 @@ use mnemon_term::{Keying, Record, RecordRef, Term, TermRef, key};
 
 use crate::terms::terms;
 
-/// The order of terms, and key bytes beside it.
+/// Checks that the key encoding agrees with the order of terms.
 ///
-/// The bytes are a JSON array of terms, a record, or anything. Holds that key bytes compare as the terms do, numerically
-/// and exactly; that no key is the beginning of another, so that keys may be put one behind the other and taken apart
-/// again; that the successor of a key lies behind all keys that begin so and before all others; that terms and record
-/// bytes are one and the same to all of this. Arbitrary bytes may also be taken apart as if they were keys.
+/// The input is a JSON array of terms, a record, or arbitrary bytes. Checks that:
+///
+/// - encoded keys compare as their terms do, in both numeric and exact order;
+/// - no key is a prefix of another, so concatenated keys can be split again;
+/// - a key's successor sorts after all keys with that prefix and before all later keys;
+/// - terms and their record encodings behave identically;
+/// - arbitrary bytes can be safely split as if they were keys.
 ///
 /// # Panics
-/// When any of this does not hold.
+/// Panics if a check fails.
 pub fn key_order(bytes: &[u8]) {
     for keying in [Keying::Exact, Keying::Numeric] {
         if let Some((first, rest)) = key::split_first(bytes, keying) {
@@ -41,10 +44,10 @@ pub fn key_order(bytes: &[u8]) {
     sorted(terms.iter().collect());
 }
 
-/// A term with all that is compared of it.
+/// A term with all the encodings that are compared.
 struct Case<'a> {
     term: &'a Term,
-    /// The same in record bytes.
+    /// The same term, read from record bytes.
     stored: TermRef<'a>,
     numeric: Vec<u8>,
     exact: Vec<u8>,
@@ -76,7 +79,7 @@ fn compare(keying: Keying, a: TermRef<'_>, b: TermRef<'_>) -> Ordering {
     }
 }
 
-/// What holds for one term.
+/// Checks the properties of a single term.
 fn each(case: &Case<'_>) {
     let term = case.term;
     assert_eq!(case.stored.to_term().as_ref(), Ok(term), "a term that was stored");
@@ -93,7 +96,7 @@ fn each(case: &Case<'_>) {
     }
 }
 
-/// What holds for two terms.
+/// Checks the properties of a pair of terms.
 fn pair(a: &Case<'_>, b: &Case<'_>) {
     let (one, other) = (a.term, b.term);
     let (numeric, exact) = (Term::compare(one, other), one.cmp(other));
@@ -117,7 +120,7 @@ fn pair(a: &Case<'_>, b: &Case<'_>) {
     composite(a, b);
 }
 
-/// As in an index: a value's key and behind it the record's key.
+/// Checks composite keys as used in an index: the value's key followed by the record's key.
 fn composite(a: &Case<'_>, b: &Case<'_>) {
     for keying in [Keying::Exact, Keying::Numeric] {
         let joined = [&a.numeric, b.key(keying)].concat();
@@ -132,7 +135,7 @@ fn composite(a: &Case<'_>, b: &Case<'_>) {
     }
 }
 
-/// Both orders are total: whatever is sorted by them stays sorted for all pairs, not only for neighbours.
+/// Checks that both orders are total: after sorting, all pairs are in order, not only neighbours.
 fn sorted(mut terms: Vec<&Term>) {
     for compare in [Term::compare, |a: &Term, b: &Term| a.cmp(b)] {
         terms.sort_by(|a, b| compare(a, b));

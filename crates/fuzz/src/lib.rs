@@ -1,19 +1,19 @@
-//! What the fuzzers hold true, as functions over bytes.
+//! The properties that the fuzzers check, as functions of the input bytes.
 //!
-//! | target | bytes are | what must hold |
+//! | target | input | properties |
 //! |---|---|---|
-//! | [`resp_request`] | what a client sends | the same commands however they arrive; never more than was sent; errors are final |
-//! | [`resp_reply`] | what a server answers | the same replies however they arrive; what is read is written and read again |
-//! | [`json_record`] | JSON | what is read is written, stored and read again; types are kept |
-//! | [`key_order`] | JSON, a record, or anything | key bytes are ordered, equal and split as their terms are |
-//! | [`external_term`] | what Erlang's `term_to_binary` makes | what is read is written, passed over and read again |
-//! | [`redis_value`] | a value as Redis dumps it | its end is found without reading it; what is read is written and read again |
-//! | [`lua_libraries`] | a pattern or a format, and data | Lua's patterns, `struct`, `cjson` and `cmsgpack` answer or raise; what is read is written and read again |
-//! | [`match_language`] | a condition, and records | what is selected through a plan is what a filter over all records gives, in order |
+//! | [`resp_request`] | client requests | chunking does not change the commands; they never exceed the input; errors are final |
+//! | [`resp_reply`] | server replies | chunking does not change the replies; replies round-trip |
+//! | [`json_record`] | JSON | parsed values round-trip through text and storage; types are enforced |
+//! | [`key_order`] | JSON, a record, or any bytes | encoded keys compare and split as their terms do |
+//! | [`external_term`] | output of Erlang's `term_to_binary` | decoded terms can be skipped and round-trip |
+//! | [`redis_value`] | a value in Redis's dump format | its end is found without decoding it; values round-trip |
+//! | [`lua_libraries`] | a pattern or a format, and data | Lua's patterns, `struct`, `cjson` and `cmsgpack` return or raise an error; decoded values round-trip |
+//! | [`match_language`] | a condition and records | a query plan selects the same records, in order, as a filter over all records |
 //!
-//! A function returns if all holds and panics with what does not. Each is deterministic: it draws nothing but from its
-//! bytes, so a file that makes it panic does so again. `fuzz/` drives the functions with libFuzzer; the tests of this crate
-//! replay the files that are kept in `fuzz/corpus/`, so that no special toolchain is needed to see that they hold.
+//! Each function panics with a description if a property is violated. The functions depend only on their
+//! input, so a failing file always reproduces the failure. `fuzz/` drives them with libFuzzer. This crate's
+//! tests replay the files in `fuzz/corpus/`, which needs no special toolchain.
 
 mod arrival;
 mod dump;
@@ -38,16 +38,16 @@ pub use query::match_language;
 pub use reply::resp_reply;
 pub use request::resp_request;
 
-/// Something that must hold for all bytes.
+/// A fuzz target: a property that must hold for all inputs.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
     /// The name of the function, of its file in `fuzz/fuzz_targets/` and of its directory in `fuzz/corpus/`.
     pub name: &'static str,
-    /// Returns if all holds for these bytes, panics if not.
+    /// Panics if the property does not hold for the input.
     pub hold: fn(&[u8]),
 }
 
-/// All of them.
+/// All fuzz targets.
 ///
 /// ```
 /// let target = mnemon_fuzz::TARGETS.iter().find(|target| target.name == "key_order").expect("it is there");

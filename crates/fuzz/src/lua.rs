@@ -1,11 +1,11 @@
-//! What must hold for whatever a script gives to the libraries that are written in Rust.
+//! Fuzz target for the Lua libraries that are implemented in Rust.
 
 use std::cell::RefCell;
 use std::time::Duration;
 
 use mnemon_script::{Calls, Interpreter, Limits, Script, ScriptError, Stop, Value, Words};
 
-/// Patterns may take exponential time.
+/// A timeout is needed because patterns can take exponential time.
 const WITHIN: Duration = Duration::from_millis(200);
 
 const CHECKS: &[u8] = br"
@@ -58,12 +58,14 @@ impl Calls for NoCommands {
     }
 }
 
-/// A pattern or a format of `struct` on the first line, and behind it the data: a text, JSON or MessagePack.
+/// The first line of the input is a pattern or a `struct` format. The rest is data: text, JSON or
+/// MessagePack.
 ///
-/// Holds that each library answers or raises an error, and that what `cjson` and `cmsgpack` read is written and read again.
+/// Checks that each library returns or raises an error, and that values decoded by `cjson` and `cmsgpack`
+/// round-trip.
 ///
 /// # Panics
-/// When any of this does not hold.
+/// Panics if a check fails.
 pub fn lua_libraries(bytes: &[u8]) {
     thread_local! {
         static LUA: RefCell<(Interpreter, Script)> = RefCell::new((

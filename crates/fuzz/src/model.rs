@@ -1,4 +1,4 @@
-//! A table said plainly: its records in a list, found by looking at all of them.
+//! A reference model of a table: a list of records that is searched linearly.
 
 use mnemon_table::query::{Condition, Query, Test};
 use mnemon_table::schema::Kind;
@@ -8,7 +8,7 @@ use mnemon_term::{Record, RecordRef, Term};
 #[derive(Debug)]
 pub(crate) struct Model {
     kind: Kind,
-    /// In the order of their keys if the kind has one, else in the order they came.
+    /// In key order if the table kind is ordered, otherwise in insertion order.
     records: Vec<Record>,
 }
 
@@ -18,7 +18,7 @@ impl Model {
         Self { kind, records: Vec::new() }
     }
 
-    /// Puts a record in the place of those it replaces.
+    /// Inserts a record and removes the records that it replaces.
     pub(crate) fn write(&mut self, record: &Record) {
         let key = attribute(record, 0);
         let kind = self.kind;
@@ -33,7 +33,7 @@ impl Model {
         }
     }
 
-    /// All records that fulfil the query's condition, whatever its limit and direction.
+    /// Returns all records that match the query's condition, ignoring its limit and direction.
     pub(crate) fn filter(&self, query: &Query) -> Vec<Record> {
         let wanted = |record: &&Record| {
             let holds = holds(query.condition(), record.as_ref());
@@ -44,13 +44,14 @@ impl Model {
     }
 }
 
-/// An attribute of a record of these tables.
+/// Returns an attribute of a test record.
 pub(crate) fn attribute(record: &Record, place: u16) -> Term {
     let term = record.as_ref().get(usize::from(place)).expect("all records have all attributes");
     term.to_term().expect("records hold checked terms")
 }
 
-/// The meaning of a condition, said once more from its documentation, on trees instead of record bytes.
+/// An independent implementation of the documented meaning of conditions, on term trees instead of record
+/// bytes.
 fn holds(condition: &Condition, record: RecordRef<'_>) -> bool {
     match condition {
         Condition::On(place, test) => {
@@ -63,7 +64,7 @@ fn holds(condition: &Condition, record: RecordRef<'_>) -> bool {
     }
 }
 
-/// The term with a text for each atom that equals one; the keys of maps stay as they are.
+/// Replaces each atom that compares equal to a string with that string. Map keys are unchanged.
 fn with_texts(term: &Term) -> Term {
     match term {
         Term::Atom(name) if !["nil", "true", "false"].contains(&name.as_str()) => Term::from(name.as_str()),

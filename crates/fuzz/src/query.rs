@@ -1,4 +1,4 @@
-//! What must hold for whatever is asked of a table.
+//! Fuzz target for table queries.
 
 use std::cmp::Ordering;
 use std::ops::Bound;
@@ -15,10 +15,10 @@ use crate::test_table;
 
 const ATTRIBUTES: [&str; 3] = ["k", "a", "n"];
 
-/// Most records that one input adds.
+/// The maximum number of records that one input adds.
 const MAX_RECORDS: usize = 16;
 
-/// What stands in every table: keys of all types, equal and nearly equal ones among them.
+/// The records in every table. Their keys cover all types and include equal and nearly equal values.
 const RECORDS: [&str; 16] = [
     r#"[1,"Ada",36]"#,
     r#"[1.0,"Ada",36.0]"#,
@@ -38,15 +38,15 @@ const RECORDS: [&str; 16] = [
     r#"[{"y":1},"Ada",1e300]"#,
 ];
 
-/// A condition in the match language on an `ordered_set`, a `set` and a `bag`, all with indexes.
+/// Runs a match-language condition on an `ordered_set`, a `set` and a `bag`, all with indexes.
 ///
-/// The first line of the bytes is the condition, each further line a record of three attributes that is written beside
-/// those that are always there. Holds that a condition is refused for what it says and nothing else; that what is
-/// selected through the plan is what a filter over all records gives, in the order that is promised, for several limits and
-/// both directions; that the condition written as text reads back the same.
+/// The first line of the input is the condition. Each further line is a record of three attributes, which is
+/// added to the fixed records. Checks that a condition is rejected only as a bad query, and that it
+/// round-trips through text. Also checks, for several limits and both directions, that the plan selects the
+/// same records as a filter over all records, in the documented order.
 ///
 /// # Panics
-/// When any of this does not hold.
+/// Panics if a check fails.
 pub fn match_language(bytes: &[u8]) {
     let mut lines = bytes.split(|&byte| byte == b'\n');
     let text = lines.next().unwrap_or_default();
@@ -80,7 +80,7 @@ fn schema(kind: Kind, indexes: &[&str]) -> Schema {
     indexes.iter().fold(schema, |schema, name| schema.index(*name)).build().expect("a fixed schema")
 }
 
-/// A condition that is written as text reads back the same.
+/// Checks that a condition round-trips through text.
 fn read_back(query: &Query, schema: &Schema) {
     let mut text = Vec::new();
     spell(query.condition(), schema, &mut text);
@@ -108,7 +108,7 @@ fn select(query: &Query, schema: Schema, records: &[Record]) {
     }
 }
 
-/// Bounds are never inverted, and keys are ascending and each there once.
+/// Checks that bounds are not inverted and that keys are strictly ascending.
 fn check_bounds(plan: &Plan) {
     match plan {
         Plan::Keys(keys) => assert!(keys.is_sorted_by(|a, b| a < b), "{plan:?}"),
@@ -125,7 +125,7 @@ fn check_bounds(plan: &Plan) {
     }
 }
 
-/// What a table selects, which is the same of one state and row by row.
+/// Runs the query, and checks that a snapshot read and a dirty read return the same records.
 fn ask(table: &Arc<Table>, query: &Query) -> Vec<Record> {
     let found = table.dirty_select(query).expect("the table is there");
     let found: Vec<Record> =
@@ -135,8 +135,7 @@ fn ask(table: &Arc<Table>, query: &Query) -> Vec<Record> {
     found
 }
 
-/// Compares what was found with all records that fulfil the condition, which stand in the order of their keys if the kind
-/// has one.
+/// Compares the result with all matching records, which are in key order if the table kind is ordered.
 fn judge(kind: Kind, plan: &Plan, query: &Query, found: &[Record], expected: &[Record]) {
     let count = expected.len().min(query.max_records().unwrap_or(usize::MAX));
     assert_eq!(found.len(), count, "{query:?} of a {kind:?} by {plan:?} finds {found:?} of {expected:?}");
@@ -144,9 +143,9 @@ fn judge(kind: Kind, plan: &Plan, query: &Query, found: &[Record], expected: &[R
         assert!(expected.contains(record), "{record:?} does not fulfil {query:?}, by {plan:?}");
         assert!(!found[..at].contains(record), "{record:?} is found twice by {plan:?}");
     }
-    // The place of the attribute in whose order they come.
+    // The position of the attribute that determines the result order.
     let place = match (kind, plan) {
-        // All objects under a bag's key come at once.
+        // All objects under one key of a bag are returned together.
         (Kind::Bag, _) => return,
         (_, Plan::Index { attribute, .. }) => *attribute,
         (Kind::OrderedSet, _) => 0,

@@ -1,24 +1,24 @@
-//! What must hold for whatever a server answers.
+//! Fuzz target for RESP replies.
 
 use mnemon_resp::protocol::{DecodeLimits, Decoder, ProtocolError, Reply, Version, decode, writer};
 
 use crate::arrival::{Arrival, Cuts};
 
-/// Limits that short inputs reach.
+/// Limits low enough for short inputs to reach.
 const NARROW: DecodeLimits =
     DecodeLimits { max_depth: 2, max_bulk_len: 16, max_line_len: 12, max_elements: 4 };
 
-/// The least a value takes: its type and a line break.
+/// The minimum length of a value: its type byte and a line break.
 const LEAST_LEN: usize = 3;
 
 /// The reply decoder, under wide and narrow limits.
 ///
-/// Holds that the replies, the error and what is left over are the same however the bytes arrive; that a reply has no
-/// more values and levels than were sent and are allowed; that a reply that is written reads back, and is written the
-/// same again.
+/// Checks that the replies, the error and the leftover bytes do not depend on how the input is chunked. A
+/// reply must not have more values or levels than the input and the limits allow, and must round-trip to the
+/// same encoding.
 ///
 /// # Panics
-/// When any of this does not hold.
+/// Panics if a check fails.
 pub fn resp_reply(bytes: &[u8]) {
     for limits in [DecodeLimits::default(), NARROW] {
         let at_once = listen(bytes, limits, Arrival::AtOnce.cuts(bytes));
@@ -34,13 +34,13 @@ pub fn resp_reply(bytes: &[u8]) {
     }
 }
 
-/// All that a decoder makes of a stream.
+/// The complete result of decoding a stream.
 #[derive(Debug, PartialEq)]
 struct Heard {
-    /// Each reply as it is written (so that NaN is equal to itself), and its length in the stream.
+    /// Each reply in encoded form (so that NaN equals NaN), and its length in the stream.
     replies: Vec<(Vec<u8>, usize)>,
     error: Option<ProtocolError>,
-    /// Bytes that no reply has taken; unknown after an error.
+    /// The number of unconsumed bytes. Unknown after an error.
     left: Option<usize>,
 }
 
@@ -71,7 +71,7 @@ fn listen(stream: &[u8], limits: DecodeLimits, mut cuts: Cuts) -> Heard {
     }
 }
 
-/// A reply is no larger than what was sent and what is allowed, and reads back.
+/// Checks that a reply is within the input's size and the limits, and that it round-trips.
 fn check(reply: &Reply, len: usize, limits: &DecodeLimits) {
     let (values, levels) = size(reply);
     assert!(values * LEAST_LEN <= len, "{values} values in {len} bytes");
@@ -88,7 +88,7 @@ fn check(reply: &Reply, len: usize, limits: &DecodeLimits) {
     }
 }
 
-/// How many values there are, and how many levels of aggregates.
+/// Returns the number of values and the nesting depth of aggregates.
 fn size(reply: &Reply) -> (usize, usize) {
     let around = |inner: &mut dyn Iterator<Item = &Reply>| {
         let (values, levels) =

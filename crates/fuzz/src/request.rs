@@ -1,29 +1,29 @@
-//! What must hold for whatever a client sends.
+//! Fuzz target for RESP requests.
 
 use mnemon_resp::protocol::{Args, Limits, Parser, Progress, ProtocolError, writer};
 
 use crate::arrival::{Arrival, Cuts};
 
-/// The floor of a hint's bound: see [`Progress::Incomplete`].
+/// The minimum upper bound on a read hint; see [`Progress::Incomplete`].
 const MIN_READ: usize = 16 * 1024;
 
-/// The least limit of a line: see [`Limits::max_inline_len`].
+/// The minimum line length limit; see [`Limits::max_inline_len`].
 const MIN_LINE: usize = 4;
 
-/// Limits that short inputs reach.
+/// Limits low enough for short inputs to reach.
 const NARROW: Limits = Limits { max_bulk_len: 16, max_args: 4, max_inline_len: 24, max_request_len: 48 };
 
-/// Limits that no server would set, which leave room for hardly anything.
+/// Unrealistically low limits that reject almost everything.
 const TINY: Limits = Limits { max_bulk_len: 2, max_args: 1, max_inline_len: 1, max_request_len: 12 };
 
 /// The request parser, for clients that have and have not authenticated, under wide and narrow limits.
 ///
-/// Holds that the commands, the error and what is left over are the same however the bytes arrive; that arguments are
-/// no more than what was sent and within the limits; that a hint is never more than what is lacking; that an error is
-/// final; that a command that is written reads back.
+/// Checks that the commands, the error and the leftover bytes do not depend on how the input is chunked.
+/// Arguments must be within the input's size and the limits, a read hint must not exceed the missing bytes,
+/// an error must be final, and commands must round-trip.
 ///
 /// # Panics
-/// When any of this does not hold.
+/// Panics if a check fails.
 pub fn resp_request(bytes: &[u8]) {
     let wide = Limits::default();
     for (limits, authenticated) in [(wide, true), (wide, false), (NARROW, true), (TINY, true)] {
@@ -42,22 +42,22 @@ pub fn resp_request(bytes: &[u8]) {
 /// The arguments of a command, its name first.
 type Command = Vec<Vec<u8>>;
 
-/// All that a parser makes of a stream.
+/// The complete result of parsing a stream.
 #[derive(Debug, PartialEq)]
 struct Heard {
     commands: Vec<Command>,
     error: Option<ProtocolError>,
-    /// Bytes that no command has taken; unknown after an error.
+    /// The number of unconsumed bytes. Unknown after an error.
     left: Option<usize>,
 }
 
-/// Reads a stream by the rule for connections.
+/// Parses a stream in the same way as a connection does.
 fn listen(stream: &[u8], limits: &Limits, authenticated: bool, mut cuts: Cuts) -> Heard {
     let mut parser = Parser::new(*limits);
     parser.set_authenticated(authenticated);
     let mut heard = Heard { commands: Vec::new(), error: None, left: None };
     let (mut begin, mut end) = (0, 0);
-    // Where, by the hints, the command that is being read ends at the soonest.
+    // The earliest offset at which the current command can end, according to the hints.
     let mut soonest = 0;
     loop {
         let unread = &stream[begin..end];
@@ -94,11 +94,11 @@ fn listen(stream: &[u8], limits: &Limits, authenticated: bool, mut cuts: Cuts) -
     }
 }
 
-/// A command is no larger than what was sent and what is allowed.
+/// Checks that a command is within the input's size and the limits.
 fn check(args: Args<'_>, consumed: usize, limits: &Limits) {
     assert!(!args.is_empty(), "a command has a name");
     let sent: usize = args.iter().map(<[u8]>::len).sum();
-    // Each argument has at least one byte around it that is not its own.
+    // Each argument needs at least one byte of framing.
     assert!(sent + args.len() <= consumed, "{} arguments of {sent} bytes in {consumed}", args.len());
     let line = limits.max_inline_len.max(MIN_LINE);
     let longest = limits.max_bulk_len.max(line);
@@ -109,7 +109,7 @@ fn check(args: Args<'_>, consumed: usize, limits: &Limits) {
     assert!(args.to_buf().as_args().iter().eq(args.iter()), "an owned copy");
 }
 
-/// An error is answered with one line.
+/// Checks that the reply to an error is a single line.
 fn check_error(error: ProtocolError) {
     let mut answer = Vec::new();
     error.write_reply(&mut answer);
@@ -118,7 +118,7 @@ fn check_error(error: ProtocolError) {
     assert!(fine, "{error:?} is answered with {}", answer.escape_ascii());
 }
 
-/// A command as clients write it is the same command.
+/// Checks that a command round-trips through the client encoding.
 fn read_back(command: &Command) {
     let mut text = Vec::new();
     writer::write_command(&mut text, command);

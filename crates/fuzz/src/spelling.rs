@@ -1,10 +1,10 @@
-//! Conditions as text: the match language written, where the product only reads it.
+//! Writes conditions in the match language, which Mnemon itself only parses.
 
 use mnemon_table::query::{Condition, Test};
 use mnemon_table::schema::Schema;
 use mnemon_term::{Term, json};
 
-/// The text of a condition: one member an object, so that it is as deep as the condition.
+/// Writes a condition as text. Each object has one member, so the text is as deep as the condition.
 pub(crate) fn spell(condition: &Condition, schema: &Schema, out: &mut Vec<u8>) {
     match condition {
         Condition::On(place, test) => {

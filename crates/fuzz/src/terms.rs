@@ -1,16 +1,17 @@
-//! Terms from bytes: from a JSON array, from record bytes, or, if they are neither, drawn from the bytes one by one.
+//! Derives terms from fuzz input: from a JSON array, from record bytes, or otherwise by using the bytes as
+//! random choices.
 //!
-//! What is drawn leans towards neighbours: integers beside powers of two, floats that are integers, strings that share a
-//! beginning. Any bytes give some terms, so that no input is lost.
+//! Generated terms favour near collisions: integers close to powers of two, floats with integer values, and
+//! strings with a common prefix. Every input yields some terms, so no input is wasted.
 
 use mnemon_term::{RecordRef, Term, json};
 
-/// Most terms that are taken from one input.
+/// The maximum number of terms taken from one input.
 const MAX_TERMS: usize = 6;
-/// Most containers around a term that is drawn.
+/// The maximum nesting depth of a generated term.
 const MAX_DRAWN_DEPTH: usize = 4;
 
-/// The terms that the bytes stand for; never none.
+/// Returns at least one term derived from `bytes`.
 pub(crate) fn terms(bytes: &[u8]) -> Vec<Term> {
     let mut terms = match (json::parse(bytes), RecordRef::parse(bytes)) {
         (Ok(Term::List(terms)), _) if !terms.is_empty() => terms,
@@ -29,7 +30,7 @@ pub(crate) fn terms(bytes: &[u8]) -> Vec<Term> {
     terms
 }
 
-/// Bytes to draw from; past their end all are 0.
+/// A source of random choices. It yields 0 once the bytes are exhausted.
 struct Source<'a>(&'a [u8]);
 
 impl Source<'_> {
@@ -58,7 +59,7 @@ impl Source<'_> {
 
     fn bytes(&mut self) -> Vec<u8> {
         let len = usize::from(self.byte() % 8);
-        // A shared beginning that holds the bytes which keys escape.
+        // A common prefix that contains the bytes that the key encoding escapes.
         let mut bytes = if len > 4 { vec![b'a', 0, 1] } else { Vec::new() };
         bytes.extend((0..len).map(|_| self.byte()));
         bytes

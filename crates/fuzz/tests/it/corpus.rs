@@ -1,4 +1,4 @@
-//! Replays `fuzz/corpus/`: every file whole, and cut short.
+//! Replays every file in `fuzz/corpus/`, both whole and truncated.
 
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use mnemon_fuzz::{TARGETS, Target};
 use proptest::prelude::*;
 
-/// The least number of files that a corpus is worth its name with.
+/// The minimum number of files in a corpus.
 const LEAST_FILES: usize = 20;
-/// Most files of a corpus; `cargo fuzz cmin` and a choice among what remains keep it small.
+/// The maximum number of files in a corpus. Use `cargo fuzz cmin`, then select among the remaining files.
 const MAX_FILES: usize = 250;
-/// Most bytes of all corpora together.
+/// The maximum total size of all corpora, in bytes.
 const MAX_BYTES: usize = 300 * 1024;
-/// A file is cut at this many places at most.
+/// The maximum number of truncation points per file.
 const CUTS: usize = 12;
 
 fn fuzz_directory() -> PathBuf {
@@ -35,7 +35,7 @@ fn corpus(target: Target) -> Vec<(String, Vec<u8>)> {
     files
 }
 
-/// Holds bytes against a target; `Err` with the panic's message.
+/// Runs a target on `bytes`. Returns the panic message on failure.
 fn hold(target: Target, bytes: &[u8]) -> Result<(), String> {
     catch_unwind(AssertUnwindSafe(|| (target.hold)(bytes))).map_err(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
@@ -82,7 +82,7 @@ fn the_corpora_are_there_and_small() {
     assert!(total <= MAX_BYTES, "the corpora have {total} bytes");
 }
 
-/// What libFuzzer is built from, and the manifest that names it, know every target.
+/// Checks that every target has a libFuzzer source file and a manifest entry.
 #[test]
 fn every_target_is_driven_by_its_file() {
     let manifest = fs::read_to_string(fuzz_directory().join("Cargo.toml")).expect("fuzz/ has a manifest");
@@ -106,7 +106,7 @@ proptest! {
         }
     }
 
-    /// Two files spliced reach places that neither does.
+    /// Splicing two files reaches code paths that neither reaches alone.
     #[test]
     fn spliced_files_hold(one in any::<prop::sample::Index>(), other in any::<prop::sample::Index>(), cut in 0..64_usize) {
         for target in TARGETS {

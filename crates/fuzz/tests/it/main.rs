@@ -1,6 +1,6 @@
-//! The fuzzers' properties on files that are kept, on pieces of them and on random bytes.
+//! Checks the fuzzers' properties on the corpus files, on parts of them and on random bytes.
 //!
-//! What the fuzzers found is kept in `fuzz/corpus/` under names that begin with `found-`; the regression test stands with
-//! the crate that was mended.
+//! Inputs that exposed a bug are kept in `fuzz/corpus/` with the prefix `found-`. Each regression test is in
+//! the crate that was fixed.
 
 mod corpus;
