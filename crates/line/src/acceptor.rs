@@ -1,4 +1,4 @@
-//! The process that accepts clients and gives each a process of its own.
+//! The process that accepts clients and starts a process for each.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -14,24 +14,24 @@ use crate::buckets::Buckets;
 use crate::connection::Connection;
 use crate::server::Limits;
 
-/// The name under which the supervisor of the clients runs.
+/// The registered name of the client supervisor.
 pub(crate) const CLIENTS: &str = "line.clients";
-/// How long to wait when the process has no more file descriptors, or a part is just being started again.
+/// The back-off when file descriptors are exhausted or a component is restarting.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// How long a client may take to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(1);
 
-/// What accepting needs.
+/// The state of the acceptor.
 pub(crate) struct Acceptor {
-    /// Stays open while the process that accepts is started again: who connects meanwhile waits.
+    /// Stays open while the acceptor process restarts, so new connections wait in the backlog.
     pub(crate) listener: std::net::TcpListener,
     pub(crate) buckets: Buckets,
     pub(crate) limits: Limits,
-    /// Clients so far.
+    /// The number of clients accepted so far.
     pub(crate) clients: AtomicU64,
 }
 
-/// How the acceptor stands among the server's children.
+/// The acceptor's child specification.
 pub(crate) fn child(acceptor: Arc<Acceptor>) -> ChildSpec {
     ChildSpec::new("door", move |me| {
         let acceptor = acceptor.clone();
@@ -61,9 +61,9 @@ async fn accept(acceptor: Arc<Acceptor>, me: Context) -> ExitReason {
     }
 }
 
-/// Starts the client's process, or says `ERROR` and closes.
+/// Starts the client's process, or replies `ERROR` and closes the connection.
 async fn admit(acceptor: &Arc<Acceptor>, stream: TcpStream, system: &System) {
-    // Replies are sent in whole batches, so waiting for more to send only costs time.
+    // Replies are already batched, so Nagle's algorithm would only add latency.
     drop(stream.set_nodelay(true));
     let socket = Arc::new(Mutex::new(Some(stream)));
     let (given, own) = (socket.clone(), acceptor.clone());
@@ -82,7 +82,7 @@ async fn admit(acceptor: &Arc<Acceptor>, stream: TcpStream, system: &System) {
     if let Err(cause) = started.await {
         tracing::warn!(%cause, "a client of the line protocol was sent away");
         if let Some(stream) = socket.lock().take() {
-            // A socket that was just opened takes so little at once.
+            // A new socket's buffer always has space for this short write.
             drop(stream.try_write(b"ERROR\r\n"));
         }
     }

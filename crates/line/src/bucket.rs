@@ -1,4 +1,4 @@
-//! One bucket as a client uses it, whatever it is made of.
+//! The client-facing operations on a bucket, for either backing.
 
 use std::sync::Arc;
 
@@ -9,18 +9,18 @@ use mnemon_term::{Record, Term, TermRef};
 use crate::bucket_state::{BucketState, Bytes};
 use crate::feed::{self, Feed};
 
-/// A bucket that was found.
+/// A handle to an existing bucket.
 pub(crate) enum Bucket {
     /// A process.
     Process(Agent<BucketState>),
-    /// A local table, with the keys it may have.
+    /// A local table and its key limit.
     Table(Arc<Table>, usize),
 }
 
-/// Why a bucket did not do what was asked.
+/// An error from a bucket operation.
 #[derive(Debug)]
 pub(crate) enum BucketError {
-    /// It is not there, or no longer.
+    /// The bucket does not exist.
     NotFound,
     /// Anything else.
     Failed(String),
@@ -62,7 +62,8 @@ impl Bucket {
                 agent.get_and_update(|bucket_state| bucket_state.put(key, value)).await?.map_err(|_| full())
             }
             Self::Table(table, max_keys) => {
-                // Not one step with the write: clients that write at once may pass the limit by one key each.
+                // The check is not atomic with the write, so concurrent clients can each exceed the limit by
+                // one key.
                 if table.size() >= *max_keys && table.read(&Term::Binary(key.into())).await?.is_none() {
                     return Err(full());
                 }
@@ -95,7 +96,7 @@ impl Bucket {
         }
     }
 
-    /// Changes from now on, of which at most `queue` wait.
+    /// Subscribes to future changes, buffering at most `queue` of them.
     pub(crate) async fn subscribe(&self, queue: usize) -> Result<Feed, BucketError> {
         match self {
             Self::Process(agent) => {

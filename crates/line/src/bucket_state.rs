@@ -1,4 +1,4 @@
-//! What the process of a bucket owns: its keys and values, and those who want to hear of changes.
+//! The state of a bucket process: its keys, values and subscribers.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use tokio::sync::mpsc;
 
 use crate::feed::{Change, Feed};
 
-/// Bytes that many may hold.
+/// A shared byte string.
 pub(crate) type Bytes = Arc<[u8]>;
 
-/// The bucket has as many keys as it may.
+/// The bucket has reached its key limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Full;
 
@@ -48,7 +48,7 @@ impl BucketState {
         }
     }
 
-    /// Changes from now on. At most `queue` wait; who lets more come hears no more.
+    /// Subscribes to future changes. A subscriber that falls more than `queue` changes behind is dropped.
     pub(crate) fn subscribe(&mut self, queue: usize) -> Feed {
         self.subscribers.retain(|subscriber| !subscriber.is_closed());
         let (sender, changes) = mpsc::channel(queue.max(1));
@@ -56,7 +56,7 @@ impl BucketState {
         Feed::Process(changes)
     }
 
-    /// Who is gone or too slow is forgotten, which ends its feed.
+    /// Sends a change to all subscribers. A closed or slow subscriber is removed, which ends its feed.
     fn tell(&mut self, change: &Change) {
         self.subscribers.retain(|subscriber| subscriber.try_send(change.clone()).is_ok());
     }

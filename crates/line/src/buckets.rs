@@ -1,4 +1,4 @@
-//! All buckets: how one is found, how one is made, and who hears of it.
+//! The set of all buckets: lookup, creation and lifecycle events.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -15,44 +15,44 @@ use crate::bucket_state::{BucketState, Bytes};
 use crate::registrar::Registrar;
 use crate::server::{Backing, LineConfig};
 
-/// What is told of buckets.
+/// A bucket lifecycle event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BucketEvent {
-    /// There is a bucket of this name now.
+    /// A bucket of this name was created.
     Create(Bytes),
-    /// The bucket of this name has stopped or crashed, or its table was dropped, and it is forgotten.
+    /// The bucket of this name was removed, because its process stopped or crashed or its table was dropped.
     Exit(Bytes),
 }
 
-/// Why a bucket was not made.
+/// An error from creating a bucket.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CreateError {
-    /// There are as many buckets as there may be.
+    /// The bucket limit is reached.
     #[error("there are {0} buckets already; raise `max_buckets` or use those there are")]
     TooMany(usize),
-    /// The name cannot be that of a table.
+    /// The name is not valid for a table.
     #[error("no table can be made for the bucket: {0}")]
     Table(String),
-    /// A process on the way failed; a moment later it has been started again.
+    /// A process involved in the creation failed. It is restarted shortly.
     #[error("the bucket was not made: {0}; try again")]
     Process(#[from] mnemon_otp::Error),
 }
 
-/// The buckets of a server. Clones are the same buckets.
+/// The buckets of a server. Clones refer to the same buckets.
 #[derive(Clone)]
 pub struct Buckets(pub(crate) Arc<Inner>);
 
-/// What outlives each of the processes.
+/// State that survives restarts of the server's processes.
 pub(crate) struct Inner {
     pub(crate) system: System,
     pub(crate) registry: Registry<Bytes>,
-    /// Buckets whose coming was told and whose going was not.
+    /// Buckets with a `Create` event but no `Exit` event yet.
     pub(crate) announced: Mutex<HashMap<Pid, Bytes>>,
-    /// The same of buckets that are tables.
+    /// The same for table-backed buckets.
     pub(crate) announced_tables: Mutex<HashMap<Bytes, TableId>>,
     pub(crate) backing: Backing,
-    /// Of buckets that are tables: which nodes have them.
+    /// The placement of table-backed buckets.
     pub(crate) copies: Option<Placement>,
     pub(crate) partitions: Option<u32>,
     pub(crate) max_buckets: usize,
@@ -65,13 +65,13 @@ impl fmt::Debug for Buckets {
     }
 }
 
-/// The name under which the supervisor of the buckets runs.
+/// The registered name of the bucket supervisor.
 pub(crate) const SUPERVISOR: &str = "line.buckets";
-/// The name of the process that makes buckets.
+/// The name of the process that creates buckets.
 pub(crate) const REGISTRAR: &str = "line.registry";
 /// The name of the event manager.
 pub(crate) const EVENTS: &str = "line.events";
-/// What the names of tables that are buckets begin with.
+/// The name prefix of the tables that back buckets.
 pub(crate) const TABLE_PREFIX: &str = "line.";
 
 impl Buckets {
@@ -89,7 +89,7 @@ impl Buckets {
         }))
     }
 
-    /// Makes the bucket unless there is one. Waits for the process that makes them, at most five seconds.
+    /// Creates the bucket unless it exists. Waits at most five seconds for the process that creates buckets.
     ///
     /// # Errors
     /// [`CreateError`].
@@ -100,22 +100,24 @@ impl Buckets {
         ServerRef::<Registrar>::named(&self.0.system, REGISTRAR)?.call(name.into()).await?
     }
 
-    /// The process of a bucket, without a process hop; `None` where there is none, or buckets are tables.
+    /// Returns a bucket's pid without sending a message, or `None` if the bucket does not exist or is a
+    /// table.
     #[must_use]
     pub fn pid(&self, name: &[u8]) -> Option<Pid> {
         self.0.registry.whereis(name)
     }
 
-    /// How many buckets have processes. O(buckets).
+    /// Returns the number of buckets backed by processes. O(buckets).
     #[must_use]
     pub fn count(&self) -> usize {
         self.0.registry.count()
     }
 
-    /// Who tells of buckets that come and go. A handler stays until this manager ends; after a crash it is added again.
+    /// Returns the manager of bucket events. Handlers are lost when the manager exits, so add them again
+    /// after a crash.
     ///
     /// # Errors
-    /// Where the manager is just being started again.
+    /// Fails while the manager is restarting.
     pub fn events(&self) -> mnemon_otp::Result<EventManager<BucketEvent>> {
         ServerRef::named(&self.0.system, EVENTS).map(EventManager::of)
     }
@@ -138,7 +140,7 @@ impl Buckets {
         DynamicSupervisor::of(&self.0.system, pid)
     }
 
-    /// Tells the listeners. Where the manager is just being started again, nobody listens.
+    /// Publishes an event. While the manager is restarting, it has no listeners and the event is dropped.
     pub(crate) fn tell(&self, event: BucketEvent) {
         if let Err(cause) = self.events().and_then(|events| events.notify(event)) {
             tracing::warn!(%cause, "an event of a bucket was told to nobody");
@@ -146,10 +148,10 @@ impl Buckets {
     }
 }
 
-/// The table that is the bucket `name`, if a table can have its name.
+/// Returns the table name for the bucket `name`, or `None` if `name` is not UTF-8.
 pub(crate) fn table_name(name: &[u8]) -> Option<String> {
     std::str::from_utf8(name).ok().map(|name| format!("{TABLE_PREFIX}{name}"))
 }
 
-/// How long the registrar waits for a bucket to start; less than its callers wait for it.
+/// How long the registrar waits for a bucket to start. Shorter than the timeout of the registrar's callers.
 pub(crate) const START_WITHIN: Duration = CALL_LIMIT.saturating_sub(Duration::from_secs(1));

@@ -1,15 +1,15 @@
-//! A line's meaning: its words, and the command that they are.
+//! Parses a line into a command.
 //!
-//! Words are bytes between white space of ASCII, so that any other byte may stand in a name, a key or a value. Verbs are
+//! Words are separated by ASCII white space, so a name, key or value can contain any other byte. Verbs are
 //! upper case.
 
-/// Words of the longest command.
+/// The number of words in the longest command.
 const MOST_WORDS: usize = 4;
 
-/// What a client asks.
+/// A client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Command<'a> {
-    /// Make a bucket unless there is one.
+    /// Create a bucket unless it exists.
     Create { bucket: &'a [u8] },
     /// Set a key.
     Put { bucket: &'a [u8], key: &'a [u8], value: &'a [u8] },
@@ -17,12 +17,12 @@ pub(crate) enum Command<'a> {
     Get { bucket: &'a [u8], key: &'a [u8] },
     /// Remove a key.
     Delete { bucket: &'a [u8], key: &'a [u8] },
-    /// Tell of each change from now on.
+    /// Report all future changes.
     Subscribe { bucket: &'a [u8] },
 }
 
 impl<'a> Command<'a> {
-    /// The command that a line without its end is; `None`: an unknown verb, or too few or too many words.
+    /// Parses a line without its terminator. Returns `None` for an unknown verb or the wrong number of words.
     pub(crate) fn parse(line: &'a [u8]) -> Option<Self> {
         let mut words = [&line[..0]; MOST_WORDS];
         let mut count = 0;
@@ -42,7 +42,7 @@ impl<'a> Command<'a> {
     }
 }
 
-/// White space of ASCII, the vertical tab included.
+/// Whether `byte` is ASCII white space, including the vertical tab.
 pub(crate) fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\r' | b'\n' | 0x0b | 0x0c)
 }

@@ -1,4 +1,5 @@
-//! One client: a process that reads lines, answers them in order, and tells what its client has subscribed to.
+//! The process for one client: reads lines, replies in order, and forwards changes from the client's
+//! subscriptions.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -16,7 +17,7 @@ use crate::feed::{Change, Feed};
 use crate::framing::Lines;
 use crate::server::Limits;
 
-/// Replies are sent when this much has gathered, and else when no whole line waits.
+/// Replies are flushed when this many bytes are buffered, or when no complete line is left to process.
 const SEND_AT: usize = 32 << 10;
 
 /// What the connection does after a command.
@@ -26,9 +27,9 @@ enum After {
     Close,
 }
 
-/// What has happened while no line was there.
+/// An event that occurs while waiting for the next line.
 enum Turn {
-    /// Bytes have come, or the other side has ended.
+    /// Bytes arrived, or the client closed the connection.
     Read(usize),
     /// A change of a bucket, or the end of its feed.
     Told(Option<Change>),
@@ -41,9 +42,9 @@ pub(crate) struct Connection {
     limits: Limits,
     lines: Lines,
     out: Vec<u8>,
-    /// What the client follows, by the bucket's name.
+    /// The client's subscriptions, by bucket name.
     feeds: Vec<(Box<[u8]>, Feed)>,
-    /// The feed that is asked first, so that a busy one does not silence the others.
+    /// The feed to poll first. It rotates so that a busy feed cannot starve the others.
     turn: usize,
 }
 
@@ -53,7 +54,7 @@ impl Connection {
         Self { stream, buckets, limits, lines, out: Vec::new(), feeds: Vec::new(), turn: 0 }
     }
 
-    /// Serves until the client goes, or something fails.
+    /// Serves the client until it disconnects or an error occurs.
     pub(crate) async fn serve(mut self) -> ExitReason {
         loop {
             let after = self.answer().await;
@@ -65,7 +66,8 @@ impl Connection {
                 Ok(Turn::Read(_)) => {}
                 Ok(Turn::Told(Some(change))) => change.write(&mut self.out),
                 Ok(Turn::Told(None)) => {
-                    // The bucket has ended, or more changes waited than may: the client must not think it heard all.
+                    // The bucket is gone or the queue overflowed. The client must learn that it may have
+                    // missed changes.
                     self.out.extend_from_slice(b"ERROR\r\n");
                     self.send().await;
                     return ExitReason::Normal;
@@ -108,7 +110,7 @@ impl Connection {
         }
     }
 
-    /// Sends what has gathered; `false` where the client does not take it.
+    /// Flushes the buffered replies. Returns `false` if the client does not read them.
     async fn send(&mut self) -> bool {
         if self.out.is_empty() {
             return true;
@@ -119,7 +121,7 @@ impl Connection {
         sent
     }
 
-    /// Waits for more of the client, or for a change it follows.
+    /// Waits for more input or for a change in a subscribed bucket.
     async fn next(&mut self) -> std::io::Result<Turn> {
         let Self { stream, lines, feeds, turn, .. } = self;
         *turn = turn.wrapping_add(1);
@@ -142,7 +144,7 @@ impl Connection {
     }
 }
 
-/// Writes all; `false` where the other side takes nothing for `within`.
+/// Writes all of `bytes`. Returns `false` if the write fails or makes no progress for `within`.
 async fn write_whole(to: &mut (impl AsyncWrite + Unpin), mut bytes: &[u8], within: Duration) -> bool {
     while !bytes.is_empty() {
         match tokio::time::timeout(within, to.write(bytes)).await {
@@ -170,7 +172,7 @@ async fn subscribe(
     Ok(())
 }
 
-/// Carries out a command that answers at once.
+/// Executes a command that has an immediate reply.
 async fn execute(buckets: &Buckets, command: Command<'_>, out: &mut Vec<u8>) -> Result<(), BucketError> {
     let find =
         |name: &[u8]| -> Result<Bucket, BucketError> { buckets.find(name).ok_or(BucketError::NotFound) };
@@ -188,7 +190,7 @@ async fn execute(buckets: &Buckets, command: Command<'_>, out: &mut Vec<u8>) -> 
             out.extend_from_slice(b"\r\n");
         }
         Command::Delete { bucket, key } => find(bucket)?.delete(key).await?,
-        // Answered by what follows.
+        // A subscription has no reply other than the changes that follow.
         Command::Subscribe { .. } => return Ok(()),
     }
     out.extend_from_slice(b"OK\r\n");

@@ -1,4 +1,4 @@
-//! What can go wrong with the server itself. What a client does wrong is answered on its line.
+//! Server startup errors. Client errors are reported on the client's connection.
 
 use std::io;
 use std::net::SocketAddr;
@@ -7,15 +7,15 @@ use std::net::SocketAddr;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LineError {
-    /// The address cannot be listened on.
+    /// The address cannot be bound.
     #[error("the line protocol cannot listen on {address}: {cause}; choose another address")]
     Bind {
-        /// The address that was asked for.
+        /// The requested address.
         address: SocketAddr,
-        /// What the operating system said.
+        /// The operating system's error.
         cause: io::Error,
     },
-    /// A process of it did not start.
+    /// One of the server's processes failed to start.
     #[error("the line protocol's processes did not start: {0}")]
     Start(#[from] mnemon_otp::Error),
 }

@@ -1,4 +1,4 @@
-//! Changes of one bucket on their way to a subscriber, whatever the bucket is made of.
+//! The stream of one bucket's changes to a subscriber, for either backing.
 
 use mnemon_table::{Event, Subscription};
 use mnemon_term::RecordRef;
@@ -15,7 +15,7 @@ pub(crate) enum Change {
 }
 
 impl Change {
-    /// The line that tells it.
+    /// Writes the notification line for this change.
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         match self {
             Self::Set { key, value } => {
@@ -42,8 +42,8 @@ pub(crate) enum Feed {
 }
 
 impl Feed {
-    /// The next change; `None` when there will be no more: the bucket has ended, or this subscriber was too slow. Giving
-    /// up waiting loses nothing.
+    /// Returns the next change, or `None` once the bucket is gone or this subscriber has fallen behind.
+    /// Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<Change> {
         match self {
             Self::Process(changes) => changes.recv().await,
@@ -55,20 +55,21 @@ impl Feed {
                 Event::Row { old: Some(row), .. } => {
                     Some(Change::Deleted { key: key(RecordRef::trusted(row.body()))? })
                 }
-                // The table was cleared, or events were lost: what the subscriber knows is no longer true.
+                // The table was cleared or events were lost, so the subscriber's view is stale.
                 _ => None,
             },
         }
     }
 }
 
-/// The key of a record, which must be a word; `None`: it was written past this protocol.
+/// Returns a record's key, or `None` if it was written outside this protocol and is not a single word.
 fn key(record: RecordRef<'_>) -> Option<Bytes> {
     let key = record.get(0)?.as_bytes()?;
     (!key.is_empty() && !key.iter().any(|byte| is_space(*byte))).then(|| key.into())
 }
 
-/// The value of a record; `None`: it was written past this protocol and is no string, or would be taken for several lines.
+/// Returns a record's value, or `None` if it was written outside this protocol and is not a string or
+/// contains a line break.
 pub(crate) fn value(record: RecordRef<'_>) -> Option<Bytes> {
     let value = record.get(1)?.as_bytes()?;
     memchr::memchr2(b'\r', b'\n', value).is_none().then(|| value.into())

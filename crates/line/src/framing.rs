@@ -1,9 +1,9 @@
-//! Bytes to lines: a buffer that what arrives is put into and that lines are taken out of.
+//! A buffer that splits incoming bytes into lines.
 //!
-//! A line ends with LF or CRLF. What must stay true: a line longer than the limit is refused before it has arrived whole,
-//! and no byte is looked at twice for its end.
+//! A line ends with LF or CRLF. Invariants: a line over the limit is rejected before it has fully arrived,
+//! and no byte is scanned twice for a terminator.
 
-/// Bytes asked of the socket at once.
+/// The size of one socket read.
 const READ_BYTES: usize = 8 << 10;
 
 /// The buffer.
@@ -12,22 +12,22 @@ pub(crate) struct Lines {
     bytes: Vec<u8>,
     /// Where the next line begins.
     start: usize,
-    /// Up to where there is no end of a line.
+    /// The offset up to which the buffer has been scanned without finding a terminator.
     searched: usize,
     limit: usize,
 }
 
-/// A line is longer than it may be.
+/// A line exceeds the length limit.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct TooLong;
 
 impl Lines {
-    /// For lines of at most `limit` bytes, their ends not counted.
+    /// Creates a buffer for lines of at most `limit` bytes, excluding the terminator.
     pub(crate) fn new(limit: usize) -> Self {
         Self { bytes: Vec::new(), start: 0, searched: 0, limit }
     }
 
-    /// Where to put what arrives next, behind what is there.
+    /// Returns the buffer to append incoming bytes to.
     pub(crate) fn room(&mut self) -> &mut Vec<u8> {
         if self.start > 0 {
             self.bytes.drain(..self.start);
@@ -35,14 +35,14 @@ impl Lines {
             self.start = 0;
         }
         if self.bytes.is_empty() && self.bytes.capacity() > READ_BYTES * 2 {
-            // A long line has passed; its buffer need not stay with an idle client.
+            // Free a buffer that grew for a long line, so that an idle client does not keep it.
             self.bytes = Vec::new();
         }
         self.bytes.reserve(READ_BYTES);
         &mut self.bytes
     }
 
-    /// The next line without its end, if it has arrived.
+    /// Returns the next complete line, if any, without its terminator.
     ///
     /// # Errors
     /// `TooLong`.
@@ -50,7 +50,7 @@ impl Lines {
         let unseen = self.bytes.get(self.searched..).unwrap_or_default();
         let Some(at) = memchr::memchr(b'\n', unseen) else {
             self.searched = self.bytes.len();
-            // One byte more may be the CR of an end that is still to come.
+            // Allow one extra byte, which may be the CR of a CRLF.
             return if self.searched - self.start > self.limit + 1 { Err(TooLong) } else { Ok(None) };
         };
         let (from, end) = (self.start, self.searched + at);

@@ -1,4 +1,5 @@
-//! The key-value line protocol: buckets of keys and values, a line a request, for `nc` and for hands.
+//! The key-value line protocol: buckets of keys and values, with one request per line, for interactive use
+//! with `nc`.
 //!
 //! ```text
 //! CREATE shopping            OK
@@ -6,14 +7,15 @@
 //! GET shopping eggs          3, then OK
 //! ```
 //!
-//! A bucket is an [`Agent`](mnemon_otp::Agent) under a dynamic supervisor, or, by configuration, a local table. It is found
-//! through a [`Registry`](mnemon_otp::Registry) without a process hop; an event manager tells who listens when one comes
-//! and goes. Each client is a process of its own. What must stay true:
+//! A bucket is an [`Agent`](mnemon_otp::Agent) under a dynamic supervisor or, if so configured, a local
+//! table. It is looked up in a [`Registry`](mnemon_otp::Registry) without sending a message. An event manager
+//! notifies listeners when a bucket is created or removed. Each client has a separate process. Invariants:
 //!
-//! - A client that crashes, stalls or floods takes nothing else down: its lines, its subscriptions and its unsent replies are
-//!   bounded.
-//! - A bucket that has ended is forgotten before anybody hears of its end.
-//! - Every part can be killed and comes back; buckets die only with their own process or their supervisor's.
+//! - A client that crashes, stalls or floods the server affects nothing else: its line length, subscriptions
+//!   and unsent replies are bounded.
+//! - A bucket that exits is unregistered before its exit is announced.
+//! - Every component is restarted if it is killed. A bucket is lost only with its own process or its
+//!   supervisor.
 //!
 //! ```text
 //! line                      one_for_one
@@ -24,7 +26,7 @@
 //! └── line.door             accepts clients
 //! ```
 //!
-//! `docs/line.md` of the repository is the protocol's manual.
+//! The protocol is documented in `docs/line.md` in the repository.
 
 mod acceptor;
 mod bucket;

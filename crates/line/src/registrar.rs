@@ -1,7 +1,7 @@
-//! The process that makes buckets, one at a time, and watches them.
+//! The process that creates buckets, one at a time, and monitors them.
 //!
-//! What it knows outlives it in [`Inner::announced`](crate::buckets::Inner): started again, it watches the buckets there
-//! are, and tells of those that came or went meanwhile.
+//! Its state survives restarts in [`Inner::announced`](crate::buckets::Inner). After a restart, it monitors
+//! the existing buckets and announces any that were created or removed while it was down.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,11 +22,11 @@ use crate::server::Backing;
 /// How long a bucket may take to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(1);
 
-/// What the registrar is told.
+/// A notification to the registrar.
 pub(crate) enum Word {
-    /// Tables have come or gone.
+    /// Tables were created or dropped.
     Tables,
-    /// A bucket has started under this name, perhaps after the registrar gave up waiting for it.
+    /// A bucket has started under this name, possibly after the registrar timed out waiting for it.
     Started(Bytes),
 }
 
@@ -113,7 +113,7 @@ impl Registrar {
         let begin = move || {
             let (name, registrar) = (key.clone(), registrar.clone());
             let first = move || {
-                // Where the registrar has ended, the next one looks for itself.
+                // If the registrar has exited, its replacement finds the bucket during `init`.
                 drop(registrar.cast(Word::Started(name)));
                 BucketState::new(max_keys)
             };
@@ -149,17 +149,17 @@ impl Registrar {
         Ok(())
     }
 
-    /// Tells of tables that have come or gone since the last time, no matter who made or dropped them. O(tables).
+    /// Announces the tables created or dropped since the last call, by any client. O(tables).
     fn compare(&self, catalog: &Catalog) {
         let bucket = |table: Arc<Table>| {
             let name = table.name().strip_prefix(TABLE_PREFIX).map(|name| name.as_bytes().into());
-            // Its rows may move, and it stays.
+            // Use the ID that stays the same when the table's rows move.
             name.map(|name: Bytes| (name, table.lasting_id()))
         };
         let now: HashMap<Bytes, TableId> = tables(catalog).filter_map(bucket).collect();
         let before = std::mem::replace(&mut *self.buckets.0.announced_tables.lock(), now.clone());
         for (name, id) in &before {
-            // Dropped and made again, it is another one.
+            // A table that was dropped and recreated is a different bucket.
             if now.get(name) != Some(id) {
                 self.buckets.tell(BucketEvent::Exit(name.clone()));
             }
@@ -171,7 +171,7 @@ impl Registrar {
         }
     }
 
-    /// Watches a bucket, and tells of it unless that was done.
+    /// Monitors a bucket, and announces it unless it was already announced.
     fn watch(&self, pid: Pid, name: Bytes, me: &Me) {
         me.monitor(pid);
         if self.buckets.0.announced.lock().insert(pid, name.clone()).is_none() {
@@ -179,7 +179,7 @@ impl Registrar {
         }
     }
 
-    /// A bucket has ended, and its name was given back before this was heard.
+    /// Announces the exit of a bucket. Its name has already been released.
     fn forget(&self, pid: Pid) {
         let gone = self.buckets.0.announced.lock().remove(&pid);
         if let Some(name) = gone {
@@ -188,7 +188,7 @@ impl Registrar {
     }
 }
 
-/// The tables that are buckets, those included that are divided among nodes.
+/// Returns the tables that back buckets, including partitioned tables.
 fn tables(catalog: &Catalog) -> impl Iterator<Item = Arc<Table>> {
     let here = catalog.user_tables().into_iter().filter(|table| !is_partition(&table.name()));
     let divided = catalog.partitioned_tables();
@@ -196,10 +196,10 @@ fn tables(catalog: &Catalog) -> impl Iterator<Item = Arc<Table>> {
     here.chain(divided).filter(|table| table.name().starts_with(TABLE_PREFIX))
 }
 
-/// Starts the process that has the registrar look whenever tables come or go. The two end together.
+/// Starts a linked process that notifies the registrar whenever tables are created or dropped.
 fn watch_tables(catalog: &Catalog, me: &Context) -> mnemon_otp::Result<()> {
     let mut changes = catalog.watch_tables();
-    // What came between the first look and this is seen as well.
+    // Also catch changes made between the initial comparison and this subscription.
     changes.mark_changed();
     let registrar = ServerRef::<Registrar>::of(me.system(), me.pid())?;
     let options = SpawnOptions::new().link().module("line::TableWatch");
@@ -213,7 +213,7 @@ fn watch_tables(catalog: &Catalog, me: &Context) -> mnemon_otp::Result<()> {
     me.spawn_with(options, body).map(drop)
 }
 
-/// How the registrar stands among the server's children.
+/// The registrar's child specification.
 pub(crate) fn child(buckets: &Buckets) -> ChildSpec {
     let buckets = buckets.clone();
     ChildSpec::server_with("registry", move || {

@@ -1,4 +1,4 @@
-//! The server as a whole: its settings, its address, its processes in their tree.
+//! The line server: its configuration, listener and supervision tree.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,45 +14,48 @@ use crate::buckets::{BucketEvent, Buckets, EVENTS, SUPERVISOR};
 use crate::error::LineError;
 use crate::registrar;
 
-/// Restarts of the server's parts that are borne in [`RESTARTS_WITHIN`]: no part needs another one's state, so several may
-/// fail at once.
+/// The restarts allowed within [`RESTARTS_WITHIN`]. The components share no state, so several may fail at
+/// once.
 const RESTARTS: u32 = 20;
 const RESTARTS_WITHIN: Duration = Duration::from_secs(10);
 
-/// What a bucket is.
+/// How buckets are stored.
 #[derive(Clone, Default)]
 pub enum Backing {
-    /// A process that owns the keys and values; they go with it.
+    /// In a process that owns the keys and values. The data is lost when the process exits.
     #[default]
     Process,
-    /// A table `line.NAME` of this catalog: no process is asked, other listeners see it, and it outlives this server.
+    /// In the table `line.NAME` of this catalog. Access needs no bucket process, other listeners can see the
+    /// table, and it outlives this server.
     Table(Arc<Catalog>),
 }
 
-/// How the server is set up. Everything here bounds what clients can take.
+/// The server's configuration. Its limits bound the resources that clients can use.
 #[derive(Clone)]
 pub struct LineConfig {
-    /// Where to listen; port 0 takes a free one. Default 127.0.0.1:4040.
+    /// The listen address. Port 0 selects a free port. Default 127.0.0.1:4040.
     pub addr: SocketAddr,
-    /// What buckets are. Default: processes.
+    /// How buckets are stored. Default: in processes.
     pub backing: Backing,
-    /// Which nodes of a cluster have the buckets' tables. Default: those that have tables of which nothing is said.
+    /// The cluster nodes that hold the buckets' tables. Default: the default placement for tables.
     pub copies: Option<Placement>,
-    /// Into how many partitions each of these tables is divided. Default: none is.
+    /// The number of partitions of each bucket table. Default: not partitioned.
     pub partitions: Option<u32>,
-    /// Clients at the same time; others read `ERROR` and are closed. Default 1,024.
+    /// The maximum number of concurrent clients. Further clients receive `ERROR` and are disconnected.
+    /// Default 1,024.
     pub max_clients: usize,
-    /// Buckets that are processes at the same time. Default 10,000.
+    /// The maximum number of buckets. Default 10,000.
     pub max_buckets: usize,
-    /// Keys of one bucket. Default 1,000,000.
+    /// The maximum number of keys per bucket. Default 1,000,000.
     pub max_keys: usize,
-    /// Bytes of a line, its end not counted. Default 64 KiB.
+    /// The maximum line length in bytes, excluding the terminator. Default 64 KiB.
     pub max_line_bytes: usize,
-    /// Buckets that one client follows. Default 64.
+    /// The maximum number of subscriptions per client. Default 64.
     pub max_subscriptions: usize,
-    /// Changes that wait for a client that does not read; with one more it is told `ERROR` and closed. Default 256.
+    /// The maximum number of changes queued for a slow client. On overflow, the client receives `ERROR` and
+    /// is disconnected. Default 256.
     pub subscriber_queue: usize,
-    /// How long a client may take nothing of what is sent. Default 30 s.
+    /// How long a write to a client may make no progress. Default 30 s.
     pub write_within: Duration,
 }
 
@@ -74,7 +77,7 @@ impl Default for LineConfig {
     }
 }
 
-/// What bounds one client.
+/// The limits for one client.
 #[derive(Clone, Copy)]
 pub(crate) struct Limits {
     pub(crate) max_line_bytes: usize,
@@ -83,8 +86,9 @@ pub(crate) struct Limits {
     pub(crate) write_within: Duration,
 }
 
-/// A server that listens. Its processes run once its [`child`](Self::child) was started under a supervisor, or it was
-/// started alone. A system has one at most, as its processes have names.
+/// A server with a bound listener. Its processes run once its [`child`](Self::child) is started under a
+/// supervisor, or the server is started standalone. A system can have only one, because its processes have
+/// fixed names.
 ///
 /// ```
 /// use mnemon_line::{LineConfig, LineServer};
@@ -113,7 +117,7 @@ pub struct LineServer {
 }
 
 impl LineServer {
-    /// Listens. Who connects waits until the processes run.
+    /// Binds the listener. Connections wait until the processes are started.
     ///
     /// # Errors
     /// `Bind`.
@@ -133,7 +137,7 @@ impl LineServer {
         Ok(Self { addr, max_clients: config.max_clients, acceptor })
     }
 
-    /// The address that is listened on.
+    /// Returns the bound address.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.addr
@@ -145,13 +149,13 @@ impl LineServer {
         &self.acceptor.buckets
     }
 
-    /// The processes, as a child of a supervisor of the system given to [`bind`](Self::bind).
+    /// Returns the child specification for a supervisor in the system passed to [`bind`](Self::bind).
     #[must_use]
     pub fn child(&self) -> ChildSpec {
         ChildSpec::supervisor("line", self.tree())
     }
 
-    /// Starts the processes alone.
+    /// Starts the server's processes without a parent supervisor.
     ///
     /// # Errors
     /// `Start`.

@@ -1,4 +1,4 @@
-//! Processes that are killed: what clients see, and what comes back.
+//! Killed processes: the effect on clients, and recovery.
 
 use mnemon_line::BucketEvent;
 use mnemon_otp::Streamed;
@@ -87,7 +87,7 @@ async fn a_client_that_crashes_takes_nothing_else_down() {
 #[tokio::test]
 async fn every_part_comes_back_after_a_kill_and_the_door_keeps_its_address() {
     for part in ["line.events", "line.buckets", "line.registry", "line.clients", "line.door"] {
-        // Three restarts in five seconds are borne; this is a server of its own for each.
+        // Use a new server for each component, so that the restarts do not add up to the limit.
         let (system, server) = server(|_| {}).await;
         let mut before = Client::of(&server).await;
         before.say("CREATE b", "OK\r\n").await;

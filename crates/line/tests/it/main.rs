@@ -1,4 +1,4 @@
-//! The protocol as clients see it, over real sockets, and what happens when its processes end.
+//! Tests of the protocol over real sockets, including the failure of the server's processes.
 
 mod crashes;
 mod protocol;
@@ -12,7 +12,7 @@ use mnemon_otp::{ExitReason, Pid, System};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Longer than any wait of a test that succeeds.
+/// Longer than any wait in a passing test.
 const LIMIT: Duration = Duration::from_secs(30);
 
 async fn server(change: impl FnOnce(&mut LineConfig)) -> (System, LineServer) {
@@ -24,7 +24,7 @@ async fn server(change: impl FnOnce(&mut LineConfig)) -> (System, LineServer) {
     (system, server)
 }
 
-/// A client that knows what it waits for.
+/// A test client that asserts on the replies.
 struct Client(TcpStream);
 
 impl Client {
@@ -51,11 +51,11 @@ impl Client {
         self.expect(answer).await;
     }
 
-    /// Nothing more comes.
+    /// Expects the connection to close with no more data.
     async fn expect_end(&mut self) {
         let mut rest = Vec::new();
         let read = tokio::time::timeout(LIMIT, self.0.read_to_end(&mut rest)).await;
-        // Closed with something unread, a socket may be reset.
+        // A socket that is closed with unread data may be reset.
         drop(read.expect("the end in time"));
         assert_eq!(String::from_utf8_lossy(&rest), "");
     }

@@ -1,4 +1,4 @@
-//! Lines and their answers.
+//! Requests and their replies.
 
 use crate::{Client, server};
 

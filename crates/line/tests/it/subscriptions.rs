@@ -1,4 +1,4 @@
-//! What a client that has subscribed reads.
+//! Notifications to subscribed clients.
 
 use crate::{Client, LIMIT, server};
 
@@ -7,7 +7,7 @@ async fn a_subscriber_reads_each_change_in_order() {
     let (_system, server) = server(|_| {}).await;
     let (mut writer, mut reader) = (Client::of(&server).await, Client::of(&server).await);
     writer.say("CREATE b", "OK\r\n").await;
-    // The answer to the line after it tells that the subscription stands.
+    // The reply to the following line confirms that the subscription is active.
     reader.say("SUBSCRIBE b\r\nGET b k", "\r\nOK\r\n").await;
     for (line, answer) in
         [("PUT b k 1", "OK\r\n"), ("PUT b k 2", "OK\r\n"), ("DELETE b k", "OK\r\n"), ("DELETE b k", "OK\r\n")]
@@ -37,7 +37,7 @@ async fn a_subscriber_that_does_not_read_costs_the_writer_nothing_and_is_told() 
     writer.say("CREATE b", "OK\r\n").await;
     reader.say("SUBSCRIBE b\r\nGET b k", "\r\nOK\r\n").await;
     let value = "v".repeat(60_000);
-    // Until the bucket has no subscriber any more: then more than the queue and the sockets' buffers hold was written.
+    // Write more than the queue and the socket buffers hold, so that the bucket drops the subscriber.
     let bucket = server.buckets().pid(b"b").expect("it runs");
     let clients = system.whereis("line.clients").expect("it runs");
     let written = tokio::time::timeout(LIMIT, async {

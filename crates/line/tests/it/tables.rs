@@ -1,4 +1,4 @@
-//! Buckets that are tables.
+//! Buckets backed by tables.
 
 use std::sync::Arc;
 
@@ -56,7 +56,7 @@ async fn events_tell_of_tables_that_come_and_go_whoever_drops_them() {
     expect(exit.clone()).await;
     client.say("CREATE b", "OK\r\n").await;
     expect(create).await;
-    // Dropped while nobody looks: the next registrar tells of it.
+    // The table is dropped while the registrar is suspended, so its replacement must announce the drop.
     let registrar = system.whereis("line.registry").expect("it runs");
     mnemon_otp::sys::suspend(&system, registrar, LIMIT).await.expect("it answers");
     catalog.drop_table("line.b").await.expect("it is there");
@@ -81,7 +81,7 @@ async fn a_record_that_others_wrote_never_becomes_a_line_of_its_own() {
     follower.say("SUBSCRIBE b\r\nGET b x", "\r\nOK\r\n").await;
     write("spaced", "more");
     write("k DELETED\r\nk", "v");
-    // It cannot be told of the second, so it does not go on.
+    // The second change cannot be expressed in the protocol, so the subscription ends.
     follower.expect("spaced SET TO more\r\nERROR\r\n").await;
     follower.expect_end().await;
 }
