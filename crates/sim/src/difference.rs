@@ -1,16 +1,16 @@
-//! Whether two stores answered the same, and how a person is told when they did not.
+//! Compares the results of two stores and formats the differences.
 
 use mnemon_store::{Applied, Collection, Outcome, Row, StoreError, Value};
 use mnemon_term::RecordRef;
 
-/// Whether two rows are alike in all that a reader can see.
+/// Whether two rows are equal in everything that a reader can observe.
 pub(crate) fn same_row(one: &Row, other: &Row) -> bool {
     let head = |row: &Row| (row.version(), row.expires_at());
     head(one) == head(other)
         && one.key() == other.key()
         && match (one.value(), other.value()) {
             (Value::Bytes(one), Value::Bytes(other)) => one == other,
-            // A hash's equality forgets the order of its fields, which readers see.
+            // Hash equality ignores field order, which readers can observe.
             (Value::Collection(Collection::Hash(one)), Value::Collection(Collection::Hash(other))) => {
                 one.iter().eq(other.iter())
             }
@@ -51,7 +51,7 @@ fn same_outcome(one: &Outcome, other: &Outcome) -> bool {
     }
 }
 
-/// Whether two stores did the same with a commit.
+/// Whether two stores returned the same result for a commit.
 pub(crate) fn same_answer(one: &Result<Applied, StoreError>, other: &Result<Applied, StoreError>) -> bool {
     match (one, other) {
         (Ok(one), Ok(other)) => {
@@ -68,7 +68,7 @@ pub(crate) fn same_answer(one: &Result<Applied, StoreError>, other: &Result<Appl
     }
 }
 
-/// Bytes for people: a record when they are one, else text with escapes.
+/// Formats bytes as a record if they parse as one, and as escaped text otherwise.
 fn bytes_text(bytes: &[u8]) -> String {
     match RecordRef::parse(bytes) {
         Ok(record) => format!("{record:?}"),
@@ -76,7 +76,7 @@ fn bytes_text(bytes: &[u8]) -> String {
     }
 }
 
-/// A row for people.
+/// Formats a row for a failure message.
 pub(crate) fn row_text(row: &Row) -> String {
     let key = row.key().escape_ascii();
     let expiry = row.expires_at().map_or(String::new(), |at_ms| format!(" until {at_ms}"));
@@ -91,7 +91,7 @@ pub(crate) fn row_text(row: &Row) -> String {
     format!("\"{key}\" version {}{expiry} = {value}", row.version())
 }
 
-/// A commit's answer for people.
+/// Formats a commit's result for a failure message.
 pub(crate) fn answer_text(answer: &Result<Applied, StoreError>) -> String {
     let rows = |row: &Option<Row>| row.as_ref().map_or("nothing".to_owned(), row_text);
     match answer {

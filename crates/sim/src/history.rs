@@ -1,8 +1,8 @@
-//! What concurrent transactions saw and did, in the order of a clock that all of them share.
+//! Records the reads and writes of concurrent transactions, ordered by a shared logical clock.
 //!
-//! Rows carry the number of the write that made them, unique in a history, so a read tells which write it saw. Every
-//! run of a transaction's closure is recorded, also those that were lost. Judging is left to
-//! [`crate::serializability`].
+//! Each row carries the number of the write that produced it, unique within a history, so a read identifies
+//! the write that it saw. Every run of a transaction's closure is recorded, including aborted runs.
+//! [`crate::serializability`] checks the result.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,43 +11,43 @@ use parking_lot::Mutex;
 /// A row's table and key.
 pub type Place = (u32, u64);
 
-/// What a row holds: the number of its write, and the attribute that is indexed.
+/// The contents of a row: the number of its write and the indexed attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cell {
-    /// Which write it was.
+    /// The number of the write.
     pub write: u64,
     /// The indexed attribute.
     pub group: u64,
 }
 
-/// One read and its answer.
+/// One read and its result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Read {
-    /// Of one key.
+    /// A read of one key.
     Key(Place, Option<Cell>),
-    /// Of the keys of a table from the first one up to, not including, the second, in order.
+    /// A read of a table's keys in a half-open range, in key order.
     Range(u32, u64, u64, Vec<(u64, Cell)>),
-    /// Of the rows of a table with this attribute, sorted by key.
+    /// A read of a table's rows with this attribute value, sorted by key.
     Group(u32, u64, Vec<(u64, Cell)>),
 }
 
 /// One run of a transaction's closure.
 #[derive(Clone, Debug)]
 pub struct Attempt {
-    /// What kind of run it was, for people.
+    /// The kind of run, for failure messages.
     pub(crate) label: String,
     pub(crate) began: u64,
     pub(crate) ended: u64,
-    /// Each with the number of own writes that came before it.
+    /// Each read, with the number of this run's writes that preceded it.
     pub(crate) reads: Vec<(usize, Read)>,
     /// `None`: deleted.
     pub(crate) writes: Vec<(Place, Option<Cell>)>,
-    /// The version of what it wrote, when it was committed.
+    /// The version of its writes, if it committed.
     pub(crate) version: Option<u64>,
 }
 
 impl Attempt {
-    /// Notes a read.
+    /// Records a read.
     pub fn saw(&mut self, read: Read) {
         self.reads.push((self.writes.len(), read));
     }
@@ -58,19 +58,19 @@ impl Attempt {
         self.writes.is_empty()
     }
 
-    /// When the run's closure had ended.
+    /// The time at which the run's closure returned.
     #[must_use]
     pub fn ended(&self) -> u64 {
         self.ended
     }
 
-    /// Notes a write that is kept back until the commit.
+    /// Records a write, which is buffered until the commit.
     pub fn wrote(&mut self, place: Place, cell: Option<Cell>) {
         self.writes.push((place, cell));
     }
 }
 
-/// A history that grows.
+/// A history being recorded.
 #[derive(Debug, Default)]
 pub struct History {
     ticks: AtomicU64,
@@ -78,14 +78,14 @@ pub struct History {
 }
 
 impl History {
-    /// The present moment.
+    /// Advances the logical clock and returns the current time.
     pub fn now(&self) -> u64 {
         self.ticks.fetch_add(1, Ordering::SeqCst)
     }
 
-    /// A run that began no earlier than at `since`: when the transaction was called, or when its last run ended. (Not
-    /// when its closure was entered: the state that it reads may have been chosen before.) `label` says what kind of run
-    /// it is.
+    /// Starts a run that began no earlier than `since`, which is when the transaction was called or its
+    /// previous run ended. The time of entering the closure would be wrong, because the snapshot may have
+    /// been chosen earlier. `label` describes the kind of run.
     #[must_use]
     pub fn begin(&self, label: impl Into<String>, since: u64) -> Attempt {
         Attempt {
@@ -98,12 +98,13 @@ impl History {
         }
     }
 
-    /// The closure of a run has ended, so it reads no more.
+    /// Records that a run's closure has returned, so the run makes no further reads.
     pub fn pause(&self, attempt: &mut Attempt) {
         attempt.ended = self.now();
     }
 
-    /// A run was not committed, or it only read. If `pause` was not told when its closure ended, that is now.
+    /// Records an aborted or read-only run. Unless `pause` was called, its closure is taken to have returned
+    /// now.
     pub fn end(&self, mut attempt: Attempt) {
         if attempt.ended == u64::MAX {
             self.pause(&mut attempt);
@@ -111,14 +112,14 @@ impl History {
         self.attempts.lock().push(attempt);
     }
 
-    /// A run was committed just now, and all it wrote has this version.
+    /// Records a run that has just committed, with the version of all its writes.
     pub fn committed(&self, mut attempt: Attempt, version: u64) {
         attempt.version = Some(version);
         attempt.ended = self.now();
         self.attempts.lock().push(attempt);
     }
 
-    /// All runs, in the order of their beginnings.
+    /// Returns all runs, ordered by start time.
     #[must_use]
     pub fn attempts(&self) -> Vec<Attempt> {
         let mut attempts = self.attempts.lock().clone();

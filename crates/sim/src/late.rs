@@ -1,8 +1,9 @@
-//! A replica that answers later, as one does whose nodes have to agree first.
+//! A replica with deferred replies, which imitates a replica that must reach consensus first.
 //!
-//! A commit or change of schema is proposed, as bytes, by the time the call returns. It is applied when somebody waits for its answer
-//! or that of a later one: all in the order proposed, in the thread that waits, so a test with one thread always goes the same way. Who
-//! drops an answer drops nothing else. What other nodes have proposed before is applied first: see [`Late::before_next`].
+//! A commit or schema change is proposed, in encoded form, before the call returns. It is applied when a
+//! caller awaits its result or the result of a later proposal. Proposals are applied in order on the awaiting
+//! thread, so a single-threaded test is deterministic. Dropping a result does not cancel the proposal.
+//! Earlier proposals from other nodes are applied first; see [`Late::before_next`].
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -22,7 +23,7 @@ use parking_lot::Mutex;
 type Proposal = Box<dyn FnOnce(&dyn Replica) + Send>;
 type Rival = Box<dyn FnOnce() + Send>;
 
-/// A replica over one that answers at once. Clones are the same.
+/// Wraps a synchronous replica and defers its replies. Clones refer to the same replica.
 #[derive(Clone)]
 pub struct Late(Arc<Group>);
 
@@ -39,7 +40,7 @@ struct Group {
 }
 
 impl Late {
-    /// A replica that answers as this one does until [`Late::begin`].
+    /// Wraps `replica`. Replies are not deferred until [`Late::begin`] is called.
     #[must_use]
     pub fn over(replica: Arc<dyn Replica>) -> Self {
         Self(Arc::new(Group {
@@ -53,7 +54,7 @@ impl Late {
         }))
     }
 
-    /// A replica whose answers come late from the start, for tests without a catalog.
+    /// Wraps `replica` and defers replies immediately, for tests without a catalog.
     #[must_use]
     pub fn from_the_start(replica: Arc<dyn Replica>) -> Self {
         let late = Self::over(replica);
@@ -61,10 +62,10 @@ impl Late {
         late
     }
 
-    /// A catalog over a store in memory whose answers come late.
+    /// Creates a catalog over an in-memory store with deferred replies.
     ///
     /// # Panics
-    /// Never: the catalog asks for its replica at once.
+    /// Never: the catalog creates its replica synchronously.
     #[must_use]
     pub fn catalog(clock: Box<dyn Clock>) -> (Arc<Catalog>, Self) {
         let mut late = None;
@@ -78,27 +79,27 @@ impl Late {
         (Arc::new(catalog), late)
     }
 
-    /// From here on answers come late. The catalog's databases are made before, as they are local then.
+    /// Starts deferring replies. The catalog's databases are created first, so that they are local.
     ///
     /// # Panics
-    /// When the replica below cannot make them.
+    /// Panics if the underlying replica cannot create the databases.
     pub fn begin(&self, catalog: &Catalog) {
         catalog.make_databases().expect("the replica makes databases");
         self.0.is_late.store(true, Ordering::SeqCst);
     }
 
-    /// Does this just before the next proposal is applied. What `rival` commits, in its own thread, was proposed earlier by another
-    /// node: it is applied and answered at once.
+    /// Runs `rival` just before the next proposal is applied. Commits from its thread act as earlier
+    /// proposals from another node: they are applied and return immediately.
     pub fn before_next(&self, rival: impl FnOnce() + Send + 'static) {
         *self.0.rival.lock() = Some(Box::new(rival));
     }
 
-    /// Says whether this node deletes expired rows and makes room.
+    /// Sets whether this node deletes expired rows and evicts rows.
     pub fn set_deletes_expired(&self, deletes_expired: bool) {
         self.0.deletes_expired.store(deletes_expired, Ordering::SeqCst);
     }
 
-    /// Applies all that was proposed, also what no caller waits for.
+    /// Applies all proposals, including any that no caller awaits.
     pub fn settle(&self) {
         while self.proposed() > 0 {
             self.0.apply_next();
@@ -124,7 +125,7 @@ impl Late {
         group.proposals.lock().push_back(proposal);
         CommitResult::Later(Box::pin(async move {
             if answer.lock().is_none() {
-                // Others have their turn first.
+                // Let other tasks run first.
                 pass().await;
             }
             loop {
@@ -137,7 +138,7 @@ impl Late {
     }
 }
 
-/// The answer of a local replica or of [`Late`], for tests without a runtime.
+/// Blocks on a result from a local replica or from [`Late`], for tests without a runtime.
 pub fn block_on<T: Unpin + 'static>(mut result: CommitResult<T>) -> T {
     loop {
         if let Poll::Ready(answer) = Pin::new(&mut result).poll(&mut Context::from_waker(Waker::noop())) {
@@ -146,7 +147,7 @@ pub fn block_on<T: Unpin + 'static>(mut result: CommitResult<T>) -> T {
     }
 }
 
-/// Is pending once.
+/// Yields once.
 async fn pass() {
     let mut has_passed = false;
     poll_fn(|context| {
@@ -216,7 +217,7 @@ impl Replica for Late {
             if !lease.holds() {
                 return CommitResult::Ready(Err(StoreError::Conflict { table, key: Some(key.into()) }));
             }
-            // What is written from here on ends no lease, but it shows.
+            // A write from this point on does not revoke the lease, but this check detects it.
             checks.push(Check::Key { table, key: key.into(), version: 0 });
         }
         let ops = vec![TableOp { table, op: op.clone() }];

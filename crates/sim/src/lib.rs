@@ -1,16 +1,19 @@
-//! What tests of Mnemon share: a replica that proves that commits are data, and a checker of histories.
+//! Shared test support for Mnemon, including a replica that verifies that commits are plain data, and a
+//! history checker.
 //!
-//! - [`Triple`] sends every commit as bytes to three stores that hash and shard differently, and compares them.
-//! - [`Late`] answers commits later, as a replica does whose nodes have to agree first.
-//! - [`run_again_late`] runs tests once more, over [`Late`].
-//! - [`TableState`] is all that a table shows to its readers, with a check that its indexes are in step with its rows.
-//! - [`History`] records what concurrent transactions saw and did; [`serializability::check`] tells whether that
-//!   could have happened one transaction after another.
-//! - [`MachineClock`] is a machine's clocks, one of which a test sets.
-//! - [`Pause`] lets something happen while a writer's thread pauses.
-//! - [`Seed`] makes random choices that a failing test names and `MNEMON_SEED` replays.
+//! - [`Triple`] sends every commit as bytes to three stores that hash and shard differently, and compares
+//!   them.
+//! - [`Late`] defers the replies to commits, like a replica that must reach consensus first.
+//! - [`run_again_late`] runs tests a second time, over [`Late`].
+//! - [`TableState`] captures everything that readers can see of a table, and checks that its indexes match
+//!   its rows.
+//! - [`History`] records the reads and writes of concurrent transactions; [`serializability::check`] verifies
+//!   that they are equivalent to a serial execution.
+//! - [`MachineClock`] simulates a machine's monotonic clock and a system clock that a test can set.
+//! - [`Pause`] runs a callback while a writer's thread is paused.
+//! - [`Seed`] provides random choices. A failing test prints its seed, and `MNEMON_SEED` replays it.
 //!
-//! For tests only: what is wrong ends in a panic that describes it.
+//! For tests only: a failed check panics with a description.
 
 mod difference;
 pub mod history;

@@ -1,11 +1,11 @@
-//! A machine's two clocks: one that goes on evenly, and the system clock, which somebody sets.
+//! A machine's two clocks: a monotonic clock and a settable system clock.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use mnemon_store::{Clock, SystemClock};
 
-/// Stands still until time passes in it.
+/// A simulated pair of clocks that advance only when the test advances them.
 #[derive(Debug)]
 pub struct MachineClock {
     booted: Instant,
@@ -15,24 +15,24 @@ pub struct MachineClock {
 }
 
 impl MachineClock {
-    /// One whose system clock shows this, and is right.
+    /// Creates clocks with an accurate system time of `now_ms`.
     #[must_use]
     pub fn at(now_ms: u64) -> Self {
         let booted = SystemClock.monotonic().expect("this machine has one");
         Self { booted, booted_ms: now_ms, up_ms: AtomicU64::new(0), off_ms: AtomicI64::new(0) }
     }
 
-    /// Lets time pass.
+    /// Advances both clocks.
     pub fn pass(&self, by_ms: u64) {
         self.up_ms.fetch_add(by_ms, Ordering::SeqCst);
     }
 
-    /// Sets the system clock, so that it is ahead of the right time by so much; 0: it is right.
+    /// Sets the system clock `by_ms` ahead of the true time. Zero makes it accurate.
     pub fn set_off(&self, by_ms: i64) {
         self.off_ms.store(by_ms, Ordering::SeqCst);
     }
 
-    /// The right time.
+    /// Returns the true time.
     #[must_use]
     pub fn right_ms(&self) -> u64 {
         self.booted_ms + self.up_ms.load(Ordering::SeqCst)

@@ -1,4 +1,4 @@
-//! A thread that pauses at the worst moment, made to order.
+//! Simulates a thread that is paused at a critical point.
 
 use std::sync::Arc;
 
@@ -7,18 +7,19 @@ use parking_lot::Mutex;
 
 type Meanwhile = Box<dyn FnOnce() + Send>;
 
-/// A clock that stands still, and once lets something happen before it answers. A writer asks for the time between the check of a
-/// record and its commit, so this is what happens while its thread pauses there.
+/// A frozen clock that runs a callback once before it returns the time. A writer reads the time between
+/// checking a record and committing it, so the callback simulates what happens while the writer is paused
+/// there.
 #[derive(Clone, Default)]
 pub struct Pause(Arc<Mutex<Option<Meanwhile>>>);
 
 impl Pause {
-    /// Does this when the time is asked for next, in the thread that asks.
+    /// Runs the callback on the next clock read, in the reading thread.
     pub fn before_next(&self, meanwhile: impl FnOnce() + Send + 'static) {
         *self.0.lock() = Some(Box::new(meanwhile));
     }
 
-    /// Whether it was done.
+    /// Whether the callback has run.
     #[must_use]
     pub fn is_over(&self) -> bool {
         self.0.lock().is_none()

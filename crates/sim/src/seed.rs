@@ -1,8 +1,8 @@
-//! Random choices that can be replayed: a test names its seed when it fails, and `MNEMON_SEED` sets it.
+//! Reproducible random choices: a failing test prints its seed, and `MNEMON_SEED` sets it.
 
 use std::hash::{BuildHasher, RandomState};
 
-/// The seed of a randomised test. When the test fails, it says how to replay it.
+/// The seed of a randomised test. If the test fails, it prints the command that replays it.
 #[derive(Debug)]
 pub struct Seed {
     value: u64,
@@ -10,10 +10,11 @@ pub struct Seed {
 }
 
 impl Seed {
-    /// The seed in the environment variable `MNEMON_SEED`, else a new one. `test`: the name to print.
+    /// Uses the seed in the environment variable `MNEMON_SEED`, or generates one. `test` is the name to
+    /// print.
     ///
     /// # Panics
-    /// When `MNEMON_SEED` is no number.
+    /// Panics if `MNEMON_SEED` is not a number.
     #[must_use]
     pub fn of(test: &'static str) -> Self {
         let value = match std::env::var("MNEMON_SEED") {
@@ -23,11 +24,11 @@ impl Seed {
         Self { value, test }
     }
 
-    /// Choices of their own for one of the test's threads or tasks.
+    /// Returns an independent random stream for one of the test's threads or tasks.
     #[must_use]
     pub fn random(&self, stream: u64) -> Random {
         let mut random = Random(self.value ^ stream.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        // Streams whose states differ in a few bits must not begin alike.
+        // Advance once, so that streams whose states differ in only a few bits start differently.
         random.next();
         random
     }
@@ -47,7 +48,7 @@ impl Drop for Seed {
 pub struct Random(u64);
 
 impl Random {
-    /// A stream that begins at this state; to split one off another.
+    /// Creates a stream with this initial state, for example to fork another stream.
     #[must_use]
     pub fn from_state(state: u64) -> Self {
         Self(state)
@@ -72,13 +73,13 @@ impl Random {
         self.next() % limit
     }
 
-    /// Whether something happens that happens `percent` times of 100.
+    /// Returns `true` with a probability of `percent` percent.
     pub fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 }
 
-/// How many cases a proptest runs: as `PROPTEST_CASES` says, else `default`.
+/// The number of proptest cases: `PROPTEST_CASES` if it is set, otherwise `default`.
 #[must_use]
 pub fn cases(default: u32) -> u32 {
     std::env::var("PROPTEST_CASES").ok().and_then(|text| text.parse().ok()).unwrap_or(default)

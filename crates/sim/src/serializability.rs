@@ -1,13 +1,13 @@
 //! Strict serializability and opacity of a [`History`](crate::History).
 //!
-//! The engine claims an order: that of the versions. So nothing has to be searched for. The committed writers are
-//! replayed in the order of their versions, and
-//! - each must have read exactly the state at its place;
-//! - no writer may stand before another that had ended when it began;
-//! - every other run, whether it only read or was lost, must have read *one* state that was the present at some
-//!   moment between its beginning and its end, and later runs must not have read earlier states.
+//! The engine's commit versions define the serial order, so no search is needed. The checker replays the
+//! committed writers in version order and verifies that:
+//! - each writer read exactly the state at its position;
+//! - no writer is ordered before another writer that ended before it began;
+//! - every other run, read-only or aborted, read *one* state that was current at some time between its start
+//!   and its end, and later runs did not read earlier states.
 //!
-//! O(runs × states that were the present during a run).
+//! O(runs × states that were current during a run).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -18,16 +18,16 @@ use crate::history::{Attempt, Cell, Place, Read};
 /// All rows.
 pub type State = BTreeMap<Place, Cell>;
 
-/// What was judged.
+/// The numbers of runs checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Summary {
     /// Runs that were committed with writes.
     pub writers: usize,
-    /// Runs that only read or were lost.
+    /// Read-only and aborted runs.
     pub others: usize,
 }
 
-/// Why a history could not have happened one transaction after another.
+/// The reason that a history is not equivalent to a serial execution.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation(String);
 
@@ -39,7 +39,7 @@ impl fmt::Display for Violation {
 
 impl std::error::Error for Violation {}
 
-/// Judges a history that began with the rows `first` and left the rows `last`.
+/// Checks a history that started with the rows `first` and ended with the rows `last`.
 ///
 /// # Errors
 /// The first violation found.
@@ -88,7 +88,7 @@ fn check_versions(writers: &[&Attempt]) -> Result<(), Violation> {
     Ok(())
 }
 
-/// A writer must not stand before one that had ended when it began.
+/// Checks real-time order: a writer must not be ordered before a writer that ended before it began.
 fn check_real_time(writers: &[&Attempt]) -> Result<(), Violation> {
     let mut latest_begin: Option<&Attempt> = None;
     for writer in writers {
@@ -106,10 +106,10 @@ fn check_real_time(writers: &[&Attempt]) -> Result<(), Violation> {
     Ok(())
 }
 
-/// A run that changed nothing, and the places in the order of writers where it could stand.
+/// A run without committed writes, and its possible positions in the order of writers.
 struct Candidate<'h> {
     run: &'h Attempt,
-    /// The first and the last place that real time allows: so many writers stand before it.
+    /// The first and last positions that real time allows. A position is the number of preceding writers.
     window: (usize, usize),
     places: Vec<usize>,
 }
@@ -124,7 +124,8 @@ impl<'h> Candidate<'h> {
     }
 }
 
-/// Gives every run the earliest place that it and those that ended before it allow.
+/// Assigns each run the earliest position consistent with its reads and with the runs that ended before it
+/// began.
 fn place_others(
     others: &mut [Candidate<'_>],
     holding: &dyn Fn(&Attempt) -> Vec<String>,
@@ -156,7 +157,7 @@ fn place_others(
     Ok(())
 }
 
-/// For people: where among the writers each read of a run holds.
+/// Lists the positions at which each read of a run is valid, for failure messages.
 fn holding(run: &Attempt, first: &State, writers: &[&Attempt]) -> Vec<String> {
     let mut places: Vec<Vec<usize>> = vec![Vec::new(); run.reads.len()];
     let mut state = first.clone();
@@ -181,7 +182,7 @@ fn write(state: &mut State, writes: &[(Place, Option<Cell>)]) {
     }
 }
 
-/// The first read of a run that a state, with the run's own writes before it, does not answer so.
+/// Describes the first read of `run` that disagrees with `state` plus the run's own earlier writes.
 fn mismatch(run: &Attempt, state: &State) -> Option<String> {
     let mut seen = std::borrow::Cow::Borrowed(state);
     let mut written = 0;

@@ -1,4 +1,4 @@
-//! All that a table shows to its readers, taken page by page as they would.
+//! Captures everything that readers can see of a table, page by page as a reader would.
 
 use std::ops::Bound;
 
@@ -6,19 +6,19 @@ use mnemon_store::{Kind, Row, Scan, Source, Store, TableReplica, entry_keys};
 
 use crate::difference::{row_text, same_row};
 
-/// The live rows of a table and the contents of its indexes. Rows of kinds without an order are sorted by key.
+/// The live rows of a table and the contents of its indexes. Rows of unordered table kinds are sorted by key.
 #[derive(Clone, Debug)]
 pub struct TableState {
     rows: Vec<Row>,
-    /// By attribute; each with the rows in the order the index gives them.
+    /// Each indexed attribute, with the rows in index order.
     indexes: Vec<(u16, Vec<Row>)>,
-    /// Rows, rows with a time to live and bytes, expired rows included.
+    /// The row count, the count of rows with a time to live, and the byte size. Expired rows are included.
     counts: (usize, usize, usize),
     schema_version: u64,
 }
 
 impl TableState {
-    /// Reads a table that nobody writes meanwhile.
+    /// Reads a table, which must not be written concurrently.
     ///
     /// # Panics
     /// When an `ordered_set` is out of order or an index cannot be read.
@@ -50,17 +50,17 @@ impl TableState {
         &self.rows
     }
 
-    /// The rows that the index on an attribute gives, in its order; none when there is no such index.
+    /// Returns the rows in the order of the index on `attribute`, or no rows if there is no such index.
     #[must_use]
     pub fn index_rows(&self, attribute: u16) -> &[Row] {
         let found = self.indexes.iter().find(|index| index.0 == attribute);
         found.map_or(&[], |(_, rows)| rows)
     }
 
-    /// Whether every index holds exactly the rows, under the values they have now, in order.
+    /// Checks that every index contains exactly the table's rows, in order and under their current values.
     ///
     /// # Errors
-    /// What is wrong, for people.
+    /// A description of the first mismatch.
     pub fn check_indexes(&self) -> Result<(), String> {
         for (attribute, found) in &self.indexes {
             let mut expected: Vec<_> = self
@@ -77,7 +77,7 @@ impl TableState {
         Ok(())
     }
 
-    /// What differs from another state; `None` when they are alike.
+    /// Describes the first difference from `other`, or returns `None` if the states are equal.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Option<String> {
         if let Some(difference) = difference(&self.rows, &other.rows) {

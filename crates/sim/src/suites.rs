@@ -1,4 +1,4 @@
-//! Runs the same tests over the local group and over one that answers later.
+//! Runs the same tests over the local replica and over a replica with deferred replies.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -17,16 +17,17 @@ pub fn is_late() -> bool {
     std::env::var_os(LATE).is_some()
 }
 
-/// An empty catalog: a local one, and under [`run_again_late`] one over [`Late`].
+/// Creates an empty catalog: local by default, and over [`Late`] under [`run_again_late`].
 #[must_use]
 pub fn catalog(clock: Box<dyn Clock>) -> Arc<Catalog> {
     if is_late() { Late::catalog(clock).0 } else { Arc::new(Catalog::local(clock)) }
 }
 
-/// Runs the tests of these modules of the calling test program again, with late answers from [`catalog`], but for those in `local`.
+/// Reruns the tests in `modules` of the current test binary, except the tests in `local`, with deferred
+/// replies from [`catalog`].
 ///
 /// # Panics
-/// When one fails, or there is none.
+/// Panics if a test fails or no test matches.
 pub fn run_again_late(modules: &[&str], local: &[&str]) {
     if is_late() {
         return;

@@ -1,14 +1,14 @@
-//! A replica over three stores that hash and shard differently, one of which has its rows on disc, each of which gets every
-//! commit as bytes.
+//! A replica that sends every commit as bytes to three stores. The stores hash and shard differently, and one
+//! keeps its rows on disk.
 //!
-//! It proves the boundary: that a commit is data (nothing reaches a store that did not go through
-//! [`Commit::encode`]) and that applying one is deterministic (the three answer alike and end equal). Reads and
-//! subscriptions are the first store's.
+//! It verifies the replication boundary: a commit is plain data (everything that reaches a store passes
+//! through [`Commit::encode`]), and applying it is deterministic (all three stores return the same results
+//! and end in the same state). Reads and subscriptions use the first store.
 //!
-//! [`Triple::new`] gives each commit to all three before the next one begins, so the first difference is reported
-//! where it arises. [`Triple::concurrent`] lets commits run on the first store as they come, side by side, and
-//! replays them afterwards on the other two in the order of their clocks: if the locks of the first store did not make
-//! its commits equivalent to that order, the replay ends differently.
+//! [`Triple::new`] applies each commit to all three stores before the next begins, so the first difference is
+//! reported where it arises. [`Triple::concurrent`] runs commits concurrently on the first store and later
+//! replays them on the other two in clock order. If the first store's locking did not make its commits
+//! equivalent to that order, the replay ends in a different state.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use crate::difference::{answer_text, same_answer};
 use crate::late::Late;
 use crate::state::TableState;
 
-/// Bytes of changes after which the store on disc writes them: those of a few rows.
+/// The bytes of pending changes at which the on-disk store flushes: only a few rows.
 const PENDING_BYTES: usize = 600;
 
 /// Three stores under one order of commits.
@@ -32,13 +32,13 @@ pub struct Triple {
     first: Store,
     others: [Store; 2],
     concurrent: bool,
-    /// A catalog's commits are answered later.
+    /// Whether replies to a catalog's commits are deferred.
     late: bool,
-    /// Tables of this number and above have their rows on disc in one of the stores.
+    /// Tables with at least this ID keep their rows on disk in one of the stores.
     on_disc_from: u32,
     /// Commits that only the first store has seen. Held during a whole commit unless `concurrent`.
     log: Mutex<Vec<Entry>>,
-    /// Drops of tables that have to wait for the log.
+    /// Table drops that must wait until the log is replayed.
     drops: Mutex<Vec<SchemaChange>>,
 }
 
@@ -48,8 +48,8 @@ struct Entry {
 }
 
 impl Triple {
-    /// A replica whose commits are applied to all three stores, one at a time. The first is made as `config` says,
-    /// the others with other hash keys and other numbers of shards.
+    /// Creates a replica that applies commits to all three stores, one commit at a time. The first store uses
+    /// `config`; the others use different hash seeds and shard counts.
     #[must_use]
     pub fn new(config: StoreConfig) -> Self {
         let clock: Arc<dyn Clock> = Arc::from(config.clock);
@@ -67,7 +67,7 @@ impl Triple {
         ];
         let first = StoreConfig { sink: config.sink.clone(), ..like(config.shards, 0) };
         let others = others.map(Store::new);
-        // One of them has its rows on disc, and next to nothing of them in memory.
+        // One store keeps its rows on disk, with almost none of them in memory.
         others[0].set_rows(Arc::new(MemoryTrees::default()), PENDING_BYTES);
         Self {
             first: Store::new(first),
@@ -80,29 +80,31 @@ impl Triple {
         }
     }
 
-    /// A replica whose first store takes commits side by side; the others get them in [`Triple::assert_equal`].
+    /// Creates a replica whose first store applies commits concurrently. The others receive them in
+    /// [`Triple::assert_equal`].
     #[must_use]
     pub fn concurrent(config: StoreConfig) -> Self {
         Self { concurrent: true, ..Self::new(config) }
     }
 
-    /// As [`Triple::new`]; a catalog over it has to wait for answers, as [`Late`] gives them.
+    /// Like [`Triple::new`], but a catalog over it gets deferred replies through [`Late`].
     #[must_use]
     pub fn late(config: StoreConfig) -> Self {
         Self { late: true, ..Self::new(config) }
     }
 
-    /// The same with tables of lower numbers in memory everywhere: those that are exchanged, as rows on disc cannot be.
+    /// Keeps tables with IDs below `table` in memory in all stores. Use this for tables that are swapped,
+    /// which on-disk tables do not support.
     #[must_use]
     pub fn on_disc_from(self, table: u32) -> Self {
         Self { on_disc_from: table, ..self }
     }
 
-    /// A catalog over a triple made by `make`, one of [`Triple::new`], [`Triple::concurrent`] and [`Triple::late`], with a clock that
-    /// stands still.
+    /// Creates a catalog with a frozen clock over the triple from `make`, which is [`Triple::new`],
+    /// [`Triple::concurrent`] or [`Triple::late`].
     ///
     /// # Panics
-    /// Never: the catalog asks for its replica at once.
+    /// Never: the catalog creates its replica synchronously.
     #[must_use]
     pub fn catalog(make: fn(StoreConfig) -> Self, clock: &Arc<ManualClock>) -> (Arc<Catalog>, Arc<Self>) {
         let config = StoreConfig { shards: 16, ..StoreConfig::new(Box::new(clock.clone())) };
@@ -120,11 +122,11 @@ impl Triple {
         (Arc::new(catalog), triple)
     }
 
-    /// Brings all three stores to one place and compares them: clocks, rows, indexes, counts; and of each the indexes
-    /// with the rows. To be called when no commit is under way.
+    /// Brings all three stores up to date and compares their clocks, rows, indexes and counts. Also checks
+    /// the indexes against the rows. Call it only when no commit is in progress.
     ///
     /// # Panics
-    /// With a description of the first difference.
+    /// Panics with a description of the first difference.
     pub fn assert_equal(&self) {
         self.replay(|_, _| ());
         for (place, other) in self.others.iter().enumerate() {
@@ -147,7 +149,8 @@ impl Triple {
         }
     }
 
-    /// Applies a commit, which has become bytes, to the first store by `apply` and to the others as a commit.
+    /// Encodes and decodes a commit, then applies it to the first store with `apply` and to the others as a
+    /// normal commit.
     fn apply(
         &self,
         commit: &Commit<'_>,
@@ -171,27 +174,28 @@ impl Triple {
         answer
     }
 
-    /// Applies a commit to the other stores, which must answer as the first did.
+    /// Applies a commit to the other stores, which must return the same result as the first.
     fn repeat(&self, mut commit: Commit<'_>, answer: &Result<Applied, StoreError>) {
-        // The state before a commit is for readers, and those are with the first store.
+        // Only readers need the state before a commit, and they use the first store.
         commit.with_before = false;
         for other in &self.others {
             compare(&commit, answer, &other.commit(&commit));
         }
     }
 
-    /// Gives the commits that only the first store has seen to the others, in the order of their clocks, then lets
-    /// them catch up with the schemas. After each commit `observe` is shown its clock and the second store: the
-    /// state that a snapshot with this clock must have shown. To be called when no commit is under way.
+    /// Applies the commits that only the first store has seen to the other stores, in clock order, then
+    /// synchronises their schemas. After each commit, `observe` receives its clock and the second store,
+    /// which is the state that a snapshot at this clock must have shown. Call it only when no commit is in
+    /// progress.
     ///
     /// # Panics
-    /// When a store answers otherwise than the first did.
+    /// Panics if a store returns a different result than the first did.
     pub fn replay(&self, mut observe: impl FnMut(u64, &Store)) {
         let mut log = std::mem::take(&mut *self.log.lock());
         log.sort_by_key(|entry| entry.applied.clock);
         for entry in log {
             let mut commit = Commit::decode(&entry.bytes).expect("it could be decoded before");
-            // Schemas change beside the order of commits, so only rows are checked again.
+            // Schema changes are not ordered with commits, so only row checks are repeated.
             commit
                 .checks
                 .retain(|check| matches!(check, Check::Key { .. } | Check::Scan { index: None, .. }));
@@ -216,7 +220,7 @@ impl Triple {
         second
     }
 
-    /// The change as the store on disc makes it.
+    /// Adapts a schema change for the on-disk store.
     fn on_disc(&self, change: &SchemaChange) -> SchemaChange {
         match change {
             SchemaChange::Create { table, spec } if table.0 >= self.on_disc_from => {
@@ -235,14 +239,14 @@ impl Triple {
                 match change {
                     SchemaChange::Create { .. } => self.change_others(change)?,
                     SchemaChange::Drop { .. } => self.drops.lock().push(change.clone()),
-                    // What is left of these is the first store's state, which the others take over later.
+                    // For other changes, the other stores copy the first store's final schema during replay.
                     _ => {}
                 }
             }
             return answer;
         }
-        // An index is built while commits go on. Since commits may check it, the others have it before the first
-        // does and lose it after.
+        // Commits continue while an index is built and may check it, so the other stores add it before the
+        // first store and drop it afterwards.
         if let SchemaChange::AddIndex { .. } = change {
             let theirs = self.change_others(change);
             let answer = self.first.change_schema(change);
@@ -273,7 +277,7 @@ impl Replica for Triple {
         op: &Op<'_>,
     ) -> CommitResult<Result<OpResult, StoreError>> {
         if given.lease.is_some_and(|lease| !lease.holds()) {
-            // The others know of no lease.
+            // The other stores do not track leases.
             return CommitResult::Ready(Err(StoreError::Conflict {
                 table: copy.id(),
                 key: op.key().map(Into::into),
@@ -282,7 +286,7 @@ impl Replica for Triple {
         let (table, op) = (copy.id(), op.clone());
         let commit =
             Commit { time_ms, checks: Vec::new(), ops: vec![TableOp { table, op }], with_before: false };
-        // The first store goes the short way, the others the long one: both must come to the same.
+        // The first store takes the fast path and the others the general path. The results must match.
         let answer = self.apply(&commit, |store, commit| {
             let copy = store.copy(table)?;
             let op = &commit.ops.first().expect("it was put in above").op;
@@ -309,7 +313,7 @@ impl std::fmt::Debug for Triple {
     }
 }
 
-/// What is to be compared of an answer.
+/// Returns the parts of a result that are compared.
 fn seen(applied: &Applied) -> Applied {
     Applied { clock: applied.clock, outcomes: applied.outcomes.clone(), before: None }
 }
@@ -329,7 +333,7 @@ fn tables(store: &Store) -> Vec<u32> {
     tables
 }
 
-/// Gives a store the indexes and schema versions of another.
+/// Copies the indexes and schema versions of `leader` to `follower`.
 fn follow_schemas(leader: &Store, follower: &Store) {
     for copy in leader.copies() {
         let theirs = follower.copy(copy.id()).expect("tables are created in all stores");

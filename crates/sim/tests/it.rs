@@ -1,4 +1,4 @@
-//! The test replica finds what it is there to find.
+//! Tests that the test replicas detect the faults that they are designed to detect.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -101,7 +101,7 @@ async fn late_answers_come_in_the_order_proposed_and_a_dropped_one_undoes_nothin
     drop(dropped);
     assert!(matches!(last.await, Ok(Ok(Outcome::Int(111)))));
     assert!(matches!(first.await, Ok(Ok(Outcome::Int(1)))));
-    // Another node's commit comes before what is proposed here.
+    // Another node's commit is applied before the local proposal.
     let (other, between) = (catalog.clone(), table.clone());
     late.before_next(move || {
         let added = between.submit(&Op::Increment { key: b"k"[..].into(), by: 1_000 }).ready();

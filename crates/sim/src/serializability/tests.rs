@@ -1,4 +1,4 @@
-//! That the checker finds each kind of anomaly, and nothing in a history without one.
+//! Tests that the checker finds each kind of anomaly and accepts a valid history.
 
 use super::*;
 use crate::history::History;
