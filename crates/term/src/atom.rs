@@ -1,5 +1,5 @@
-//! An atom: a name that stands for itself. Owned text, never interned, so that names from outside cannot
-//! fill a global table. Names known at compile time cost no allocation.
+//! Atoms: symbolic names. An atom owns its text and is never interned, so external input cannot fill a global
+//! table. Names known at compile time need no allocation.
 
 use std::borrow::{Borrow, Cow};
 use std::fmt;
@@ -34,11 +34,11 @@ impl Atom {
         })
     }
 
-    /// An atom whose name is part of the program. Allocates nothing.
+    /// Creates an atom from a static name without allocating.
     ///
     /// # Panics
-    /// When the name has more than 255 characters; in a `const` that is a compile error. Use
-    /// [`Atom::new`] for names that are input.
+    /// Panics if the name has more than 255 characters; in a `const`, this is a compile error. Use
+    /// [`Atom::new`] for names from input.
     pub const fn from_static(name: &'static str) -> Self {
         assert!(chars(name) <= Self::MAX_CHARS, "an atom has at most 255 characters");
         Self(Cow::Borrowed(name))
@@ -50,9 +50,9 @@ impl Atom {
     }
 }
 
-/// Refuses names longer than [`Atom::MAX_CHARS`].
+/// Rejects names longer than [`Atom::MAX_CHARS`].
 pub(crate) fn check_name(name: &str) -> Result<()> {
-    // A character takes at least one byte, so that most names need no counting.
+    // A character takes at least one byte, so most names need no counting.
     if name.len() <= Atom::MAX_CHARS {
         return Ok(());
     }

@@ -1,5 +1,5 @@
-//! Terms and records into serde values, straight from the encoded bytes. The conventions are those of
-//! [`crate::ser`].
+//! Deserialises terms and records into serde values, directly from the encoded bytes. Follows the conventions
+//! of [`crate::ser`].
 
 mod access;
 pub(crate) mod exact;
@@ -16,12 +16,12 @@ use crate::record::RecordRef;
 use crate::ser::{ATOM, TERM};
 use crate::view::TermRef;
 
-/// The struct or tuple of a record: fields by position, as [`to_record`](crate::to_record) wrote them. Text and bytes
-/// can be borrowed from the record.
+/// Deserialises a record into a struct or tuple by field position, reversing [`to_record`](crate::to_record).
+/// Strings and bytes can be borrowed from the record.
 ///
 /// # Errors
-/// [`Error::Arity`] when the record has not one attribute for each field, [`Error::Attribute`] with the position
-/// when an attribute does not fit its field, [`Error::Shape`] when the type is no struct, tuple or sequence.
+/// [`Error::Arity`] if the numbers of attributes and fields differ; [`Error::Attribute`], with the position,
+/// if an attribute does not fit its field; [`Error::Shape`] if the type is not a struct, tuple or sequence.
 ///
 /// ```
 /// use mnemon_term::{from_record, to_record};
@@ -35,12 +35,13 @@ pub fn from_record<'de, T: Deserialize<'de>>(record: RecordRef<'de>) -> Result<T
     T::deserialize(record::RecordDeserializer(record))
 }
 
-/// The struct of a record whose attributes have these names. Fields are found by name, so their order does not matter; one that no
-/// attribute has takes its default, if serde knows one. Attributes that the struct does not have are skipped.
+/// Deserialises a record with the given attribute names into a struct. Fields are matched by name, so their
+/// order does not matter. A field without an attribute takes its serde default, if it has one. Attributes
+/// without a field are skipped.
 ///
 /// # Errors
-/// [`Error::Attribute`] with the position when an attribute does not fit its field, [`Error::Shape`] for a missing field, and when
-/// the type is no struct.
+/// [`Error::Attribute`], with the position, if an attribute does not fit its field; [`Error::Shape`] if a
+/// field is missing or the type is not a struct.
 ///
 /// ```
 /// use mnemon_term::{from_named_record, to_record};
@@ -61,7 +62,7 @@ pub fn from_named_record<'de, T: Deserialize<'de>>(
     T::deserialize(named::NamedDeserializer { record, names })
 }
 
-/// The value of a term (a `&Term` or a [`TermRef`]), as [`to_term`](crate::to_term) wrote it.
+/// Deserialises a term (a `&Term` or a [`TermRef`]), reversing [`to_term`](crate::to_term).
 ///
 /// # Errors
 /// [`Error::Shape`] saying what was expected and found, [`Error::Malformed`] for malformed trusted bytes.
@@ -82,7 +83,7 @@ impl<'de> TermDeserializer<'de> {
 /// The start of a term's text, for messages.
 fn excerpt(term: TermRef<'_>) -> String {
     let mut text = match term {
-        // The text of a large container is not worth making for its start.
+        // Avoid formatting a large container only to show its start.
         TermRef::Tuple(terms) | TermRef::List(terms) => format!("of {} elements", terms.len()),
         TermRef::Map(pairs) => format!("of {} pairs", pairs.len()),
         TermRef::Binary(bytes) => format!("{:?}", TermRef::Binary(bytes.get(..64).unwrap_or(bytes))),
@@ -137,7 +138,8 @@ impl<'de> Deserializer<'de> for TermDeserializer<'de> {
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        // An atom read as text would come back as a binary: another term, and as a key another row.
+        // Reject atoms: written back, the text would be a binary, which is a different term and a different
+        // key.
         match self.0.as_str() {
             Some(text) => visitor.visit_borrowed_str(text),
             None => Err(self.unexpected("text (a UTF-8 binary)")),
@@ -240,7 +242,7 @@ impl<'de> Deserializer<'de> for TermDeserializer<'de> {
                 let text = std::str::from_utf8(bytes).map_err(|_| Error::custom("a name is not UTF-8"))?;
                 visitor.visit_borrowed_str(text)
             }
-            // A map may hold keys that are no names; a struct ignores them as it does unknown names.
+            // A map may have keys that are not names. A struct ignores them like unknown fields.
             _ => visitor.visit_bytes(&[0xFF]),
         }
     }

@@ -1,12 +1,12 @@
-//! The one error type of this crate. Every message says what was wrong and what to try; none is worth a
-//! retry with the same input.
+//! The crate's error type. Every message states the problem and a remedy. Retrying with the same input never
+//! helps.
 
 use crate::wire::{MAX_ARITY, MAX_DEPTH};
 
 /// The result of every fallible function of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// What can be wrong with a value, with bytes, with JSON or with a serde type.
+/// An error in a value, in encoded bytes, in JSON or in a serde conversion.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -16,16 +16,16 @@ pub enum Error {
     /// An atom's name is longer than Erlang allows.
     #[error("an atom has at most {max} characters, this one has {chars}; use a binary for longer text", max = crate::Atom::MAX_CHARS)]
     AtomTooLong {
-        /// Characters in the refused name.
+        /// The number of characters in the rejected name.
         chars: usize,
     },
     /// Containers are nested deeper than [`MAX_DEPTH`].
     #[error("the value is nested deeper than {MAX_DEPTH} levels; flatten it")]
     TooDeep,
-    /// A binary or container is larger than its length field can say.
+    /// A binary or container is too large for its length field.
     #[error("{what} must be smaller than 4 GiB; split the value")]
     TooLarge {
-        /// What was too large.
+        /// A description of the oversized value.
         what: &'static str,
     },
     /// A record without any attribute.
@@ -39,25 +39,25 @@ pub enum Error {
     Malformed {
         /// Offset from the start of the record.
         offset: usize,
-        /// What is wrong there.
+        /// A description of the problem.
         reason: &'static str,
     },
-    /// An attribute position the record does not have.
+    /// The record has no attribute at the requested position.
     #[error(
         "the record has {arity} attributes, so there is no attribute at position {index} (counted from 0)"
     )]
     NoSuchAttribute {
-        /// The position asked for, from 0.
+        /// The requested position, from 0.
         index: usize,
         /// How many attributes the record has.
         arity: usize,
     },
-    /// A number of values that differs from the number of attributes.
+    /// The number of values differs from the number of attributes.
     #[error("expected {expected} attributes, found {found}; give one value for each attribute")]
     Arity {
-        /// How many there should be.
+        /// The expected number.
         expected: usize,
-        /// How many there are.
+        /// The actual number.
         found: usize,
     },
     /// Text that is not JSON, or JSON of the wrong shape.
@@ -68,14 +68,14 @@ pub enum Error {
         "the integer {0} is outside -9223372036854775808..=9223372036854775807; write it as a float (1.0e30) or as a string"
     )]
     JsonInteger(String),
-    /// A one-key object whose key begins with `$` but whose meaning is unknown or whose value does not fit.
+    /// A tagged object (one key, starting with `$`) has an unknown tag or an invalid value.
     #[error(
         "the tagged object {tag:?} is refused: {reason}; the tags are $atom (a string), $tuple (an array), $binary (base64) and $map (an array of [key, value])"
     )]
     JsonTag {
         /// The tag as written.
         tag: String,
-        /// Why it is refused.
+        /// The reason for the rejection.
         reason: &'static str,
     },
     /// A JSON record names an attribute the table lacks.
@@ -109,7 +109,7 @@ pub enum Error {
     Attribute {
         /// The position, from 0.
         index: usize,
-        /// What is wrong with it.
+        /// The underlying error.
         source: Box<Error>,
     },
 }

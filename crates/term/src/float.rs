@@ -1,4 +1,4 @@
-//! A float that is always finite and has one zero, so that equality, order and hash agree.
+//! A finite float without negative zero, so that equality, order and hash agree.
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 pub struct Float(f64);
 
 impl Float {
-    /// A float term's value.
+    /// Creates a float from a finite value.
     ///
     /// # Errors
     /// [`Error::NotFinite`] for NaN and the infinities.
@@ -28,7 +28,7 @@ impl Float {
     }
 }
 
-// Sound because NaN is refused.
+// Sound because NaN is rejected.
 impl Eq for Float {}
 
 impl Hash for Float {

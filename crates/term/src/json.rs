@@ -1,4 +1,4 @@
-//! JSON: terms as people and other programs write them.
+//! The JSON representation of terms.
 //!
 //! | JSON | term |
 //! |---|---|
@@ -7,21 +7,21 @@
 //! | a number with fraction or exponent (`1.0`, `1e3`) | float |
 //! | a string | binary |
 //! | an array | list |
-//! | an object | map with binary keys; of equal names the last one wins |
+//! | an object | map with binary keys; for duplicate names, the last one wins |
 //!
-//! What JSON cannot say is an object of one tag:
+//! Terms that JSON cannot express are written as objects with a single tag key:
 //!
 //! | JSON | term |
 //! |---|---|
-//! | `{"$atom":"ok"}` | an atom other than `nil`, `true`, `false` (these are read too) |
+//! | `{"$atom":"ok"}` | an atom other than `nil`, `true`, `false` (these are also accepted on input) |
 //! | `{"$tuple":[…]}` | tuple |
-//! | `{"$binary":"/wA="}` | binary that is not UTF-8, in padded base64 (any binary is read) |
-//! | `{"$map":[[key,value],…]}` | map with other keys than text, or whose only key begins with `$` |
+//! | `{"$binary":"/wA="}` | binary that is not UTF-8, in padded base64 (any binary is accepted on input) |
+//! | `{"$map":[[key,value],…]}` | map with non-string keys, or whose only key begins with `$` |
 //!
-//! One-key objects whose key begins with `$` are tags and nothing else: an unknown one is an error. In
-//! objects of several keys `$` means nothing. So every term that can be stored is written, and reads back exactly.
+//! An object whose only key begins with `$` is always a tag, and an unknown tag is an error. In an object
+//! with several keys, `$` has no special meaning. Every storable term therefore round-trips exactly.
 //!
-//! Terms are read to the depth of [`MAX_DEPTH`](crate::MAX_DEPTH); a tag does not count as a level.
+//! Terms can be nested up to [`MAX_DEPTH`](crate::MAX_DEPTH) levels. A tag does not count as a level.
 
 mod integer;
 mod read;

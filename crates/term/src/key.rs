@@ -1,32 +1,37 @@
-//! Key bytes: terms as bytes whose `memcmp` order is the order of the terms.
+//! Key bytes: an order-preserving encoding whose `memcmp` order is the order of the terms.
 //!
 //! # Format, version 1
 //!
-//! A term's key bytes open with a tag; the tags stand in the order of the types, with room for the types to come.
+//! A term's key bytes start with a tag. Tags follow the order of the types, with gaps for future types.
 //!
 //! | tag | term | after the tag |
 //! |---|---|---|
 //! | `04` `05` | in a map's keys only: an integer, a float | the number as below |
 //! | `06`–`8A` | number (see below) | exponent, mantissa, and for [`Keying::Exact`] `01` integer or `02` float |
 //! | `90` | atom | the name, escaped, ended by `00` |
-//! | `98` `A0` `A8` `B0` | free: reference, fun, port, pid | |
+//! | `98` `A0` `A8` `B0` | reserved: reference, fun, port, pid | |
 //! | `B8` | tuple | size, elements |
 //! | `C0` | map | size, keys in map-key order, values in the order of their keys |
 //! | `C8` | empty list | nothing |
 //! | `D0` | list | elements, ended by `00` |
 //! | `D8` | binary | the bytes, escaped, ended by `00` |
 //!
-//! A number is ±1.mantissa × 2^exponent. Zero is tag `48`. For positive numbers the tag is `49` for
-//! exponents below 0, `4A` + exponent for 0 to 63, `8A` above; negative numbers mirror that below `48`. `49` and
-//! `8A` are followed by the exponent in 2 bytes, big-endian (`49`: plus 32,768; `8A`: first byte below `FF`, which is kept
-//! for longer exponents). The mantissa follows in groups of 7 bits, most significant first, the lowest bit of each byte saying
-//! that another group follows; trailing zero groups are cut, one group is always there. For negative numbers exponent and
-//! mantissa are complemented. An integer of any size fits this scheme, so larger ones can come without changing a key.
+//! A number is ±1.mantissa × 2^exponent. Zero is tag `48`. For positive numbers, the tag is `49` for
+//! exponents below 0, `4A` + exponent for 0 to 63, and `8A` above that. Negative numbers mirror these tags
+//! below `48`. `49` and `8A` are followed by the exponent in 2 bytes, big-endian. After `49`, it has a bias
+//! of 32,768. After `8A`, its first byte is below `FF`, which is reserved for longer exponents.
 //!
-//! Escaping makes `00` into `01 01` and `01` into `01 02`. A size is one byte below 255, else `FF` and 8 bytes big-endian.
+//! The mantissa follows in groups of 7 bits, most significant first. The lowest bit of each byte is a
+//! continuation bit. Trailing zero groups are omitted, but there is always at least one group. For negative
+//! numbers, the exponent and mantissa are complemented. The scheme fits integers of any size, so larger
+//! integers can be added without changing existing keys.
 //!
-//! Every encoding ends by itself and none is a prefix of another, so encodings may be concatenated: if a < b then
-//! a‖x < b‖y for whatever x and y. Keys are compared and split ([`split_first`]), never turned back into terms.
+//! Escaping replaces `00` with `01 01` and `01` with `01 02`. A size below 255 is one byte; a larger size is
+//! `FF` followed by 8 bytes, big-endian.
+//!
+//! Every encoding is self-delimiting and none is a prefix of another, so encodings can be concatenated: if a
+//! < b then a‖x < b‖y for any x and y. Keys are compared and split ([`split_first`]), but never decoded into
+//! terms.
 
 mod bytes;
 mod number;
@@ -54,13 +59,13 @@ pub(crate) const BINARY: u8 = 0xD8;
 /// A size of 255 or more follows in 8 bytes.
 pub(crate) const LONG_SIZE: u8 = 0xFF;
 
-/// Which terms have the same key, and in which order keys are.
+/// Determines which terms share a key and how keys are ordered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Keying {
     /// 1 and 1.0 are two keys; the order is that of `Term`'s `Ord`. For `set` and `bag`.
     Exact,
-    /// 1 and 1.0 are one key; the order is [`Term::compare`](crate::Term::compare). For `ordered_set`, and for whatever
-    /// answers range conditions.
+    /// 1 and 1.0 are one key; the order is [`Term::compare`](crate::Term::compare). For `ordered_set` and
+    /// anything else that evaluates range conditions.
     Numeric,
 }
 
@@ -73,9 +78,9 @@ impl Keying {
     }
 }
 
-/// Appends the key bytes of a term (a [`TermRef`], a `&Term`, an `i64`, a `&str`, …) to `out`. Small integers take
-/// 2 to 4 bytes, a binary its length and 2. O(size); allocates nothing but in `out` (and for maps of a
-/// [`Term`](crate::Term) tree that mix integer and float keys).
+/// Appends the key bytes of a term (a [`TermRef`], a `&Term`, an `i64`, a `&str`, …) to `out`. Small integers
+/// take 2 to 4 bytes, and a binary takes its length plus 2. O(size). Allocates only in `out`, except for maps
+/// in a [`Term`](crate::Term) tree that mix integer and float keys.
 ///
 /// ```
 /// use mnemon_term::{Keying, Term, key};
@@ -127,13 +132,14 @@ fn put_bytes(tag: u8, bytes: &[u8], out: &mut Vec<u8>) {
     out.push(END);
 }
 
-/// Whether nothing is to be escaped, looked at word by word: what text mostly is.
+/// Whether no byte needs escaping, which is typical for text. Checks eight bytes at a time (SWAR).
 #[inline]
 fn is_plain(bytes: &[u8]) -> bool {
     const LOWS: u64 = 0x0101_0101_0101_0101;
     const HIGHS: u64 = LOWS << 7;
     let (words, rest) = bytes.as_chunks::<8>();
-    // A byte below 2 borrows from its highest bit, which it does not have itself.
+    // Subtracting 2 sets the high bit of a byte below 2; `!word` excludes bytes whose high bit was already
+    // set.
     let any_low = |word: u64| word.wrapping_sub(2 * LOWS) & !word & HIGHS != 0;
     !words.iter().any(|word| any_low(u64::from_le_bytes(*word))) && rest.iter().all(|&byte| byte > ESCAPE)
 }
@@ -187,7 +193,7 @@ pub(crate) fn map_key(key: TermRef<'_>) -> Vec<u8> {
     bytes
 }
 
-/// The bytes of a map in an order.
+/// Returns the key bytes of a map in the given mode.
 pub(crate) fn map(pairs: MapRef<'_>, mode: Mode) -> Vec<u8> {
     let mut bytes = Vec::new();
     put_map(pairs, mode, &mut bytes);

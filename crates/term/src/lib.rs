@@ -1,20 +1,20 @@
-//! Terms and records: the values of Mnemon, their order, and the bytes they travel as.
+//! Terms and records: Mnemon's values, their order and their encodings.
 //!
-//! A [`Term`] is one value in Erlang's world of values: an integer, a float, an atom, a tuple, a map, a list
-//! or a binary. A [`Record`] is a row: a sequence of terms, kept as compact bytes, whose first one is the key.
-//! This crate owns four representations of them and the ways between:
+//! A [`Term`] is a value in Erlang's data model: an integer, a float, an atom, a tuple, a map, a list or a
+//! binary. A [`Record`] is a row: a compactly encoded sequence of terms, of which the first is the key. This
+//! crate defines four representations and the conversions between them:
 //!
-//! | representation | where | made for |
+//! | representation | used in | purpose |
 //! |---|---|---|
 //! | a tree, [`Term`] | Rust code | building and matching values |
 //! | record bytes, [`Record`], [`RecordRef`], [`TermRef`] | the store, the log, the wire | small size, lazy reading |
 //! | key bytes, [`key`] | ordered maps and indexes | `memcmp` order is the order of terms |
 //! | JSON, [`json`], and serde, [`to_record`], [`from_record`] | front ends, embedders | people and other programs |
 //!
-//! What must stay true: equal terms have equal record bytes and equal exact key bytes; the order of key bytes
-//! is the order of terms; nothing read from outside makes this crate panic, recurse past [`MAX_DEPTH`]
-//! or allocate from a length it has not checked. The crate does no I/O and keeps no global state: atoms are
-//! plain owned strings, never interned.
+//! Invariants: equal terms have equal record bytes and equal exact key bytes. Key bytes sort in the order of
+//! their terms. No external input makes this crate panic, recurse past [`MAX_DEPTH`] or allocate based on an
+//! unchecked length. The crate does no I/O and keeps no global state: atoms are plain owned strings, never
+//! interned.
 //!
 //! ```
 //! use mnemon_term::{Record, Term, TermRef, json};

@@ -1,7 +1,7 @@
-//! The orders of terms, written once over [`TermRef`].
+//! The term orders, implemented once over [`TermRef`].
 //!
-//! All put number < atom < (reference < fun < port < pid, not there yet) < tuple < map < empty list < list < binary.
-//! They differ in how an integer and a float compare, and only there.
+//! In every order, number < atom < (reference < fun < port < pid, not yet supported) < tuple < map < empty
+//! list < list < binary. The orders differ only in how an integer compares with a float.
 
 use std::cmp::Ordering;
 
@@ -13,13 +13,13 @@ use crate::view::{MapRef, SeqRef, TermRef};
 pub(crate) enum Mode {
     /// By value; a tie is equality (`==`).
     Numeric,
-    /// By value; of a tie the integer is first (`=:=` made an order).
+    /// By value, with the integer first on a tie (`=:=` extended to a total order).
     Exact,
     /// Every integer before every float: Erlang's order of map keys.
     MapKey,
 }
 
-/// Compares two terms. The recursion is as deep as the less deep of the two.
+/// Compares two terms. The recursion is only as deep as the shallower term.
 pub(crate) fn order(a: TermRef<'_>, b: TermRef<'_>, mode: Mode) -> Ordering {
     match (a, b) {
         (TermRef::Int(a), TermRef::Int(b)) => a.cmp(&b),
@@ -46,7 +46,7 @@ fn rank(term: TermRef<'_>) -> u8 {
     }
 }
 
-/// Lexicographic: where one ends first, it is the lesser.
+/// Compares lexicographically. A prefix sorts before the longer sequence.
 fn elements(a: SeqRef<'_>, b: SeqRef<'_>, mode: Mode) -> Ordering {
     let (mut a, mut b) = (a.iter(), b.iter());
     loop {
@@ -60,10 +60,11 @@ fn elements(a: SeqRef<'_>, b: SeqRef<'_>, mode: Mode) -> Ordering {
     }
 }
 
-/// Maps of one size: the keys first, in map-key order, then the values.
+/// Compares maps of equal size: the keys first, in map-key order, then the values.
 fn maps(a: MapRef<'_>, b: MapRef<'_>, mode: Mode) -> Ordering {
     if !(a.is_sorted() && b.is_sorted()) {
-        // Key bytes have this order too, and sort each map's keys once, however deep maps are keys of maps.
+        // Key bytes have the same order. Encoding sorts each map's keys only once, however deeply maps are
+        // nested as keys.
         return key::map(a, mode).cmp(&key::map(b, mode));
     }
     for ((a, _), (b, _)) in a.stored().zip(b.stored()) {

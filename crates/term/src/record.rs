@@ -1,5 +1,5 @@
-//! Records: rows as encoded bytes, owned ([`Record`]) or borrowed ([`RecordRef`]).
-//! The format is [`wire`]'s; here is only what a row can do.
+//! Records: rows as encoded bytes, owned ([`Record`]) or borrowed ([`RecordRef`]). This module has the row
+//! operations; [`wire`] defines the format.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use crate::wire::{self, MAX_ARITY};
 
 /// A row: one to 255 terms, of which the first is the key, as compact bytes.
 ///
-/// The bytes are canonical, so records are equal (and hash alike) exactly when their terms are.
+/// The encoding is canonical, so records are equal (and hash equally) exactly when their terms are equal.
 ///
 /// ```
 /// use mnemon_term::{Record, Term, TermRef};
@@ -26,11 +26,12 @@ use crate::wire::{self, MAX_ARITY};
 pub struct Record(Vec<u8>);
 
 impl Record {
-    /// A record of these terms: `&Term`s, [`TermRef`]s or what becomes one.
+    /// Creates a record from `&Term`s, [`TermRef`]s or values that convert to them.
     ///
     /// # Errors
-    /// [`Error::EmptyRecord`] and [`Error::TooManyAttributes`] for 0 or more than 255 terms, [`Error::TooDeep`],
-    /// [`Error::TooLarge`], and for views made by hand those of [`TermRef::to_term`].
+    /// [`Error::EmptyRecord`] for no terms, [`Error::TooManyAttributes`] for more than 255,
+    /// [`Error::TooDeep`] or [`Error::TooLarge`]. Manually constructed views can also cause the errors of
+    /// [`TermRef::to_term`].
     pub fn new<'t, I>(terms: I) -> Result<Self>
     where
         I: IntoIterator,
@@ -43,10 +44,10 @@ impl Record {
         builder.finish()
     }
 
-    /// A record of bytes from outside, checked as by [`RecordRef::parse`].
+    /// Creates a record from untrusted bytes, validated as by [`RecordRef::parse`].
     ///
     /// # Errors
-    /// Those of [`RecordRef::parse`].
+    /// As [`RecordRef::parse`].
     pub fn from_bytes(bytes: impl Into<Vec<u8>>) -> Result<Self> {
         let bytes = bytes.into();
         wire::validate::record(&bytes)?;
@@ -97,7 +98,7 @@ impl RecordBuilder {
         Self::with_capacity(64)
     }
 
-    /// A builder that expects a record of about so many bytes.
+    /// Creates a builder with capacity for a record of about `bytes` bytes.
     pub fn with_capacity(bytes: usize) -> Self {
         let mut encoder = Encoder::with_capacity(bytes);
         // The arity is set at the end.
@@ -105,10 +106,10 @@ impl RecordBuilder {
         Self { encoder, arity: 0 }
     }
 
-    /// Appends an attribute. After an error the record is as it was before.
+    /// Appends an attribute. The builder is unchanged on error.
     ///
     /// # Errors
-    /// Those of [`Record::new`].
+    /// As [`Record::new`].
     pub fn push<'t>(&mut self, term: impl Into<TermRef<'t>>) -> Result<()> {
         let term = term.into();
         self.attribute(|encoder| encoder.term(term))
@@ -133,7 +134,7 @@ impl RecordBuilder {
         self.arity
     }
 
-    /// The record.
+    /// Finishes the record.
     ///
     /// # Errors
     /// [`Error::EmptyRecord`] when nothing was pushed.
@@ -152,8 +153,8 @@ impl RecordBuilder {
 pub struct RecordRef<'a>(&'a [u8]);
 
 impl<'a> RecordRef<'a> {
-    /// A record of bytes from outside, checked completely: whatever passes reads without fault and is in the
-    /// one encoding its terms have. O(bytes).
+    /// Fully validates untrusted bytes. A record that passes is in canonical form and can be read without
+    /// errors. O(bytes).
     ///
     /// # Errors
     /// [`Error::Malformed`] with the offset, [`Error::EmptyRecord`], [`Error::TooDeep`].
@@ -162,8 +163,8 @@ impl<'a> RecordRef<'a> {
         Ok(Self(bytes))
     }
 
-    /// A record of bytes that a [`Record`] made. Nothing is checked here: of malformed bytes some attribute
-    /// will be `None`, an iteration will end early or a conversion will be an error; nothing panics.
+    /// Wraps bytes produced by a [`Record`], without validation. With malformed bytes, an attribute may be
+    /// `None`, an iteration may end early or a conversion may fail, but nothing panics.
     #[inline]
     pub fn trusted(bytes: &'a [u8]) -> Self {
         Self(bytes)
@@ -219,7 +220,7 @@ impl<'a> RecordRef<'a> {
     /// An owned copy.
     ///
     /// # Errors
-    /// Those of [`RecordRef::parse`]: bytes that were only [`trusted`](Self::trusted) are checked here.
+    /// As [`RecordRef::parse`], because [`trusted`](Self::trusted) bytes are validated here.
     pub fn to_record(self) -> Result<Record> {
         Record::from_bytes(self.0)
     }
@@ -227,8 +228,8 @@ impl<'a> RecordRef<'a> {
     /// This record with one attribute replaced; the others are copied as bytes.
     ///
     /// # Errors
-    /// [`Error::NoSuchAttribute`] past the end, [`Error::Malformed`] for malformed trusted bytes, and those of
-    /// [`Record::new`] for the new term.
+    /// [`Error::NoSuchAttribute`] if `index` is out of range, [`Error::Malformed`] for malformed trusted
+    /// bytes, or an error of [`Record::new`] for the new term.
     pub fn with<'t>(self, index: usize, term: impl Into<TermRef<'t>>) -> Result<Record> {
         let arity = self.arity();
         if index >= arity {

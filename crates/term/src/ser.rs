@@ -1,29 +1,29 @@
-//! serde values into terms and records, encoded directly, without a tree between.
+//! Serialises serde values directly into encoded terms and records, without an intermediate tree.
 //!
 //! # Conventions (both ways)
 //!
 //! | Rust | term |
 //! |---|---|
 //! | `bool` | the atoms `true`, `false` |
-//! | integers | integer; outside the range of `i64` an error |
-//! | `f32`, `f64` | float; NaN and infinities are an error. Reading takes integers that are exact as floats |
+//! | integers | integer; a value outside the range of `i64` is an error |
+//! | `f32`, `f64` | float; NaN and infinities are an error. Reading also accepts integers that are exact as floats |
 //! | `char`, `str`, `String` | binary of the text; an atom is not read as text |
-//! | bytes (`serde_bytes`, [`Record`]) | binary. A `Vec<u8>` is a sequence of numbers to serde, hence a list |
+//! | bytes (`serde_bytes`, [`Record`]) | binary. serde treats a `Vec<u8>` as a sequence of numbers, so it becomes a list |
 //! | `()`, unit struct, `None` | `nil`; `Some(x)` is x |
-//! | a tuple, array or tuple struct | tuple (reading takes a list of that length too) |
-//! | a sequence | list (reading takes a tuple too) |
+//! | a tuple, array or tuple struct | tuple (reading also accepts a list of the same length) |
+//! | a sequence | list (reading also accepts a tuple) |
 //! | a map, a nested struct | map; a struct's keys are its field names as binaries. Skipped fields are absent |
-//! | newtype struct | what is in it |
-//! | unit variant | atom of its name (reading takes a binary of its name too) |
+//! | newtype struct | the inner value |
+//! | unit variant | atom of its name (reading also accepts a binary of its name) |
 //! | newtype variant | tuple {name, value} |
 //! | tuple variant | tuple {name, value, …} |
 //! | struct variant | tuple {name, map} |
 //! | [`Term`] | itself, exactly |
 //!
-//! **Records.** A struct, tuple, tuple struct or sequence becomes a record: fields by position, the first is the key. All fields
-//! keep their positions: one left out by `skip_serializing_if` is `nil`. Reading demands as many attributes as
-//! the type has fields. A field that is never written (`#[serde(skip)]`) has no position on either side; `flatten` makes a struct a map
-//! to serde, so that it is refused.
+//! **Records.** A struct, tuple, tuple struct or sequence becomes a record. Fields are stored by position,
+//! and the first is the key. A field omitted by `skip_serializing_if` is stored as `nil`, so all fields keep
+//! their positions. Reading requires as many attributes as the type has fields. A `#[serde(skip)]` field has
+//! no position in either direction. A struct with `flatten` is rejected, because serde treats it as a map.
 
 mod compound;
 mod key;
@@ -43,12 +43,12 @@ use crate::view::{TermRef, unreadable};
 use crate::wire;
 use crate::wire::encoder::{Container, Encoder};
 
-/// The newtype struct by which an atom passes through serde.
+/// The newtype struct name that marks an atom in serde.
 pub(crate) const ATOM: &str = "$mnemon::Atom";
-/// The newtype struct by which any term is asked for.
+/// The newtype struct name that requests a lossless term from the deserialiser.
 pub(crate) const TERM: &str = "$mnemon::Term";
 
-/// The record of a struct or tuple: fields by position, the first is the key.
+/// Serialises a struct or tuple as a record. Fields are stored by position, and the first is the key.
 ///
 /// | Rust | term |
 /// |---|---|
@@ -57,11 +57,12 @@ pub(crate) const TERM: &str = "$mnemon::Term";
 /// | tuple; sequence; map or nested struct | tuple; list; map (a struct's keys are binaries) |
 /// | unit variant; other variants | atom; tuple {name, …} (a struct variant: {name, map}) |
 ///
-/// A field left out by `skip_serializing_if` is `nil`, so that no other field moves. A [`Term`] is kept exactly.
+/// A field omitted by `skip_serializing_if` is stored as `nil`, so other fields keep their positions. A
+/// [`Term`] is stored exactly.
 ///
 /// # Errors
-/// [`Error::Shape`] for a type that is neither struct nor tuple nor sequence, [`Error::IntegerRange`] for integers that
-/// do not fit `i64`, [`Error::NotFinite`], and those of [`Record::new`].
+/// [`Error::Shape`] if the type is not a struct, tuple or sequence, [`Error::IntegerRange`] for an integer
+/// that does not fit `i64`, [`Error::NotFinite`], or any error of [`Record::new`].
 ///
 /// ```
 /// use mnemon_term::{Term, from_record, to_record};
@@ -84,7 +85,8 @@ pub fn to_record<T: Serialize + ?Sized>(value: &T) -> Result<Record> {
     value.serialize(record::RecordSerializer)
 }
 
-/// The term of a value; the conventions are those of [`to_record`], a struct being a map.
+/// Serialises a value as a term. Follows the conventions of [`to_record`], except that a struct becomes a
+/// map.
 ///
 /// # Errors
 /// [`Error::IntegerRange`], [`Error::NotFinite`], [`Error::AtomTooLong`], [`Error::TooDeep`], [`Error::TooLarge`], and
@@ -105,11 +107,11 @@ pub fn to_term<T: Serialize + ?Sized>(value: &T) -> Result<Term> {
     term.to_term()
 }
 
-/// The key bytes of a value's term. Numbers allocate nothing, text and bytes use their thread's buffer; anything compound
-/// is encoded as a term first.
+/// Returns the key bytes of a value's term. Numbers need no allocation, and strings and bytes use a
+/// thread-local buffer. A compound value is first encoded as a term.
 ///
 /// # Errors
-/// Those of [`to_term`].
+/// As [`to_term`].
 ///
 /// ```
 /// use mnemon_term::{Keying, TermRef, key::KeyBytes, to_key};
@@ -122,7 +124,8 @@ pub fn to_key<T: Serialize + ?Sized>(value: &T, keying: Keying) -> Result<KeyByt
     key::of(value, keying)
 }
 
-/// The integer that a value's term is, if it is one: such keys, the most frequent ones, have a shorter way.
+/// Returns the value as an integer if it serialises as one. Integer keys are the most common and have a fast
+/// path.
 ///
 /// ```
 /// use mnemon_term::to_int;

@@ -1,5 +1,5 @@
-//! The tree form of a value. Equality and order are exact; [`Term::compare`] is Erlang's `==` order.
-//! Reading, writing and comparing are not written here: a `&Term` becomes a [`TermRef`], which does them.
+//! The tree form of a value. Equality and order are exact; [`Term::compare`] is Erlang's `==` order. Reading,
+//! writing and comparing are implemented on [`TermRef`], to which a `&Term` converts.
 
 mod carry;
 mod convert;
@@ -18,12 +18,13 @@ use crate::view::TermRef;
 ///
 /// `nil`, `true` and `false` are atoms; text is a UTF-8 [`Term::Binary`], as in Elixir.
 ///
-/// Two orders exist. `Ord` (with `Eq` and `Hash`) is exact, Erlang's `=:=`: 1 and 1.0 differ, and a tie
-/// between numbers is broken where it stands, the integer first. [`Term::compare`] is Erlang's `==`, in
-/// which 1 and 1.0 are equal. Both put number < atom < tuple < map < empty list < list < binary.
+/// There are two orders. `Ord` (with `Eq` and `Hash`) is exact, like Erlang's `=:=`: 1 and 1.0 differ, and a
+/// tie between numbers is broken at the position where it occurs, with the integer first. [`Term::compare`]
+/// is Erlang's `==`, in which 1 and 1.0 are equal. In both, number < atom < tuple < map < empty list < list <
+/// binary.
 ///
-/// Whatever this crate reads is at most [`MAX_DEPTH`](crate::MAX_DEPTH) levels deep, and only such terms can
-/// be written. A deeper tree can be built by hand; like any deep tree of boxes it takes stack to compare or drop.
+/// This crate reads and writes only terms up to [`MAX_DEPTH`](crate::MAX_DEPTH) levels deep. A deeper tree
+/// can be constructed manually, but like any deep tree of boxes, it uses stack space to compare or drop.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub enum Term {
     /// An integer.
@@ -34,7 +35,7 @@ pub enum Term {
     Atom(Atom),
     /// A fixed number of terms.
     Tuple(Vec<Term>),
-    /// Terms by keys that differ exactly.
+    /// A map whose keys are compared exactly.
     Map(BTreeMap<Term, Term>),
     /// Any number of terms.
     List(Vec<Term>),
@@ -48,10 +49,10 @@ impl Term {
         Self::Atom(Atom::NIL)
     }
 
-    /// An atom whose name is part of the program. Allocates nothing.
+    /// Creates an atom from a static name without allocating.
     ///
     /// # Panics
-    /// When the name has more than 255 characters. Use [`Term::try_atom`] for names that are input.
+    /// Panics if the name has more than 255 characters. Use [`Term::try_atom`] for names from input.
     pub const fn atom(name: &'static str) -> Self {
         Self::Atom(Atom::from_static(name))
     }
@@ -82,7 +83,7 @@ impl Term {
         Self::List(elements.into_iter().collect())
     }
 
-    /// A map of these pairs; of equal keys the last one wins.
+    /// A map of these pairs. For duplicate keys, the last one wins.
     pub fn map(pairs: impl IntoIterator<Item = (Term, Term)>) -> Self {
         Self::Map(pairs.into_iter().collect())
     }

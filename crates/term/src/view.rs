@@ -1,7 +1,7 @@
-//! The view of a term: the one form in which terms are read, compared, keyed and written.
+//! Borrowed views of terms, on which reading, comparing, key encoding and writing are implemented.
 //!
-//! A [`TermRef`] is a term seen without decoding more than its head. It looks at record bytes or at a [`Term`]
-//! tree alike, so everything above it is written once. Making one from a `&Term` costs nothing.
+//! A [`TermRef`] decodes only a term's header. It can refer to record bytes or to a [`Term`] tree, so code
+//! that uses it works with both. Creating one from a `&Term` is free.
 
 mod map;
 mod sequence;
@@ -19,13 +19,13 @@ use crate::term::Term;
 
 /// A borrowed term, decoded lazily.
 ///
-/// Views of what this crate made or checked always read well. A view of malformed bytes (see
+/// A view of data that this crate produced or validated is always readable. A view of malformed bytes (see
 /// [`RecordRef::trusted`](crate::RecordRef::trusted)) ends its iterations early instead of failing.
 #[derive(Clone, Copy)]
 pub enum TermRef<'a> {
     /// An integer.
     Int(i64),
-    /// A float. One made by hand may be NaN or infinite; writing it is then an error.
+    /// A float. A manually constructed value may be NaN or infinite, and writing it is then an error.
     Float(f64),
     /// A name.
     Atom(&'a str),
@@ -35,7 +35,7 @@ pub enum TermRef<'a> {
     Tuple(SeqRef<'a>),
     /// Any number of terms.
     List(SeqRef<'a>),
-    /// Terms by keys.
+    /// A map.
     Map(MapRef<'a>),
 }
 
@@ -43,11 +43,11 @@ impl<'a> TermRef<'a> {
     /// The atom `nil`.
     pub const NIL: Self = Self::Atom("nil");
 
-    /// The tree of this term. O(size); allocates.
+    /// Converts this view to an owned tree. O(size); allocates.
     ///
     /// # Errors
-    /// [`Error::NotFinite`] and [`Error::AtomTooLong`] for a view made by hand, [`Error::Malformed`] for one
-    /// of malformed bytes.
+    /// [`Error::NotFinite`] or [`Error::AtomTooLong`] for a manually constructed view; [`Error::Malformed`]
+    /// for a view of malformed bytes.
     pub fn to_term(self) -> Result<Term> {
         Ok(match self {
             Self::Int(value) => Term::Int(value),
@@ -60,8 +60,8 @@ impl<'a> TermRef<'a> {
         })
     }
 
-    /// Erlang's standard order, in which 1 and 1.0 are equal; see [`Term::compare`]. Allocates nothing but for
-    /// maps of a [`Term`] tree whose keys are integers and floats.
+    /// Erlang's standard order, in which 1 and 1.0 are equal; see [`Term::compare`]. Allocates only for maps
+    /// in a [`Term`] tree whose keys mix integers and floats.
     pub fn compare(self, other: TermRef<'_>) -> Ordering {
         order(self, other, Mode::Numeric)
     }
@@ -128,8 +128,8 @@ impl<'a> TermRef<'a> {
         self.as_bytes().and_then(|bytes| std::str::from_utf8(bytes).ok())
     }
 
-    /// What kind of term this is, in one word, for messages: a binary that is text is called a string, as those who wrote
-    /// it do. O(length) for a binary.
+    /// Returns the type's name for messages. A binary that is valid UTF-8 is called a string, as users would
+    /// call it. O(length) for a binary.
     pub fn kind(self) -> &'static str {
         match self {
             Self::Int(_) => "integer",

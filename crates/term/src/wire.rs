@@ -2,16 +2,16 @@
 //!
 //! # Format, version 1
 //!
-//! The bytes carry no version of their own: whatever holds them (a log segment, a snapshot, a frame)
-//! says which [`FORMAT_VERSION`] they have. A record is its arity in one byte (1 to 255; 0 is reserved for a longer
-//! header), then that many terms, then nothing. A term opens with a tag:
+//! The bytes contain no version. Their container (a log segment, a snapshot or a frame) records the
+//! [`FORMAT_VERSION`]. A record is its arity in one byte (1 to 255; 0 is reserved for a longer header)
+//! followed by exactly that many terms. A term starts with a tag:
 //!
 //! | tag | term | after the tag |
 //! |---|---|---|
 //! | `00`–`3F` | integer 0 to 63 | nothing |
 //! | `40`–`7F` | binary of 0 to 63 bytes | the bytes |
 //! | `80`–`9F` | atom of 0 to 31 bytes | the name |
-//! | `A0`–`A7` | integer of 1 to 8 bytes | two's complement, little-endian, as few bytes as hold it |
+//! | `A0`–`A7` | integer of 1 to 8 bytes | two's complement, little-endian, minimal length |
 //! | `A8` | float | 8 bytes, IEEE 754, little-endian; finite, never -0.0 |
 //! | `A9` | atom of more than 31 bytes | length in 2 bytes, the name |
 //! | `AA` | binary of 64 to 255 bytes | length in 1 byte, the bytes |
@@ -19,14 +19,15 @@
 //! | `AC` `AD` `AE` | tuple, list, map with a body of at most 255 bytes | length of the body in 1 byte, count in 1 byte, body |
 //! | `AF` `B0` `B1` | tuple, list, map with a longer body | length of the body in 4 bytes, count in 4 bytes, body |
 //!
-//! Lengths and counts are little-endian. The body of a tuple or list is its elements; the body of a map is
-//! key, value, key, value, …, keys strictly ascending in map-key order (Erlang's order with every integer before
-//! every float), and its count is of pairs. Tags from `B2` up are free for later types.
+//! Lengths and counts are little-endian. The body of a tuple or list is its elements. The body of a map is
+//! alternating keys and values, with keys strictly ascending in map-key order (Erlang's order with every
+//! integer before every float), and its count is the number of pairs. Tags from `B2` up are reserved for
+//! future types.
 //!
 //! The format is canonical: one sequence of terms has one encoding, so equal bytes are equal records.
 //! Containers nest at most [`MAX_DEPTH`] levels. A term is skipped in constant time.
 //!
-//! This module reads and skips single terms; writing is `encoder`'s, checking untrusted bytes `validate`'s.
+//! This module reads and skips single terms. `encoder` writes them, and `validate` checks untrusted bytes.
 
 pub(crate) mod encoder;
 pub(crate) mod validate;
@@ -54,10 +55,10 @@ pub(crate) const LIST_8: u8 = 0xAD;
 pub(crate) const MAP_8: u8 = 0xAE;
 pub(crate) const TUPLE_32: u8 = 0xAF;
 pub(crate) const MAP_32: u8 = 0xB1;
-/// What is added to a short container's tag to make the long one's.
+/// The offset from a short container's tag to the corresponding long tag.
 pub(crate) const LONG: u8 = TUPLE_32 - TUPLE_8;
 
-/// A term's head: what it is, and where its content lies.
+/// A term's header, which locates its content.
 struct Head {
     /// Bytes before the content.
     skip: usize,
@@ -65,7 +66,8 @@ struct Head {
     len: usize,
 }
 
-/// Reads the head of the term that `bytes` begin with; `None` when they are cut or the tag is unknown.
+/// Reads the header of the term at the start of `bytes`. Returns `None` if it is truncated or the tag is
+/// unknown.
 #[inline]
 fn head(bytes: &[u8]) -> Option<Head> {
     let &tag = bytes.first()?;
@@ -90,15 +92,15 @@ fn length(bytes: &[u8], at: usize) -> Option<usize> {
     usize::try_from(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?)).ok()
 }
 
-/// The length of the term that `bytes` begin with, its content not looked at. O(1).
+/// Returns the encoded length of the term at the start of `bytes`, without examining its content. O(1).
 #[inline]
 pub(crate) fn span(bytes: &[u8]) -> Option<usize> {
     let Head { skip, len } = head(bytes)?;
     skip.checked_add(len).filter(|&end| end <= bytes.len())
 }
 
-/// Reads the term that `bytes` begin with, and its length. `depth` is the number of containers around it;
-/// a container at [`MAX_DEPTH`] is malformed. O(1) but for the check that an atom is UTF-8.
+/// Reads the term at the start of `bytes` and returns it with its length. `depth` is the number of enclosing
+/// containers; a container at [`MAX_DEPTH`] is malformed. O(1), except for the UTF-8 check of an atom.
 #[inline]
 pub(crate) fn read(bytes: &[u8], depth: u8) -> Option<(TermRef<'_>, usize)> {
     let &tag = bytes.first()?;
@@ -121,7 +123,8 @@ pub(crate) fn read(bytes: &[u8], depth: u8) -> Option<(TermRef<'_>, usize)> {
     Some((term, end))
 }
 
-/// A tuple, list or map. A count larger than the body can hold is malformed, so that counts may size buffers.
+/// Reads a tuple, list or map. A count larger than the body can hold is malformed, so counts are safe to use
+/// as capacities.
 fn container<'a>(bytes: &'a [u8], body: &'a [u8], depth: u8) -> Option<TermRef<'a>> {
     let &tag = bytes.first()?;
     if usize::from(depth) >= MAX_DEPTH {
@@ -144,7 +147,7 @@ fn container<'a>(bytes: &'a [u8], body: &'a [u8], depth: u8) -> Option<TermRef<'
 #[inline]
 fn int(content: &[u8]) -> Option<i64> {
     let unused = 64 - 8 * u32::try_from(content.len()).ok().filter(|len| (1..=8).contains(len))?;
-    // Byte by byte: a copy of a length that only the run knows is a call.
+    // Read byte by byte, because a variable-length copy compiles to a function call.
     let value = content.iter().rev().fold(0, |value, &byte| value << 8 | u64::from(byte));
     Some((value << unused).cast_signed() >> unused)
 }

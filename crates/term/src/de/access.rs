@@ -1,5 +1,5 @@
-//! serde's access to the contents of containers. An access that its visitor did not read to the end is an error,
-//! so that no element is lost without a word.
+//! serde's access types for the contents of containers. It is an error if a visitor does not consume all
+//! elements, so that no element is silently lost.
 
 use serde::de::value::StrDeserializer;
 use serde::de::{
@@ -15,10 +15,10 @@ pub(crate) struct Elements<'de> {
     terms: SeqIter<'de>,
     len: usize,
     read: usize,
-    /// Whether errors name the position, as an attribute's.
+    /// Whether errors report the position as an attribute index.
     attributes: bool,
-    /// For a struct, how many fields it says it has (its aliases counted): a field past the end is then an error, even
-    /// one with a default, because it means that the positions do not fit.
+    /// For a struct, its declared number of fields, including aliases. Reading a field past the end is then
+    /// an error even if the field has a default, because it means that the positions do not match.
     fields: Option<usize>,
 }
 

@@ -1,5 +1,5 @@
-//! Hands a term to [`Term`](crate::Term)'s own `Deserialize` without loss: what serde's model cannot tell apart
-//! (atoms and text, tuples and lists) arrives as the variants of an enum.
+//! Passes a term losslessly to [`Term`](crate::Term)'s own `Deserialize`. Types that serde's data model
+//! cannot distinguish (atoms from strings, tuples from lists) are passed as enum variants.
 
 use serde::de::{DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer as _, VariantAccess, Visitor};
 use serde::forward_to_deserialize_any;
@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::term::Term;
 use crate::view::{SeqRef, TermRef};
 
-/// The variant of atoms and of tuples.
+/// The variant indexes for atoms and tuples.
 pub(crate) const ATOM_VARIANT: u32 = 0;
 pub(crate) const TUPLE_VARIANT: u32 = 1;
 

@@ -1,4 +1,4 @@
-//! A record becomes a struct by the names of its attributes, in whatever order they stand.
+//! Deserialises a record into a struct by attribute name, regardless of order.
 
 use serde::de::value::StrDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, IntoDeserializer as _, MapAccess, Visitor};
@@ -41,7 +41,7 @@ impl<'de, N: AsRef<str>> Deserializer<'de> for NamedDeserializer<'_, 'de, N> {
 struct Attributes<'n, 'de, N> {
     names: &'n [N],
     terms: SeqIter<'de>,
-    /// The place of the attribute whose name is read next.
+    /// The index of the attribute whose name is read next.
     index: usize,
     arity: usize,
 }

@@ -1,4 +1,4 @@
-//! A record becomes a struct, tuple or sequence, each attribute the field in its place.
+//! Deserialises a record into a struct, tuple or sequence, matching attributes to fields by position.
 
 use serde::de::{Deserializer, Visitor};
 use serde::forward_to_deserialize_any;

@@ -1,10 +1,11 @@
-//! Finds a number's text in the JSON it came from.
+//! Finds the source text of a number in JSON input.
 //!
-//! The tokenizer reports integers beyond 64 bits, and `-0`, as floats. Whether the text was an integer decides
-//! between a float, an error and zero, so for such values the text is looked up. Numbers are visited in the
-//! order of the text; the n-th number visited is the n-th number token.
+//! The tokenizer reports `-0` and integers beyond 64 bits as floats. For such values, the source text
+//! determines whether the result is a float, an error or zero. Numbers are visited in source order, so the
+//! n-th number visited is the n-th number token.
 
-/// Walks the number tokens of JSON that the tokenizer has already accepted up to where it is asked.
+/// Iterates over the number tokens in input that the tokenizer has already accepted up to the requested
+/// token.
 #[derive(Debug)]
 pub(crate) struct Numbers<'i> {
     rest: &'i [u8],
@@ -16,8 +17,8 @@ impl<'i> Numbers<'i> {
         Self { rest: input, passed: 0 }
     }
 
-    /// The text of the number token at `index` (from 0), which must grow from call to call, so that all calls
-    /// together pass over the input once.
+    /// Returns the text of the number token at `index` (from 0). `index` must increase between calls, so that
+    /// all calls together scan the input once.
     pub(crate) fn text(&mut self, index: usize) -> Option<&'i [u8]> {
         loop {
             let token = self.next()?;
@@ -49,7 +50,7 @@ fn is_part(byte: u8) -> bool {
     matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E')
 }
 
-/// What follows the string whose opening quote was just passed.
+/// Returns the bytes after the current string, whose opening quote has been consumed.
 fn after_string(bytes: &[u8]) -> &[u8] {
     let mut rest = bytes;
     loop {

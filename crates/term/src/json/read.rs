@@ -1,7 +1,8 @@
 //! Reads terms from JSON: a visitor over `serde_json`'s tokens.
 //!
-//! Two limits hold. The nesting of the JSON is bounded on the way down, which bounds the stack; a term level takes at most
-//! three JSON levels (`{"$map":[[…` ). The depth of the term is known on the way up and checked at the end.
+//! There are two depth limits. JSON nesting is checked on the way down, which bounds the stack; one term
+//! level takes at most three JSON levels (`{"$map":[[…`). The term's depth is computed on the way up and
+//! checked at the end.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -15,10 +16,10 @@ use crate::json::tag::untag;
 use crate::term::Term;
 use crate::wire::MAX_DEPTH;
 
-/// The deepest nesting of arrays and objects that is read.
+/// The maximum nesting of arrays and objects.
 const MAX_NESTING: usize = 3 * MAX_DEPTH;
 
-/// Reads one JSON value, with nothing but white space around it, as a term.
+/// Parses one JSON value, optionally surrounded by white space, as a term.
 ///
 /// # Errors
 /// [`Error::Json`] with line and column, [`Error::JsonInteger`], [`Error::JsonTag`], [`Error::AtomTooLong`] and
@@ -39,11 +40,12 @@ pub fn parse(input: &[u8]) -> Result<Term> {
     read(input, |source, tokens| Value { source, nesting: 0 }.deserialize(tokens))?.checked()
 }
 
-/// Reads a key as people type it: a JSON value, or, where the bytes are no JSON, a binary of them as they are, so that a bare word
+/// Parses a key typed by a user. Input that is not JSON becomes a binary of the same bytes, so a bare word
 /// needs no quotes.
 ///
 /// # Errors
-/// Those of [`parse`], for what is JSON but no term: as a string it would be another key than the one that is meant.
+/// The errors of [`parse`], for valid JSON that is not a valid term. Treating such input as a string would
+/// select a different key than intended.
 ///
 /// ```
 /// use mnemon_term::{Term, json};
@@ -58,7 +60,7 @@ pub fn parse_key(input: &[u8]) -> Result<Term> {
     parse(input).or_else(|cause| if is_json(input) { Err(cause) } else { Ok(Term::from(input)) })
 }
 
-/// Whether the bytes have JSON's form, whatever they mean.
+/// Whether the input is syntactically valid JSON.
 fn is_json(input: &[u8]) -> bool {
     serde_json::from_slice::<serde::de::IgnoredAny>(input).is_ok()
 }
@@ -66,7 +68,7 @@ fn is_json(input: &[u8]) -> bool {
 /// The tokens of a JSON text.
 pub(crate) type Tokens<'i> = serde_json::Deserializer<serde_json::de::SliceRead<'i>>;
 
-/// Reads one JSON value by `visit`, and nothing after it.
+/// Reads exactly one JSON value with `visit`, and rejects trailing input.
 pub(crate) fn read<'i, T>(
     input: &'i [u8],
     visit: impl FnOnce(&Source<'i>, &mut Tokens<'i>) -> serde_json::Result<T>,
@@ -80,17 +82,17 @@ pub(crate) fn read<'i, T>(
     read.map_err(|error| source.failure.take().unwrap_or_else(|| Error::Json(error.to_string())))
 }
 
-/// What the visitors of one text share.
+/// State shared by the visitors of one input.
 pub(crate) struct Source<'i> {
     numbers: RefCell<Numbers<'i>>,
     /// Numbers visited so far.
     passed: Cell<usize>,
-    /// The error behind the tokenizer's error.
+    /// The underlying cause of the tokenizer's error.
     failure: Cell<Option<Error>>,
 }
 
 impl Source<'_> {
-    /// Keeps the error and gives the tokenizer one of its own, which ends the reading.
+    /// Stores `error` and returns a tokenizer error, which aborts parsing.
     pub(crate) fn fail<E: serde::de::Error>(&self, error: Error) -> E {
         let text = E::custom(&error);
         self.failure.set(Some(error));
@@ -105,10 +107,10 @@ impl Source<'_> {
         }
     }
 
-    /// A float, unless its text was an integer.
+    /// Converts a number that the tokenizer reports as a float, unless its source text is an integer.
     fn float<E: serde::de::Error>(&self, value: f64) -> Result<Tall, E> {
         let index = self.passed.replace(self.passed.get() + 1);
-        // Integers that the tokenizer turns into floats are -0 and those beyond 64 bits.
+        // The tokenizer reports -0 and integers beyond 64 bits as floats.
         if value == 0.0 || value.abs() >= 9.2e18 {
             let mut numbers = self.numbers.borrow_mut();
             let text = numbers.text(index).unwrap_or_default();
@@ -124,7 +126,7 @@ impl Source<'_> {
     }
 }
 
-/// A term and how many levels of containers it has.
+/// A term and its nesting depth.
 pub(crate) struct Tall {
     pub(crate) term: Term,
     pub(crate) height: usize,
@@ -148,7 +150,7 @@ pub(crate) struct Value<'s, 'i> {
 }
 
 impl Value<'_, '_> {
-    /// The seed for what this value contains.
+    /// The seed for this value's contents.
     fn inner<E: serde::de::Error>(&self) -> Result<Self, E> {
         if self.nesting >= MAX_NESTING {
             return Err(self.source.fail(Error::TooDeep));
@@ -302,7 +304,7 @@ mod tests {
         ] {
             assert!(parse_key(key.as_bytes()).is_err(), "{key}");
         }
-        // No JSON, though it begins like the first.
+        // Not JSON, although it starts like the first key above.
         let word = "9223372036854775808-b";
         assert_eq!(parse_key(word.as_bytes()).unwrap(), Term::from(word));
     }

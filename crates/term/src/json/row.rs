@@ -12,12 +12,13 @@ use crate::term::Term;
 
 /// Reads a record from an object by attribute name, or from an array by position.
 ///
-/// In an object every name must be one of `attributes` and none may come twice; a missing one is `nil`, but for the
-/// first, the key. An array must have a value for each attribute. O(bytes + members × attributes).
+/// In an object, every name must be in `attributes` and appear at most once. A missing attribute is `nil`,
+/// except for the first, which is the required key. An array must have a value for each attribute. O(bytes +
+/// members × attributes).
 ///
 /// # Errors
-/// [`Error::UnknownAttribute`], [`Error::DuplicateAttribute`], [`Error::MissingKey`], [`Error::Arity`], and those of
-/// [`parse`](crate::json::parse) and [`Record::new`].
+/// [`Error::UnknownAttribute`], [`Error::DuplicateAttribute`], [`Error::MissingKey`], [`Error::Arity`], or
+/// any error of [`parse`](crate::json::parse) or [`Record::new`].
 ///
 /// ```
 /// use mnemon_term::json;
@@ -36,8 +37,8 @@ pub fn record_from_json(input: &[u8], attributes: &[impl AsRef<str>]) -> Result<
 /// Appends a record as a JSON object in the order of `attributes`.
 ///
 /// # Errors
-/// [`Error::Arity`] when the record has not one value for each attribute, [`Error::Malformed`] for malformed
-/// [`trusted`](RecordRef::trusted) bytes; then `out` is as it was.
+/// [`Error::Arity`] if the record does not have one value per attribute; [`Error::Malformed`] for malformed
+/// [`trusted`](RecordRef::trusted) bytes. `out` is unchanged on error.
 pub fn write_record(record: RecordRef<'_>, attributes: &[impl AsRef<str>], out: &mut Vec<u8>) -> Result<()> {
     if record.arity() != attributes.len() {
         return Err(Error::Arity { expected: attributes.len(), found: record.arity() });
@@ -60,7 +61,7 @@ pub fn write_record(record: RecordRef<'_>, attributes: &[impl AsRef<str>], out: 
     Ok(())
 }
 
-/// The visitor of a record; its attributes come out as terms by position.
+/// The visitor for a record. It produces the attributes as terms in positional order.
 struct Row<'s, 'i, 'n, N> {
     source: &'s Source<'i>,
     attributes: &'n [N],
@@ -109,7 +110,7 @@ impl<'de, N: AsRef<str>> Visitor<'de> for Row<'_, '_, '_, N> {
         let (mut terms, mut found) = (Vec::with_capacity(expected), 0);
         while let Some(value) = elements.next_element_seed(self.value())? {
             found += 1;
-            // Elements past the end are read, so that the error can say how many there are, but not kept.
+            // Extra elements are counted for the error message but not stored.
             if found <= expected {
                 terms.push(value.checked().map_err(|error| self.source.fail(error))?);
             }

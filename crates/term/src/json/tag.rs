@@ -1,4 +1,4 @@
-//! Tagged objects: what a one-key object whose key begins with `$` stands for.
+//! Decodes tagged objects, whose only key begins with `$`.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::json::read::Tall;
 use crate::json::{TAG_ATOM, TAG_BINARY, TAG_MAP, TAG_TUPLE};
 use crate::term::Term;
 
-/// The term of a tag and its value.
+/// Converts a tag and its value into a term.
 pub(crate) fn untag(tag: &str, value: Tall) -> Result<Tall> {
     let refuse = |reason| Error::JsonTag { tag: tag.to_owned(), reason };
     let height = value.height;
@@ -31,7 +31,7 @@ pub(crate) fn untag(tag: &str, value: Tall) -> Result<Tall> {
         (TAG_MAP, Term::List(pairs)) => {
             let pairs = pairs.into_iter().map(pair).collect::<Option<BTreeMap<_, _>>>();
             let term = Term::Map(pairs.ok_or_else(|| refuse("each element must be an array [key, value]"))?);
-            // The list of pairs and each pair are two levels of JSON, the map is one.
+            // The list of pairs and the pairs are two JSON levels, but the map is one term level.
             Tall { term, height: height.saturating_sub(1).max(1) }
         }
         (TAG_MAP, _) => return Err(refuse("its value must be an array")),

@@ -1,4 +1,4 @@
-//! Writes terms as JSON. What each term becomes is the table in [`super`].
+//! Writes terms as JSON, according to the tables in [`super`].
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use crate::view::{MapRef, SeqRef, TermRef};
 
 /// Appends a term as compact JSON. O(size).
 ///
-/// A float made by hand that is NaN or infinite is written as `null`; no stored term holds one.
+/// A manually constructed NaN or infinite float is written as `null`. Stored terms never contain one.
 ///
 /// ```
 /// use mnemon_term::{Term, json};
@@ -44,7 +44,7 @@ pub(crate) fn put(term: TermRef<'_>, out: &mut Vec<u8>) {
     }
 }
 
-/// Whether the map is written as an object: text keys only, and not what would read as a tag.
+/// Whether the map can be written as an object: all keys are strings, and it would not be read as a tag.
 fn is_object(pairs: MapRef<'_>) -> bool {
     let single = pairs.len() == 1;
     pairs.stored().all(|(key, _)| key.as_str().is_some_and(|text| !(single && text.starts_with('$'))))

@@ -1,4 +1,4 @@
-//! Key bytes for as long as a row is looked for. An allocation would cost as much as finding the row.
+//! Temporary key bytes for a row lookup. They avoid an allocation, which would cost as much as the lookup.
 
 use std::cell::Cell;
 use std::ops::Deref;
@@ -15,7 +15,7 @@ thread_local! {
     static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// The key bytes of one term: of a number in place, of another term in a buffer that its thread uses again.
+/// The key bytes of one term. A number is stored inline; other terms use a reusable thread-local buffer.
 ///
 /// ```
 /// use mnemon_term::{Keying, TermRef, key, key::KeyBytes};
@@ -33,7 +33,7 @@ enum Form {
     Encoded(Buffer),
 }
 
-/// Dropped, its memory serves the thread's next key.
+/// A buffer that is returned to its thread for reuse when dropped.
 #[derive(Debug)]
 struct Buffer(Vec<u8>);
 
@@ -51,8 +51,8 @@ impl KeyBytes {
 
 impl Buffer {
     fn of(term: TermRef<'_>, keying: Keying) -> Self {
-        // Taken, not borrowed: the caller that needs a key while this one is in use gets a buffer of its own.
-        // At a thread's end the place may be gone.
+        // Take the buffer instead of borrowing it, so that a second key in use at the same time gets a
+        // separate buffer. The thread-local may be unavailable during thread teardown.
         let mut bytes = SPARE.try_with(Cell::take).unwrap_or_default();
         bytes.clear();
         if bytes.capacity() == 0 {
@@ -78,7 +78,7 @@ impl Deref for KeyBytes {
 impl Drop for Buffer {
     fn drop(&mut self) {
         if self.0.capacity() <= KEPT_MAX {
-            // Where the place is gone, the memory goes too.
+            // During thread teardown, the buffer is simply freed.
             let bytes = std::mem::take(&mut self.0);
             let _ = SPARE.try_with(|spare| spare.set(bytes));
         }

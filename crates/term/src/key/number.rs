@@ -1,4 +1,5 @@
-//! Numbers as key bytes: tag with sign and small exponent, larger exponent, mantissa. The format is in [`super`].
+//! The key encoding of numbers: a tag with the sign and a small exponent, an optional larger exponent, and
+//! the mantissa. See [`super`] for the format.
 
 use std::fmt;
 use std::ops::Deref;
@@ -13,27 +14,27 @@ pub(crate) const ZERO: u8 = 0x48;
 pub(crate) const TINY: u8 = 1;
 const UNIT: u8 = 2;
 pub(crate) const HUGE: u8 = 66;
-/// What ends a number in exact keys.
+/// The type suffixes of numbers in exact keys.
 const INT_SUFFIX: u8 = 1;
 const FLOAT_SUFFIX: u8 = 2;
 /// Added to negative exponents.
 const BIAS: i32 = 32_768;
 
-/// A number in parts: ±1.fraction × 2^exponent; the fraction's first bit is the highest.
+/// A number decomposed as ±1.fraction × 2^exponent. The fraction is left-aligned.
 struct Parts {
     negative: bool,
     exponent: i32,
     fraction: u64,
 }
 
-/// Bytes of a word that every number fits: the longest has 12.
+/// The size of a `u128`, which holds any encoded number. The longest takes 12 bytes.
 const LEN_MAX: usize = 16;
-/// Where the integers end whose fractions have no more than six groups: with tag and suffix they fill a word.
+/// Integers below this have at most six fraction groups, so they fit in a `u64` with their tag and suffix.
 const SMALL_END: u64 = 1 << 43;
 /// The lowest bit of each byte.
 const LOWEST_BITS: u64 = 0x0101_0101_0101_0101;
 
-/// The key bytes of a number, which need no buffer.
+/// The key bytes of a number, stored inline.
 ///
 /// ```
 /// use mnemon_term::{Keying, TermRef, key, key::NumberKey};
@@ -46,7 +47,8 @@ const LOWEST_BITS: u64 = 0x0101_0101_0101_0101;
 #[derive(Clone, Copy)]
 pub struct NumberKey {
     bytes: [u8; LEN_MAX],
-    // As wide as it is read: a byte that is copied with its word soon after keeps the processor from looking ahead.
+    // A full word, to match how it is read. Writing one byte and then copying the whole word would stall
+    // store forwarding.
     len: usize,
 }
 
@@ -77,8 +79,9 @@ impl NumberKey {
         }
     }
 
-    /// The key bytes of an integer. O(1); allocates nothing. Made and used in one place, those of 1 to 2^43 let the processor look
-    /// ahead to what follows: they are one word, and hashed as they were written.
+    /// The key bytes of an integer. O(1); allocates nothing. Integers from 1 to 2^43 are written as a single
+    /// word. If they are hashed in the same function, they are read as the same word, which avoids a CPU
+    /// pipeline stall.
     #[inline]
     #[must_use]
     pub fn of_int(value: i64, keying: Keying) -> Self {
@@ -88,7 +91,8 @@ impl NumberKey {
         }
     }
 
-    /// What most integer keys are. Every read by one comes through here, so this is the format without its exceptions.
+    /// The fast path for typical integer keys. Every lookup by such a key runs it, so it omits the format's
+    /// special cases.
     #[inline]
     fn of_small(value: u64, keying: Keying) -> Self {
         let zeros = value.leading_zeros();
@@ -119,7 +123,8 @@ impl NumberKey {
         let parts = match (bits >> 52 & 0x7FF) as i32 {
             0 if mantissa == 0 => None,
             0 => {
-                // Subnormal: the leading one is not implied but found, 11 zeros being the sign's and exponent's place.
+                // Subnormal: the leading one is not implicit and must be found. 11 of the zeros belong to the
+                // sign and exponent fields.
                 let zeros = mantissa.leading_zeros();
                 let exponent = -1022 - (zeros as i32 - 11);
                 Some(Parts { negative, exponent, fraction: (mantissa << zeros) << 1 })
@@ -129,7 +134,7 @@ impl NumberKey {
         Self::of_parts(parts, mode, MAP_KEY_FLOAT, FLOAT_SUFFIX)
     }
 
-    /// Puts the bytes together in a word, the first byte highest.
+    /// Assembles the bytes in a `u128`, most significant byte first.
     fn of_parts(parts: Option<Parts>, mode: Mode, prefix: u8, suffix: u8) -> Self {
         let (mut word, mut len) = match parts {
             None => (at_byte(0, ZERO), 1),
@@ -151,13 +156,14 @@ impl NumberKey {
     }
 }
 
-/// A byte at its place from the left, which is in the first [`LEN_MAX`].
+/// Shifts `byte` to position `place` from the left, which must be below [`LEN_MAX`].
 fn at_byte(place: u32, byte: u8) -> u128 {
     u128::from(byte) << (120 - 8 * place)
 }
 
 impl Parts {
-    /// The tag and, where that does not tell it, the exponent, from the left; and how many bytes these are.
+    /// Returns the tag and, unless the tag encodes it, the exponent, left-aligned, with their length in
+    /// bytes.
     fn head(&self) -> (u128, u32) {
         let (distance, exponent) = match self.exponent {
             exponent @ 0..=63 => (UNIT + exponent as u8, None),
@@ -171,16 +177,16 @@ impl Parts {
         (tag | u128::from(exponent) << 104, 3)
     }
 
-    /// The fraction's groups of 7 bits, each with the bit that says whether another follows, from the left; and how many
-    /// they are: 1 to 9.
+    /// Returns the fraction's 7-bit groups with their continuation bits, left-aligned, and their count (1 to
+    /// 9).
     fn groups(&self) -> (u128, u32) {
-        // The lowest bit of 64 is free: a number's highest is not written.
+        // The lowest of the 64 bits is always zero, because the number's leading one is not stored.
         let ninth = self.fraction as u8;
         let (groups, count) = if ninth == 0 {
             let (groups, free) = joined(spread(self.fraction));
             (u128::from(groups) << 64, 8 - free / 8)
         } else {
-            // Eight are followed, the last of them too, even if it is empty.
+            // All of the first eight groups have the continuation bit, even if the eighth is zero.
             let eight = spread(self.fraction) | LOWEST_BITS;
             (u128::from(eight) << 64 | u128::from(ninth) << 56, 9)
         };
@@ -189,15 +195,16 @@ impl Parts {
     }
 }
 
-/// Groups with the bits that say whether another follows; and how many bits behind the last one are free.
+/// Sets the continuation bits of `groups`. Also returns the number of unused bits after the last group.
 #[inline]
 fn joined(groups: u64) -> (u64, u32) {
-    // The first group is there even if it is empty.
+    // The first group is present even if it is zero.
     let free = (groups | 1 << 56).trailing_zeros() & !7;
     (groups | (LOWEST_BITS << 8) << free, free)
 }
 
-/// The highest 56 bits in groups of seven, each in the upper bits of a byte: spread by halves, twice seven bits and seven.
+/// Spreads the top 56 bits into 7-bit groups, each in the upper bits of a byte, by splitting into groups of
+/// 28, 14 and then 7 bits.
 #[inline]
 fn spread(fraction: u64) -> u64 {
     let all = fraction >> 8;
@@ -229,7 +236,7 @@ mod tests {
         }
     }
 
-    /// A number as the format's text says it, group by group.
+    /// A reference encoder that follows the format description, one group at a time.
     fn group_by_group(negative: bool, exponent: i32, mut fraction: u64) -> Vec<u8> {
         let flip = if negative { 0xFF } else { 0 };
         let (distance, rest) = match exponent {
@@ -272,7 +279,7 @@ mod tests {
         }
     }
 
-    /// Both ways to the key of an integer other than 0 give what the format says.
+    /// Checks both encoding paths for a non-zero integer against the reference encoder.
     fn check_int(value: i64) -> Result<(), TestCaseError> {
         let zeros = value.unsigned_abs().leading_zeros();
         let fraction = (value.unsigned_abs() << zeros) << 1;

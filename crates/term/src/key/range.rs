@@ -1,8 +1,8 @@
 //! Bounds of range scans over composite keys.
 
-/// The least key that is greater than every key beginning with `prefix`: the upper, excluded bound of a scan over
-/// that prefix. `None` when there is no such key (the prefix is empty or all `FF`; no encoded term is): scan to
-/// the end.
+/// Returns the smallest key greater than every key that starts with `prefix`: the exclusive upper bound of a
+/// prefix scan. Returns `None` if the prefix is empty or all `FF`, which no encoded term is; the scan is then
+/// unbounded.
 ///
 /// ```
 /// use mnemon_term::{Keying, key};
@@ -20,7 +20,8 @@ pub fn successor_of_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
     increment(&mut bound).then_some(bound)
 }
 
-/// [`successor_of_prefix`] in place; `false`, and an empty `prefix`, when there is no such key.
+/// The in-place form of [`successor_of_prefix`]. Returns `false` and leaves `prefix` empty if there is no
+/// successor.
 pub fn increment(prefix: &mut Vec<u8>) -> bool {
     while let Some(last) = prefix.last_mut() {
         if let Some(next) = last.checked_add(1) {

@@ -1,12 +1,13 @@
-//! Finds where one term ends inside key bytes, so that composite keys can be taken apart.
+//! Finds the end of a term in key bytes, so that composite keys can be split.
 
 use crate::key::number::{HUGE, TINY, ZERO};
 use crate::key::{ATOM, BINARY, END, Keying, LIST, LONG_SIZE, MAP, MAP_KEY_FLOAT, MAP_KEY_INT, NIL, TUPLE};
 use crate::order::Mode;
 use crate::wire::MAX_DEPTH;
 
-/// Splits key bytes after their first term, which was encoded with this keying. `None` when they do not begin with
-/// a term, or one nested deeper than [`MAX_DEPTH`]. O(length of the first term); allocates nothing.
+/// Splits key bytes after the first term, which must have been encoded with `keying`. Returns `None` if the
+/// bytes do not start with a term, or the term is nested deeper than [`MAX_DEPTH`]. O(length of the first
+/// term); allocates nothing.
 ///
 /// ```
 /// use mnemon_term::{Keying, key};
@@ -22,7 +23,7 @@ pub fn split_first(bytes: &[u8], keying: Keying) -> Option<(&[u8], &[u8])> {
     bytes.split_at_checked(bytes.len() - rest.len())
 }
 
-/// What follows the first term.
+/// Returns the bytes after the first term.
 fn skip(bytes: &[u8], mode: Mode, depth: usize) -> Option<&[u8]> {
     let (&tag, rest) = bytes.split_first()?;
     let nested = (depth < MAX_DEPTH).then_some(depth + 1);
@@ -79,7 +80,7 @@ fn size(bytes: &[u8]) -> Option<(u64, &[u8])> {
     }
 }
 
-/// Skips what follows a number's tag: the exponent where there is one, and the mantissa.
+/// Skips the rest of a number after its tag: the exponent, if present, and the mantissa.
 fn skip_number(tag: u8, rest: &[u8]) -> Option<&[u8]> {
     let distance = tag.abs_diff(ZERO);
     let rest = match distance {

@@ -1,4 +1,4 @@
-//! Containers being written: elements of tuples and lists, pairs of maps.
+//! Serialisers for the elements of tuples and lists and the pairs of maps.
 
 use serde::Serialize;
 use serde::ser::{
@@ -75,7 +75,7 @@ impl<'e> Pairs<'e> {
     }
 }
 
-/// The same two methods under the names of several traits.
+/// Implements the same two methods for several serde traits.
 macro_rules! elements {
     ($($name:ident::$method:ident),*) => {$(
         impl $name for Elements<'_> {

@@ -1,4 +1,4 @@
-//! Key bytes of serde values: of scalars at once, of compound values through their encoded term.
+//! Key bytes of serde values. Scalars are encoded directly, and compound values through their encoded term.
 
 use std::fmt;
 
@@ -25,22 +25,22 @@ pub(crate) fn of<T: Serialize + ?Sized>(value: &T, keying: Keying) -> Result<Key
     }
 }
 
-/// The integer that a value is.
+/// Returns the value as an integer if it serialises as one.
 pub(crate) fn int<T: Serialize + ?Sized>(value: &T) -> Option<i64> {
     value.serialize(ScalarSerializer { target: Int, atom: false }).ok()
 }
 
-/// What is made of a scalar.
+/// The conversion to apply to a scalar.
 trait Target {
     type Made;
 
-    /// Whether nothing is made of text, so that it need not be formatted.
+    /// Whether the target rejects text, so that `Display` values need not be formatted.
     const IS_NUMBER: bool = false;
 
     fn make(self, term: TermRef<'_>) -> Result<Self::Made, KeyError>;
 }
 
-/// Its key bytes.
+/// Converts a scalar to its key bytes.
 struct Key(Keying);
 
 impl Target for Key {
@@ -51,7 +51,7 @@ impl Target for Key {
     }
 }
 
-/// An integer, if it is one.
+/// Converts a scalar to an integer, if it is one.
 struct Int;
 
 impl Target for Int {
@@ -65,7 +65,7 @@ impl Target for Int {
     }
 }
 
-/// Why nothing was made of a value.
+/// The reason that a value could not be converted.
 #[derive(Debug)]
 enum KeyError {
     Compound,

@@ -1,4 +1,4 @@
-//! A struct, tuple or sequence becomes a record, each field an attribute in its place.
+//! Serialises a struct, tuple or sequence as a record, with one attribute per field in order.
 
 use serde::Serialize;
 use serde::ser::{
@@ -11,7 +11,7 @@ use crate::ser::TermSerializer;
 use crate::ser::scalar::scalars;
 use crate::view::TermRef;
 
-/// Takes what can be a record, and what wraps it.
+/// Accepts the types that can be a record, and wrappers around them.
 pub(crate) struct RecordSerializer;
 
 impl RecordSerializer {
@@ -105,7 +105,7 @@ impl Serializer for RecordSerializer {
 /// A record being filled.
 pub(crate) struct Attributes {
     builder: RecordBuilder,
-    /// Fields announced; skipped ones are not among them.
+    /// The declared number of fields, excluding skipped fields.
     announced: Option<usize>,
     written: usize,
 }
@@ -175,7 +175,7 @@ impl SerializeStruct for Attributes {
         self.attribute(value)
     }
 
-    /// The skipped field keeps its place.
+    /// A skipped field keeps its position.
     fn skip_field(&mut self, _: &'static str) -> Result<()> {
         self.builder.push(TermRef::NIL)
     }

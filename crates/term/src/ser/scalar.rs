@@ -1,7 +1,8 @@
-//! What every serializer of this crate does with scalars: check them, make a term, hand it to `put`.
+//! Scalar handling shared by this crate's serialisers: validate the value, convert it to a term and pass it
+//! to `put`.
 
-/// The scalar methods of a `Serializer` that has `put(self, TermRef)` and `put_text(self, &str)`, and whose error can
-/// be made of [`Error`](crate::Error).
+/// Generates the scalar methods of a `Serializer` that has `put(self, TermRef)` and `put_text(self, &str)`,
+/// and whose error type converts from [`Error`](crate::Error).
 macro_rules! scalars {
     () => {
         $crate::ser::scalar::scalars!(@int
@@ -57,7 +58,7 @@ macro_rules! scalars {
     };
     (@int $($method:ident $type:ty),*) => {$(
         fn $method(self, value: $type) -> Result<Self::Ok, Self::Error> {
-            // One form for every width; for the narrow ones it never fails.
+            // The same conversion serves every width. It cannot fail for the narrow types.
             #[allow(clippy::unnecessary_fallible_conversions, reason = "wide and narrow integers share this form")]
             let int = i64::try_from(value).map_err(|_| Error::IntegerRange(value.to_string()))?;
             self.put(TermRef::Int(int))

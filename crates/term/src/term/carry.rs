@@ -1,7 +1,7 @@
 //! Terms, atoms, floats and records as serde values.
 //!
-//! Through this crate's own functions a [`Term`] passes exactly. Through another format it passes as that format's
-//! nearest value (an atom as a string, a tuple as a sequence), and needs a format that describes itself.
+//! This crate's own functions preserve a [`Term`] exactly. Another format stores its nearest value (an atom
+//! as a string, a tuple as a sequence), and must be self-describing.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -136,7 +136,7 @@ impl<'de> Visitor<'de> for ElementsVisitor {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Vec<Term>, A::Error> {
-        // The hint of a foreign format is not to be trusted with the size of a buffer.
+        // Do not trust another format's size hint for the allocation.
         let mut terms = Vec::with_capacity(elements.size_hint().unwrap_or(0).min(1024));
         while let Some(term) = elements.next_element()? {
             terms.push(term);

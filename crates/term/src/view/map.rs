@@ -16,13 +16,13 @@ pub struct MapRef<'a>(Source<'a>);
 
 #[derive(Clone, Copy)]
 enum Source<'a> {
-    /// Keys and values by turns, in map-key order.
+    /// Alternating keys and values, in map-key order.
     Encoded(SeqRef<'a>),
     Tree(&'a BTreeMap<Term, Term>),
 }
 
 impl<'a> MapRef<'a> {
-    /// `count` is of pairs and at most half the length of `body`.
+    /// `count` is the number of pairs, at most half the length of `body`.
     pub(crate) fn encoded(body: &'a [u8], count: usize, depth: u8) -> Self {
         Self(Source::Encoded(SeqRef::encoded(body, count * 2, depth)))
     }
@@ -39,7 +39,7 @@ impl<'a> MapRef<'a> {
         }
     }
 
-    /// Whether there are none.
+    /// Whether the map is empty.
     pub fn is_empty(self) -> bool {
         self.len() == 0
     }
@@ -94,8 +94,8 @@ impl<'a> MapRef<'a> {
     }
 }
 
-/// A tree whose keys hold floats is sorted by the keys' bytes: to compare such keys, which may be maps of such keys
-/// again, would cost more at every level.
+/// Iterates in map-key order. If the keys contain floats, sorts by their key bytes, because comparing keys
+/// that are themselves such maps would repeat the work at every level.
 fn in_map_key_order(pairs: &BTreeMap<Term, Term>) -> Iter<'_> {
     if is_in_map_key_order(pairs) {
         return Iter::Tree(pairs.iter());
@@ -105,7 +105,7 @@ fn in_map_key_order(pairs: &BTreeMap<Term, Term>) -> Iter<'_> {
     Iter::Sorted(sorted.into_iter())
 }
 
-/// A tree is in the order of `Ord`, which differs from map-key order only where integers and floats meet.
+/// A tree is sorted by `Ord`, which differs from map-key order only when an integer is compared with a float.
 fn is_in_map_key_order(pairs: &BTreeMap<Term, Term>) -> bool {
     !pairs.keys().any(holds_float)
 }

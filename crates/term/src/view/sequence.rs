@@ -40,7 +40,7 @@ impl<'a> SeqRef<'a> {
         }
     }
 
-    /// Whether there are none.
+    /// Whether the sequence is empty.
     pub fn is_empty(self) -> bool {
         self.len() == 0
     }
@@ -72,7 +72,7 @@ impl<'a> SeqRef<'a> {
 
     /// The elements as trees.
     pub(crate) fn to_terms(self) -> Result<Vec<Term>> {
-        // The count is no larger than the bytes it was read from, so it may size the buffer.
+        // The count is bounded by the input's length, so it is safe to use as a capacity.
         let mut terms = Vec::with_capacity(self.len());
         for term in self.iter() {
             terms.push(term.to_term()?);
@@ -114,7 +114,7 @@ impl<'a> Iterator for SeqIter<'a> {
         match &mut self.0 {
             Iter::Encoded { rest, left, depth } => {
                 *left = left.checked_sub(1)?;
-                // At a malformed element it stays, so that the iteration has ended for good.
+                // The position does not advance past a malformed element, so the iterator stays finished.
                 let (term, len) = wire::read(rest, *depth)?;
                 *rest = rest.get(len..).unwrap_or_default();
                 Some(term)

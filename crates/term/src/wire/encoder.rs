@@ -1,5 +1,5 @@
-//! Writes record bytes. Containers are opened, filled and closed; their length and count are set on closing,
-//! so that a source need not know them before.
+//! Writes record bytes. A container is opened, filled and closed. Its length and count are set on closing, so
+//! the source need not know them in advance.
 
 use crate::atom::check_name;
 use crate::error::{Error, Result};
@@ -10,11 +10,11 @@ use crate::wire::{
     read,
 };
 
-/// Bytes of a short container's head, and what a long one's has more.
+/// The size of a short container's header, and the additional size of a long header.
 const SHORT_HEAD: usize = 3;
 const LONG_EXTRA: usize = 6;
 
-/// Which container is opened; the value is its short tag.
+/// The kind of container. The value is its short tag.
 #[derive(Debug, Clone, Copy)]
 #[repr(u8)]
 pub(crate) enum Container {
@@ -63,7 +63,7 @@ impl Encoder {
         }
     }
 
-    /// Takes back everything from `position` on.
+    /// Discards everything from `position` on.
     pub(crate) fn truncate(&mut self, position: usize, depth: usize) {
         self.out.truncate(position);
         self.depth = depth;
@@ -104,7 +104,7 @@ impl Encoder {
         Ok(count)
     }
 
-    /// Closes a container copied from a view, which yields fewer terms than it announces when it is malformed.
+    /// Closes a container copied from a view. A malformed view yields fewer terms than it declares.
     fn close_counted(&mut self, open: Open, count: usize, announced: usize) -> Result<()> {
         if count != announced {
             return Err(Error::Malformed {
@@ -141,7 +141,7 @@ impl Encoder {
                 self.out.push(ATOM);
                 self.out.extend_from_slice(&len.to_le_bytes());
             }
-            // 255 characters are at most 1,020 bytes, so `check_name` has refused it.
+            // 255 characters are at most 1,020 bytes, so `check_name` has already rejected this name.
             Err(_) => {
                 return Err(Error::AtomTooLong { chars: name.chars().count() });
             }
@@ -164,7 +164,7 @@ impl Encoder {
         Ok(())
     }
 
-    /// Opens a container. Its terms follow; [`Encoder::close`] must come.
+    /// Opens a container. The caller writes its terms and must then call [`Encoder::close`].
     pub(crate) fn open(&mut self, kind: Container) -> Result<Open> {
         if self.depth >= MAX_DEPTH {
             return Err(Error::TooDeep);
@@ -175,8 +175,8 @@ impl Encoder {
         Ok(open)
     }
 
-    /// Closes a container of `count` elements or pairs; a body of more than 255 bytes is moved to make
-    /// room for the long head.
+    /// Closes a container of `count` elements or pairs. A body of more than 255 bytes is shifted to fit the
+    /// long header.
     pub(crate) fn close(&mut self, open: Open, count: usize) -> Result<()> {
         self.depth = self.depth.saturating_sub(1);
         let body = open.0 + SHORT_HEAD;
@@ -200,8 +200,8 @@ impl Encoder {
         Ok(())
     }
 
-    /// Closes a map whose pairs came in any order, and begin at these offsets: sorts them into map-key order
-    /// and keeps the last of equal keys.
+    /// Closes a map whose pairs begin at `starts` and may be in any order. Sorts them into map-key order and
+    /// keeps the last of any duplicate keys.
     pub(crate) fn close_map(&mut self, open: Open, starts: &[usize]) -> Result<()> {
         let key = |start: usize| self.out.get(start..).and_then(|bytes| read(bytes, 0)).map(|(key, _)| key);
         let compare = |a: usize, b: usize| match (key(a), key(b)) {
@@ -214,7 +214,7 @@ impl Encoder {
         let ends = starts.iter().skip(1).copied().chain([self.out.len()]);
         let mut pairs: Vec<(usize, usize)> = starts.iter().copied().zip(ends).collect();
         pairs.sort_by(|a, b| compare(a.0, b.0));
-        // Equal keys stand in the order they came, so the last of a run is the one that came last.
+        // The sort is stable, so the last of several equal keys is the one written last.
         let mut kept: Vec<(usize, usize)> = Vec::with_capacity(pairs.len());
         for pair in pairs {
             match kept.last_mut() {

@@ -1,6 +1,6 @@
-//! Checks record bytes that come from outside, so that every later read of them succeeds.
+//! Validates untrusted record bytes, so that every later read of them succeeds.
 //!
-//! What passes is canonical: it is byte for byte what the encoder would write.
+//! Valid input is canonical: byte for byte what the encoder would write.
 
 use crate::atom::Atom;
 use crate::error::{Error, Result};
@@ -10,7 +10,7 @@ use crate::wire::{
     ATOM, BINARY_8, BINARY_32, BINARY_SHORT, FLOAT, INT, MAX_DEPTH, TUPLE_8, TUPLE_32, read, span,
 };
 
-/// Checks a whole record. O(bytes), but map keys are compared with their neighbours as well.
+/// Checks a whole record. O(bytes), plus comparisons of adjacent map keys.
 pub(crate) fn record(bytes: &[u8]) -> Result<()> {
     let Some((&arity, body)) = bytes.split_first() else {
         return Err(Error::Malformed { offset: 0, reason: "there are no bytes" });
@@ -26,7 +26,7 @@ struct Check {
 }
 
 impl Check {
-    /// An error at the first byte of `rest`, after which `tail` more bytes come.
+    /// Creates an error at the first byte of `rest`, which is followed by `tail` more bytes.
     fn at(&self, rest: &[u8], tail: usize, reason: &'static str) -> Error {
         Error::Malformed { offset: self.total.saturating_sub(rest.len() + tail), reason }
     }
@@ -40,7 +40,7 @@ impl Check {
         if rest.is_empty() { Ok(()) } else { Err(self.at(rest, tail, "bytes are left over")) }
     }
 
-    /// Checks the term that `bytes` begin with and returns what follows it.
+    /// Checks the term at the start of `bytes` and returns the remaining bytes.
     fn term<'a>(&self, bytes: &'a [u8], tail: usize, depth: u8) -> Result<&'a [u8]> {
         let cut = || self.at(bytes, tail, "a term is cut off or its tag is unknown");
         let &tag = bytes.first().ok_or_else(cut)?;
@@ -92,7 +92,7 @@ impl Check {
     }
 }
 
-/// How many bytes the encoder spends on this integer, tag included.
+/// The encoded length of this integer, including the tag.
 fn int_len(value: i64) -> usize {
     if (0..i64::from(BINARY_SHORT)).contains(&value) {
         return 1;

@@ -1,4 +1,4 @@
-//! Record bytes: round trips, one encoding for one record, and whatever bytes may come.
+//! Record bytes: round trips, canonical encoding and arbitrary input.
 
 use std::collections::HashSet;
 
@@ -28,7 +28,7 @@ fn read_everything(record: RecordRef<'_>) {
     let _ = (from_record::<Vec<Term>>(record), from_record::<(u8, String)>(record));
 }
 
-/// What `parse` accepts reads completely and is the one encoding of what it reads as.
+/// Checks that bytes accepted by `parse` are fully readable and canonical.
 fn check_bytes(bytes: &[u8]) {
     read_everything(RecordRef::trusted(bytes));
     if let Ok(record) = RecordRef::parse(bytes) {

@@ -1,4 +1,4 @@
-//! Generated terms. Scalars come from a small world of troublesome values as well as from everywhere, so that two
+//! Term generators. Scalars come from a small set of edge cases as well as from the full range, so two
 //! generated terms are often nearly equal.
 
 use mnemon_term::{Atom, Float, Term};

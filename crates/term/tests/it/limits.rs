@@ -1,4 +1,5 @@
-//! Depth: the deepest terms pass everywhere, deeper ones are refused everywhere, nothing overflows the stack.
+//! Depth limits: every path accepts the deepest terms and rejects deeper ones, and nothing overflows the
+//! stack.
 
 use mnemon_term::{
     Error, Keying, MAX_DEPTH, Record, RecordRef, Term, from_record, from_term, json, key, to_record, to_term,
@@ -9,7 +10,7 @@ use crate::generate::nested;
 
 /// The bytes of a record whose only attribute is lists nested to `levels`, built without recursion.
 fn nested_bytes(levels: usize) -> Vec<u8> {
-    // From the inside: heads are collected in reverse and turned round at the end.
+    // Build from the inside out: collect the headers in reverse, then reverse the result.
     let (mut heads, mut len) = (Vec::new(), 0_usize);
     for _ in 0..levels {
         let mut head = match u8::try_from(len) {
@@ -94,7 +95,7 @@ fn a_count_larger_than_the_bytes_allocates_nothing() {
     assert!(RecordRef::trusted(&[200]).to_terms().is_err());
 }
 
-/// A map of two maps of two maps …, as keys, which differ only in their last leaf.
+/// A binary tree of maps used as keys, in which sibling keys differ only in their leaves.
 fn keyed_by_maps(levels: usize, leaf: i64) -> Term {
     let half = |value: i64| Term::float(value as f64 / 2.0).unwrap();
     if levels == 0 {
@@ -105,7 +106,7 @@ fn keyed_by_maps(levels: usize, leaf: i64) -> Term {
 
 #[test]
 fn maps_keyed_by_maps_cost_little_more_than_their_size() {
-    // 2^13 leaves. Were keys compared anew at every level, this would not end.
+    // 2^13 leaves. This would not finish if keys were compared again at every level.
     let (a, b) = (keyed_by_maps(13, 0), keyed_by_maps(13, 1));
     let record = Record::new([&a, &b]).unwrap();
     assert!(RecordRef::parse(record.as_bytes()).is_ok());

@@ -1,4 +1,5 @@
-//! The orders: laws, agreement of trees and bytes, and integers against floats by an oracle.
+//! The term orders: their laws, agreement between trees and bytes, and integer-float comparison against an
+//! oracle.
 
 use std::cmp::Ordering;
 use std::collections::hash_map::DefaultHasher;
@@ -15,7 +16,7 @@ fn hash(term: &Term) -> u64 {
     hasher.finish()
 }
 
-/// Exact comparison through 128 bits; floats beyond them are decided by their sign.
+/// Compares exactly using `i128`. For floats outside that range, the sign decides.
 fn oracle(int: i64, float: f64) -> Ordering {
     if float.abs() >= 1e30 {
         return if float > 0.0 { Ordering::Less } else { Ordering::Greater };

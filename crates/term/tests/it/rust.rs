@@ -1,4 +1,4 @@
-//! Rust values through serde: records by position, the conventions, and what is refused.
+//! Rust values through serde: positional records, the conventions and rejected values.
 
 use std::collections::{BTreeMap, HashMap};
 
