@@ -1,8 +1,8 @@
-//! The handshake, with the certificate that is in its files now.
+//! Performs TLS handshakes and reloads the certificate when its files change.
 //!
-//! Files are looked at again at a handshake, at most once in [`LOOK_EVERY`]: nothing runs while nobody connects, and a
-//! renewed certificate needs neither a restart nor a signal. Certificate and key are two files and cannot be replaced at
-//! one moment; a pair that does not fit together is tried again until it does.
+//! The files are checked during a handshake, at most once per [`LOOK_EVERY`]. There is no background task,
+//! and a renewed certificate needs no restart or signal. The certificate and key are separate files that
+//! cannot be replaced atomically, so a mismatched pair is retried until it matches.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,31 +19,31 @@ use crate::identity::{FileVersion, TlsSettings};
 
 /// How long a handshake may take.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
-/// How often the files are looked at again, at most.
+/// The minimum interval between checks of the files.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
-/// Shakes hands with clients.
+/// Performs TLS handshakes with clients.
 pub struct Acceptor {
     settings: TlsSettings,
     protocols: Vec<&'static [u8]>,
     current: Mutex<Current>,
 }
 
-/// What is in force.
+/// The active configuration.
 struct Current {
     config: Arc<ServerConfig>,
-    /// The files it was read from.
+    /// The version of the files that it was read from.
     file_version: FileVersion,
-    /// When the files were last looked at.
+    /// When the files were last checked.
     looked: Instant,
-    /// The files could not be used then, which has been told.
+    /// The files were unusable at that check, and a warning has been logged.
     complained: bool,
 }
 
 impl Acceptor {
-    /// Reads certificate and key. `protocols` are offered to clients that choose one (ALPN), best first; none for
-    /// a protocol that has no name there. Must run inside a tokio runtime with a timer, as must
-    /// [`Acceptor::shake_hands`].
+    /// Reads the certificate and key. `protocols` are the ALPN names to offer, most preferred first; pass
+    /// none for a protocol without an ALPN name. Like [`Acceptor::shake_hands`], this must run in a tokio
+    /// runtime with timers enabled.
     ///
     /// # Errors
     /// `Identity`, with the file that is at fault.
@@ -54,8 +54,8 @@ impl Acceptor {
         Ok(Self { settings, protocols: protocols.to_vec(), current: Mutex::new(current) })
     }
 
-    /// Shakes hands; `None`: the client does not speak TLS, does not trust the certificate, or takes longer than ten
-    /// seconds. `peer` names the client in the log.
+    /// Performs the handshake. Returns `None` if the client does not use TLS, does not trust the certificate,
+    /// or takes longer than ten seconds. `peer` identifies the client in the log.
     pub async fn shake_hands(&self, stream: TcpStream, peer: &str) -> Option<TlsStream<TcpStream>> {
         let acceptor = TlsAcceptor::from(self.config());
         match tokio::time::timeout(HANDSHAKE_WITHIN, acceptor.accept(stream)).await {
@@ -71,7 +71,7 @@ impl Acceptor {
         }
     }
 
-    /// What handshakes use now.
+    /// Returns the current configuration, reloading the files if a check is due and they have changed.
     fn config(&self) -> Arc<ServerConfig> {
         let now = Instant::now();
         {
@@ -79,7 +79,7 @@ impl Acceptor {
             if now.duration_since(current.looked) < LOOK_EVERY {
                 return current.config.clone();
             }
-            // Others go on with what there is while this one looks.
+            // Concurrent handshakes keep using the current configuration during this check.
             current.looked = now;
         }
         let file_version = self.settings.file_version();

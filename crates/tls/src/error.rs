@@ -1,8 +1,8 @@
-//! What can keep a server from speaking TLS.
+//! TLS configuration errors.
 
 use std::path::PathBuf;
 
-/// Why TLS cannot be spoken.
+/// The reason that TLS cannot be served.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
@@ -11,7 +11,7 @@ pub enum TlsError {
     Identity {
         /// The file at fault.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the problem.
         cause: String,
     },
 }

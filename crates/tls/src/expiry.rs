@@ -1,4 +1,4 @@
-//! When a certificate ends: the one field of it that operators have to watch.
+//! Reads a certificate's expiry time, which operators need to monitor.
 
 use std::ops::Range;
 
@@ -10,17 +10,18 @@ use crate::identity::TlsSettings;
 const SEQUENCE: u8 = 0x30;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
-/// The version, which old certificates lack.
+/// The tag of the version field, which old certificates lack.
 const VERSION: u8 = 0xa0;
 
 impl TlsSettings {
-    /// When the server's certificate ends as it stands in its file, in milliseconds since 1970. `None`: it cannot be read.
+    /// Returns the expiry time of the certificate currently in the file, in milliseconds since the Unix
+    /// epoch, or `None` if it cannot be read.
     #[must_use]
     pub fn expires_ms(&self) -> Option<u64> {
         self.validity_ms().map(|validity| validity.end)
     }
 
-    /// From when to when the server's certificate is valid, as `expires_ms` tells its end.
+    /// Returns the validity period of the certificate, in the same units as `expires_ms`.
     #[must_use]
     pub fn validity_ms(&self) -> Option<Range<u64>> {
         let certificate = CertificateDer::pem_file_iter(&self.certificate).ok()?.next()?.ok()?;
@@ -28,7 +29,7 @@ impl TlsSettings {
     }
 }
 
-/// The next value of DER with this tag, and what stands behind it.
+/// Reads the next DER value if it has this tag, and returns it with the remaining bytes.
 fn take(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     let (&[found, first], rest) = bytes.split_first_chunk()?;
     let (length, rest) = match first {
@@ -58,7 +59,7 @@ fn validity(certificate: &[u8]) -> Option<Range<u64>> {
     let time = |bytes| take(bytes, UTC_TIME).or_else(|| take(bytes, GENERALIZED_TIME));
     let (begin, end) = time(validity)?;
     let seconds = |time| seconds(str::from_utf8(time).ok()?);
-    // One that begins before 1970 has been valid for long.
+    // Clamp a start time before 1970 to the epoch.
     Some(seconds(begin).unwrap_or(0)..seconds(time(end)?.0)?)
 }
 
@@ -74,7 +75,7 @@ fn seconds(text: &str) -> Option<u64> {
     };
     let part = |at: usize| rest.get(at..at + 2)?.parse::<i64>().ok();
     let (month, day) = (part(0).filter(|month| (1..=12).contains(month))?, part(2)?);
-    // Days since 1970, with years that begin in March.
+    // Days since 1970, using the days-from-civil algorithm, in which years begin in March.
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let days = 365 * year + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day - 1 - 719_468;
     u64::try_from(days * 86_400 + part(4)? * 3_600 + part(6)? * 60 + part(8)?).ok()

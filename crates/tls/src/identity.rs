@@ -12,22 +12,23 @@ use tokio_rustls::rustls::{self, ServerConfig};
 
 use crate::error::TlsError;
 
-/// How clients are served over TLS 1.2 and 1.3.
+/// Settings for serving clients over TLS 1.2 and 1.3.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsSettings {
-    /// A PEM file with the server's certificate, and those between it and the root behind it.
+    /// A PEM file with the server's certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
     /// A PEM file with the certificate's private key.
     pub key: PathBuf,
-    /// Where TLS is spoken, beside the plain address. `None`: at the server's address, and nothing is spoken plainly.
+    /// The address for TLS, in addition to the plaintext address. With `None`, the server's main address uses
+    /// TLS and there is no plaintext listener.
     pub addr: Option<SocketAddr>,
 }
 
-/// What tells a renewed file from the one that was read: when it was written, and its length.
+/// The modification time and length of both files, used to detect a renewal.
 pub(crate) type FileVersion = [Option<(SystemTime, u64)>; 2];
 
 impl TlsSettings {
-    /// Reads both files as a server does at its start.
+    /// Validates both files by reading them as the server does at startup.
     ///
     /// # Errors
     /// `Identity`, with the file that is at fault.
@@ -35,7 +36,7 @@ impl TlsSettings {
         self.read(&[]).map(drop)
     }
 
-    /// The state of both files now; `None` for one that cannot be looked at.
+    /// Returns the current version of both files, with `None` for a file whose metadata cannot be read.
     pub(crate) fn file_version(&self) -> FileVersion {
         let of = |path: &Path| {
             let found = std::fs::metadata(path).ok()?;
@@ -81,7 +82,7 @@ fn configure(
         .with_single_cert(certificates, key)
 }
 
-/// What a file has instead of what is wanted of it, told by the labels of its PEM sections.
+/// Describes what a file contains instead of `wanted`, based on the labels of its PEM sections.
 fn contents(path: &Path, wanted: &str) -> String {
     let text = std::fs::read(path).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);

@@ -1,8 +1,9 @@
-//! TLS as a server speaks it: a certificate and its key from PEM files, their renewal while the node runs, the handshake.
+//! Server-side TLS: loading a certificate and key from PEM files, reloading them while the node runs, and the
+//! handshake.
 //!
-//! What must stay true: what is wrong with a file at the start is told with the file's name; a renewed file that cannot be
-//! used leaves the certificate in force that was there; a client that does not finish its handshake is given up in time.
-//! Listeners, and what is said through a connection, belong to the front ends.
+//! Invariants: a file error at startup names the file; if a renewed file is unusable, the previous
+//! certificate stays active; an unfinished handshake times out. Listeners and application protocols belong to
+//! the front ends.
 
 mod acceptor;
 mod error;

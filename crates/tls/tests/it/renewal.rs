@@ -1,4 +1,4 @@
-//! Certificates that are renewed while the server runs, and clients that are given up.
+//! Certificate renewal while the server runs, and handshake timeouts.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
-/// Files of a certificate for `localhost`, in a directory of their own.
+/// The files of a certificate for `localhost`, in a dedicated directory.
 struct Files {
     directory: PathBuf,
     settings: TlsSettings,
@@ -42,7 +42,8 @@ impl Drop for Files {
     }
 }
 
-/// A certificate and its key. Their lengths differ from one to the next, whatever the clock's steps.
+/// Generates a certificate and its key. File lengths differ between renewals, so detection does not depend on
+/// timestamp resolution.
 fn make() -> (String, String) {
     let made = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
     (made.cert.pem(), made.signing_key.serialize_pem())
@@ -85,7 +86,7 @@ async fn a_renewed_certificate_is_in_force_without_a_restart() {
     let acceptor = Acceptor::new(files.settings.clone(), &[]).unwrap();
     assert!(is_served(&acceptor, &first).await);
     let (second, key) = make();
-    // What a renewal leaves for a moment: a certificate whose key is not yet there.
+    // Simulate the middle of a renewal: the new certificate is written, but its key is not.
     std::fs::write(&files.settings.certificate, format!("{second}\n")).unwrap();
     later().await;
     assert!(is_served(&acceptor, &first).await, "a pair that does not fit leaves the old one in force");
@@ -93,13 +94,13 @@ async fn a_renewed_certificate_is_in_force_without_a_restart() {
     later().await;
     assert!(is_served(&acceptor, &second).await);
     assert!(!is_served(&acceptor, &first).await);
-    // Files that have gone change nothing.
+    // Deleting a file leaves the current certificate active.
     std::fs::remove_file(&files.settings.key).unwrap();
     later().await;
     assert!(is_served(&acceptor, &second).await);
 }
 
-/// Moves the clock on until the files are looked at again.
+/// Advances the clock until the next file check is due.
 async fn later() {
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(11)).await;
