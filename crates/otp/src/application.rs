@@ -19,7 +19,7 @@ use crate::system::System;
 /// The controller's kind and module in process listings.
 const ROLE: Role = Role::new(ProcessKind::ApplicationController, "otp::Applications");
 
-/// What happens when an application exits other than through [`stop`](Applications::stop).
+/// The action taken when an application exits other than through [`stop`](Applications::stop).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StartType {

@@ -148,7 +148,7 @@ pub enum Init<S: GenServer> {
     Ignore,
 }
 
-/// What the server does after a handler returns.
+/// The server's next step after a handler returns.
 pub enum Next<S: GenServer> {
     /// Wait for the next message.
     Wait,

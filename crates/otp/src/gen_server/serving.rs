@@ -22,7 +22,7 @@ use crate::sys::{SysRequest, SysState};
 /// The minimum number of pending calls at which abandoned calls are pruned.
 const PRUNE_FROM: usize = 16;
 
-/// What the loop does next.
+/// The loop's next step.
 enum Todo<S: GenServer> {
     Receive(Option<Duration>),
     Continue(S::Continue),
