@@ -39,7 +39,7 @@ pub enum ClusterError {
     BadAddress {
         /// The address, as it was given.
         address: String,
-        /// What is wrong with it.
+        /// A description of the problem.
         cause: String,
     },
     /// The node has no known address.

@@ -1,10 +1,10 @@
 //! The handshake messages that two nodes exchange on a new connection, and their validation.
 //!
 //! ```text
-//! dialler → Greeting             versions, number, whether there is a secret, a nonce
+//! dialler → Greeting             versions, node ID, whether there is a secret, a nonce
 //!         ← Greeting
-//!         → Claim                proof, name, cluster, what the connection is for
-//!         ← Admission              wrong secret; or welcome: proof, name, cluster
+//!         → Claim                proof, name, cluster, purpose of the connection
+//!         ← Admission            wrong secret; or welcome: proof, name, cluster
 //! ```
 //! The greeting has the same fixed format in every version, so that nodes of any two versions can report why
 //! they are incompatible. A peer that cannot prove the secret learns only the greeting.
@@ -35,7 +35,7 @@ pub(crate) struct Greeting {
     pub(crate) nonce: [u8; 32],
 }
 
-/// What a connection is for.
+/// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Purpose {
     Consensus,

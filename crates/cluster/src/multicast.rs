@@ -2,8 +2,8 @@
 //! node responds with its address.
 //!
 //! ```text
-//! who looks → all     MAGIC, nonce, proof
-//! each node → asker   MAGIC, nonce, proof, address
+//! querier → group       MAGIC, nonce, proof
+//! each node → querier   MAGIC, nonce, proof, address
 //! ```
 //! Queries and responses both prove the cluster secret, and a response is valid only for its query. A host
 //! without the secret therefore cannot discover nodes or advertise false ones. Discovery yields only
