@@ -83,9 +83,9 @@ pub enum Error {
     /// The two programs disagree about a type.
     #[error("{what} cannot be read: {cause}; do both nodes run the same version of the program?")]
     Mismatch {
-        /// What was sent.
+        /// A description of the value.
         what: String,
-        /// What is wrong with it.
+        /// The decoding error.
         cause: String,
     },
     /// The value cannot be sent.

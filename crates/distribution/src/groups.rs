@@ -1,6 +1,6 @@
 //! Groups of servers on all nodes: Erlang's `pg`.
 //!
-//! Groups need no consensus. Each node announces the memberships of its own servers, and discards the
+//! Groups need no consensus. Each node announces the memberships of its local servers, and discards the
 //! announcements of a node that goes down. A node's changes have sequence numbers, and a receiver that
 //! detects a gap requests the full membership. A node with members also announces its latest sequence number
 //! periodically, so that the loss of its last change is detected.
