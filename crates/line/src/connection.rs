@@ -20,7 +20,7 @@ use crate::server::Limits;
 /// Replies are flushed when this many bytes are buffered, or when no complete line is left to process.
 const SEND_AT: usize = 32 << 10;
 
-/// What the connection does after a command.
+/// The connection's next step after a command.
 #[derive(PartialEq, Eq)]
 enum After {
     GoOn,

@@ -19,10 +19,10 @@
 //!
 //! ```text
 //! line                      one_for_one
-//! ├── line.events           who hears of buckets
-//! ├── line.buckets          dynamic: a process a bucket, temporary
-//! ├── line.registry         makes buckets, one at a time; watches them
-//! ├── line.clients          dynamic: a process a client, temporary
+//! ├── line.events           publishes bucket events
+//! ├── line.buckets          dynamic: one process per bucket, temporary
+//! ├── line.registry         creates buckets one at a time and monitors them
+//! ├── line.clients          dynamic: one process per client, temporary
 //! └── line.door             accepts clients
 //! ```
 //!
