@@ -12,7 +12,7 @@
 //! | `connections`, `peer`, `queue`, `job`, `turns`, `outbox`, `monitors` | one connected node: who has asked for what, in which order, and who is told |
 //! | `service`, `functions` | which names answer |
 //! | `client`, `encoded` | the other direction: a program that asks an Erlang node, and its terms |
-//! | `tables`, `read`, `write`, `search`, `transaction`, `schema`, `answer`, `reply` | requests by Mnesia's names over a [`Catalog`](mnemon_table::Catalog) |
+//! | `tables`, `read`, `write`, `search`, `transaction`, `schema`, `copies`, `answer`, `reply` | requests by Mnesia's names over a [`Catalog`](mnemon_table::Catalog) |
 //!
 //! What must stay true:
 //!
@@ -37,6 +37,7 @@ mod answer;
 mod client;
 mod connections;
 mod cookie;
+mod copies;
 mod dialling;
 mod encoded;
 mod encoding;

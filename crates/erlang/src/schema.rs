@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use mnemon_table::schema::{
-    AccessMode, Attribute, AttributeType, Kind, Placement, SchemaBuilder, Storage, parse_durability,
+    AccessMode, Attribute, AttributeType, Kind, SchemaBuilder, Storage, parse_durability,
 };
 use mnemon_table::{Table, is_partition};
 use mnemon_term::Term;
 
 use crate::answer::{Answer, ErrorReply};
+use crate::copies::Copies;
 use crate::read::text_of;
 use crate::tables::Tables;
 
@@ -60,13 +61,36 @@ fn names(tables: &Tables) -> Term {
 async fn create(tables: &Tables, name: &Term, options: &Term) -> Result<(), ErrorReply> {
     let name = tables.writable_name(name)?;
     tables.check_memory()?;
-    let builder = options_of(options)?
-        .into_iter()
-        .try_fold(tables.catalog.schema(name), |builder, (option, value)| {
-            with_option(builder, &option, value)
-        })?;
+    let builder = with_options(tables.catalog.schema(name), options)?;
     tables.catalog.create_anywhere(builder.build()?).await?;
     Ok(())
+}
+
+fn with_options(mut builder: SchemaBuilder, options: &Term) -> Result<SchemaBuilder, ErrorReply> {
+    let mut copies = Copies::default();
+    for (option, value) in options_of(options)? {
+        match option.as_str() {
+            "ram_copies" => copies.add_nodes(&word_of(value)?, Some(Storage::Ram))?,
+            "disc_copies" => copies.add_nodes(&word_of(value)?, Some(Storage::Disc))?,
+            "disc_only_copies" => copies.add_nodes(&word_of(value)?, Some(Storage::DiscOnly))?,
+            "copies" => copies.add_nodes(&word_of(value)?, None)?,
+            "storage" => copies.add_storage(word_of(value)?.parse()?),
+            _ => builder = with_option(builder, &option, value)?,
+        }
+    }
+    copies.apply(builder)
+}
+
+/// The value of an option as `T.CREATE` spells it.
+fn word_of(value: &Term) -> Result<String, ErrorReply> {
+    match value {
+        Term::Int(number) => Ok(number.to_string()),
+        Term::List(names) => {
+            let names = names.iter().map(|name| text_of(name, "a node")).collect::<Result<Vec<_>, _>>()?;
+            Ok(names.join(","))
+        }
+        word => text_of(word, "a choice"),
+    }
 }
 
 /// The options in a list of pairs or a map.
@@ -96,14 +120,7 @@ const OPTIONS: &str = "type, attributes, index, access_mode, load_order, ram_cop
                        consistency, ttl_ms, max_entries, max_bytes";
 
 fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<SchemaBuilder, ErrorReply> {
-    let word = || match value {
-        Term::Int(number) => Ok(number.to_string()),
-        Term::List(names) => {
-            let names = names.iter().map(|name| text_of(name, "a node")).collect::<Result<Vec<_>, _>>()?;
-            Ok(names.join(","))
-        }
-        word => text_of(word, "a choice"),
-    };
+    let word = || word_of(value);
     let bound = || natural(value, option).map(Some);
     Ok(match option {
         "type" => builder.kind(kind(&word()?)?),
@@ -122,11 +139,6 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
                 order.ok_or_else(|| ErrorReply::new("bad_schema", "load_order takes an integer"))?,
             )
         }
-        "ram_copies" => builder.storage(Storage::Ram).placement(word()?.parse::<Placement>()?),
-        "disc_copies" => builder.storage(Storage::Disc).placement(word()?.parse::<Placement>()?),
-        "disc_only_copies" => builder.storage(Storage::DiscOnly).placement(word()?.parse::<Placement>()?),
-        "copies" => builder.placement(word()?.parse::<Placement>()?),
-        "storage" => builder.storage(word()?.parse::<Storage>()?),
         "durability" => builder.durability(parse_durability(&word()?)?),
         "consistency" => builder.consistency(word()?.parse()?),
         "ttl_ms" => builder.ttl_ms(bound()?),
@@ -188,4 +200,52 @@ pub(crate) fn describe(table: &Table) -> Term {
         ("memory_bytes", number(info.memory_bytes)),
     ];
     Term::map(facts.map(|(name, fact)| (Term::atom(name), fact)))
+}
+
+#[cfg(test)]
+mod tests {
+    use mnemon_table::schema::Schema;
+
+    use super::*;
+
+    /// The storage and placement that the options result in, or the reason for which they are refused.
+    fn copies(options: &[(&'static str, Term)]) -> Result<String, &'static str> {
+        let pairs = options.iter().map(|(name, value)| Term::tuple([Term::atom(name), value.clone()]));
+        let builder = with_options(Schema::builder("t"), &Term::list(pairs)).map_err(|error| error.reason)?;
+        let schema = builder.build().unwrap();
+        Ok(format!("{} on {}", schema.storage(), schema.placement()))
+    }
+
+    fn nodes(names: &[&'static str]) -> Term {
+        Term::list(names.iter().copied().map(Term::atom))
+    }
+
+    #[test]
+    fn mixed_copies_are_on_disc_on_all_named_nodes() {
+        let (ram, disc, disc_only) = ("ram_copies", "disc_copies", "disc_only_copies");
+        let (n1, n2) = (|| nodes(&["n1"]), || nodes(&["n2"]));
+        let table = [
+            ([(disc, n1()), (ram, n2())], "disc on n1,n2"),
+            ([(ram, n1()), (disc, n2())], "disc on n1,n2"),
+            ([(disc_only, n1()), (ram, n2())], "disc on n1,n2"),
+            ([(disc, n1()), (ram, nodes(&["n1", "n2"]))], "disc on n1,n2"),
+            ([(disc, n1()), ("storage", Term::atom("ram"))], "disc on n1"),
+            ([(disc, n1()), ("copies", n2())], "disc on n1,n2"),
+            ([(ram, n1()), (ram, n2())], "ram on n1,n2"),
+            ([(ram, n1()), (disc, nodes(&[]))], "ram on n1"),
+            ([("storage", Term::atom("ram")), ("copies", Term::atom("all"))], "ram on all"),
+        ];
+        for (options, expected) in table {
+            assert_eq!(copies(&options).as_deref(), Ok(expected), "{options:?}");
+        }
+    }
+
+    #[test]
+    fn copies_that_conflict_or_name_no_node_are_refused() {
+        assert_eq!(
+            copies(&[("disc_copies", nodes(&["n1"])), ("ram_copies", Term::Int(2))]),
+            Err("bad_schema")
+        );
+        assert_eq!(copies(&[("disc_copies", nodes(&[]))]), Err("bad_schema"));
+    }
 }
