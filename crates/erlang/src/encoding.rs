@@ -10,6 +10,7 @@ const SMALL_TUPLE: u8 = 104;
 const LARGE_TUPLE: u8 = 105;
 const NIL: u8 = 106;
 const LIST: u8 = 108;
+const MAP: u8 = 116;
 /// Stands before each message between connected nodes that have agreed on no cache of atoms.
 pub(crate) const PASS_THROUGH: u8 = 112;
 
@@ -31,6 +32,11 @@ pub(crate) fn list(length: usize, out: &mut Vec<u8>) {
 /// The end of a list.
 pub(crate) fn end_of_list(out: &mut Vec<u8>) {
     out.push(NIL);
+}
+
+/// The head of a map; its keys and values follow in turn.
+pub(crate) fn map(size: usize, out: &mut Vec<u8>) {
+    head(MAP, size, out);
 }
 
 fn head(tag: u8, length: usize, out: &mut Vec<u8>) {

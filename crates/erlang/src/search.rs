@@ -3,6 +3,7 @@
 //! Both become a [`Query`], so that the table finds the records by its key or an index where one serves. What a query cannot say, as
 //! that two attributes are equal, is looked at in the records that it finds.
 
+mod expression;
 mod guard;
 mod result;
 
@@ -112,7 +113,10 @@ impl Search {
     }
 
     fn query(&self) -> Query {
-        let is_exact = self.clauses.iter().all(Clause::is_exact);
+        // The query ignores arity, so a head of the wrong arity would use up the limit on records that it does not match.
+        let arity = |clause: &Clause| clause.head.slots().len();
+        let is_exact = self.clauses.iter().all(Clause::is_exact)
+            && self.clauses.windows(2).all(|pair| arity(&pair[0]) == arity(&pair[1]));
         let limit = self.limit.unwrap_or(MAX_RECORDS + 1);
         self.query.clone().limit(is_exact.then_some(limit))
     }
@@ -182,9 +186,28 @@ fn head(table: &str, pattern: &Term) -> Result<Pattern, ErrorReply> {
     let Term::Tuple(parts) = pattern else { return Err(refused(format!("{pattern:.64?}"))) };
     match parts.split_first() {
         Some((Term::Atom(name), slots)) if name.as_str() == table || name.as_str() == "_" => {
+            slots.iter().try_for_each(check_supported)?;
             Ok(Pattern::from_term(&Term::tuple(slots.iter().cloned()))?)
         }
         Some((name, _)) => Err(refused(format!("one that begins with {name:.64?}"))),
         None => Err(refused("{}".to_owned())),
     }
+}
+
+/// Refuses the terms that a [`Pattern`] would match differently from Mnesia.
+fn check_supported(term: &Term) -> Result<(), ErrorReply> {
+    let text = match term {
+        Term::Tuple(elements) | Term::List(elements) => return elements.iter().try_for_each(check_supported),
+        // In Mnesia a map also matches maps with more keys. A `Pattern` compares whole maps.
+        Term::Map(_) => {
+            "maps are not supported in patterns; to compare a whole map, use select with the guard \
+                         {'=:=', '$1', {const, Map}}"
+                .to_owned()
+        }
+        _ if expression::has_leading_zero(term) => {
+            format!("{term:?} is not supported in patterns; write variables without leading zeros")
+        }
+        _ => return Ok(()),
+    };
+    Err(ErrorReply::new("bad_query", text))
 }

@@ -3,6 +3,7 @@
 use mnemon_table::query::{Condition, Pattern, Slot, Test};
 use mnemon_term::Term;
 
+use super::expression::{constant, variable};
 use crate::answer::ErrorReply;
 
 /// At which attribute each variable of a head stands.
@@ -31,8 +32,8 @@ impl Variables {
         let several =
             || operands.iter().map(|operand| self.condition(operand)).collect::<Result<Vec<_>, _>>();
         match (name.as_str(), operands) {
-            ("and" | "andalso", _) => Ok(Condition::And(several()?)),
-            ("or" | "orelse", _) => Ok(Condition::Or(several()?)),
+            ("and" | "andalso", [_, ..]) => Ok(Condition::And(several()?)),
+            ("or" | "orelse", [_, ..]) => Ok(Condition::Or(several()?)),
             ("not", [operand]) => Ok(Condition::Not(Box::new(self.condition(operand)?))),
             (comparison, [left, right]) => {
                 let (place, comparison, value) = match (self.place(left)?, self.place(right)?) {
@@ -40,7 +41,7 @@ impl Variables {
                     (None, Some(place)) => (place, turned(comparison), left),
                     _ => return Err(refused()),
                 };
-                test(place, comparison, literal(value)?).ok_or_else(refused)
+                test(place, comparison, constant(value)?).ok_or_else(refused)
             }
             _ => Err(refused()),
         }
@@ -48,38 +49,12 @@ impl Variables {
 
     /// The attribute of a variable; `None` for a value.
     fn place(&self, term: &Term) -> Result<Option<u16>, ErrorReply> {
-        let Some(variable) = variable(term) else { return Ok(None) };
+        let Some(variable) = variable(term)? else { return Ok(None) };
         let known = self.0.iter().find(|(known, _)| *known == variable).map(|(_, place)| *place);
         known.map(Some).ok_or_else(|| {
             let text = format!("the guard uses '${variable}', which stands for no attribute in the head");
             ErrorReply::new("bad_query", text)
         })
-    }
-}
-
-/// The number of a variable `'$1'`.
-pub(super) fn variable(term: &Term) -> Option<u16> {
-    let Term::Atom(name) = term else { return None };
-    let digits = name.as_str().strip_prefix('$')?;
-    digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok())?
-}
-
-/// A value as it is meant: `{const, Value}` is a value as it stands, `{{…}}` a tuple.
-pub(super) fn literal(term: &Term) -> Result<Term, ErrorReply> {
-    match term {
-        Term::Tuple(parts) => match &**parts {
-            [Term::Atom(name), value] if name.as_str() == "const" => Ok(value.clone()),
-            [Term::Tuple(elements)] => {
-                Ok(Term::Tuple(elements.iter().map(literal).collect::<Result<_, _>>()?))
-            }
-            _ => {
-                let text = format!(
-                    "{term:.100?} is neither a value nor a call that is understood; write a tuple as {{{{...}}}}"
-                );
-                Err(ErrorReply::new("bad_query", text))
-            }
-        },
-        value => Ok(value.clone()),
     }
 }
 

@@ -1,10 +1,12 @@
-//! What match specifications tell of a record: the record, values of it, or tuples and lists of them.
+//! Results of match specifications: the record, its values, or tuples, lists and maps of them.
+
+use std::collections::BTreeMap;
 
 use mnemon_table::Object;
 use mnemon_table::query::Pattern;
 use mnemon_term::{Term, TermRef};
 
-use super::guard::variable;
+use super::expression::{self, variable};
 use crate::answer::{self, ErrorReply};
 use crate::encoding;
 
@@ -25,6 +27,7 @@ enum Part {
     Value(Term),
     Tuple(Vec<Part>),
     List(Vec<Part>),
+    Map(BTreeMap<Term, Part>),
 }
 
 impl Shape {
@@ -85,13 +88,14 @@ fn binds(slot: &mnemon_table::query::Slot, variable: u16) -> bool {
 impl Part {
     fn of(term: &Term) -> Result<Self, ErrorReply> {
         let parts = |terms: &[Term]| terms.iter().map(Self::of).collect::<Result<Vec<_>, _>>();
-        if let Some(variable) = variable(term) {
+        if let Some(variable) = variable(term)? {
             return Ok(Self::Variable(variable));
         }
         Ok(match term {
             Term::Atom(name) if name.as_str() == "$_" => Self::Record,
             Term::Atom(name) if name.as_str() == "$$" => Self::Variables,
             Term::List(terms) => Self::List(parts(terms)?),
+            Term::Map(pairs) => Self::Map(expression::map(pairs, Self::of)?),
             Term::Tuple(outer) => match &**outer {
                 [Term::Tuple(terms)] => Self::Tuple(parts(terms)?),
                 [Term::Atom(name), value] if name.as_str() == "const" => Self::Value(value.clone()),
@@ -110,6 +114,7 @@ impl Part {
         match self {
             Self::Variable(variable) => visit(*variable),
             Self::Tuple(parts) | Self::List(parts) => parts.iter().for_each(|part| part.each_variable(visit)),
+            Self::Map(pairs) => pairs.values().for_each(|part| part.each_variable(visit)),
             Self::Record | Self::Variables | Self::Key | Self::Value(_) => {}
         }
     }
@@ -145,6 +150,13 @@ impl Part {
                 encoding::list(parts.len(), out);
                 each(parts, out)?;
                 encoding::end_of_list(out);
+            }
+            Self::Map(pairs) => {
+                encoding::map(pairs.len(), out);
+                for (key, part) in pairs {
+                    encoding::term(key, out);
+                    part.write(table, object, bound, out)?;
+                }
             }
         }
         Ok(())

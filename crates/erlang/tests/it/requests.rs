@@ -77,6 +77,36 @@ async fn match_specifications_say_what_is_told() {
         .await;
 }
 
+/// Mnesia evaluates match specifications with ETS, which is the oracle here.
+#[tokio::test]
+async fn a_search_returns_the_result_of_mnesia_or_is_refused() {
+    let Some(server) = Server::start().await else { return };
+    server
+        .run(
+            "ok = Call(mnemon, {create_table, t, [{type, ordered_set}]}),
+             Ets = ets:new(t, [ordered_set, {keypos, 2}]),
+             Plan = #{plan => pro, seats => 3},
+             [begin ets:insert(Ets, Record), ok = Call(t, {write, Record}) end
+              || Record <- [{t, 1, Plan}, {t, 2, [2, x]}, {t, 3, [{a}]}, {t, 4, {Plan}}, {t, 5, '$01'}, {t, 6, ['$1']}]],
+             Head = {t, '$1', '$2'},
+             Guard = fun(Test) -> [{Head, [Test], ['$1']}] end,
+             Result = fun(Body) -> [{Head, [], [Body]}] end,
+             Same = [Result(#{meta => '$2'}), Result([#{{{k}} => #{all => '$_', bound => '$$', pair => {{'$1', {const, '$2'}}}}}]),
+                     Result(#{}), Result('$01'), Guard({'==', '$2', [{{a}}]}), Guard({'==', '$2', [{const, '$1'}]}),
+                     Guard({'=:=', '$2', {const, Plan}}), Guard({'==', '$2', Plan#{seats => {const, 3}}}), Guard({'==', '$2', '$01'})],
+             Refused = [[{{t, '_', Part}, [], ['$_']}] || Part <- [#{plan => pro}, #{}, {#{plan => pro}}, '$01']]
+                 ++ [Guard({'==', '$2', Value}) || Value <- [['$1', x], {{'$1'}}, #{a => '$1'}, '$_', ['$$'], [{hd, [a]}]]]
+                 ++ [Result(Body) || Body <- [#{'$1' => a}, #{a => '$3'}, #{a => {hd, [a]}}, #{a => 1, {const, a} => 2}, '$70000']]
+                 ++ [Guard({'and'})],
+             Wrong = [{Specs, Got} || Specs <- Same, Got <- [Call(t, {select, Specs})], Got =/= {ok, ets:select(Ets, Specs)}],
+             Accepted = [Specs || Specs <- Refused, case Call(t, {select, Specs}) of {error, {bad_query, _}} -> false; _ -> true end],
+             {[], []} = {Wrong, Accepted},
+             {error, {bad_query, _}} = Call(t, {match_object, {t, '_', #{plan => pro}}}),
+             {ok, [found]} = Call(t, {select, [{{t, '_'}, [], [short]}, {{t, 5, '_'}, [], [found]}], 1})",
+        )
+        .await;
+}
+
 #[tokio::test]
 async fn a_term_without_a_type_in_mnemon_is_refused_by_name() {
     let Some(server) = Server::start().await else { return };
