@@ -13,7 +13,7 @@ use crate::freshness::{Head, Request, to_ms};
 use crate::marks::{Marks, mark_keys};
 use crate::policies::{Policies, lines};
 use crate::store::{AnswerStore, Kept, failed};
-use crate::terms::{Terms, tags, unique, varies};
+use crate::terms::{Terms, VERSION, tags, unique, varies};
 
 /// The answers of one cache.
 pub(crate) struct AnswerIndex {
@@ -35,8 +35,8 @@ pub(crate) struct Found {
 impl Found {
     /// `None`: another version has written it.
     fn new(kept: Kept) -> Option<Self> {
-        let terms = serde_json::from_slice(lines(&kept.policy)?.0).ok()?;
-        Some(Self { kept, terms })
+        let terms: Terms = serde_json::from_slice(lines(&kept.policy)?.0).ok()?;
+        (terms.version == VERSION).then_some(Self { kept, terms })
     }
 
     /// How old the answer is at this time.
@@ -125,7 +125,7 @@ impl AnswerIndex {
         }
         let kept_for = if policy.is_some() { fresh_for + self.kept_stale } else { fresh_for };
         let age_ms = policy.as_ref().map_or(0, |policy| to_ms(policy.age(now)));
-        let terms = Terms { at_ms: now_ms, age_ms, varies, family, tags: marked };
+        let terms = Terms { version: VERSION, at_ms: now_ms, age_ms, varies, family, tags: marked };
         let kept = Kept {
             url: key,
             policy: text(&terms, policy.as_ref()).map_err(failed)?,

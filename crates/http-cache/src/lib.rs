@@ -28,6 +28,7 @@ mod cache;
 mod channel;
 mod drops;
 mod error;
+mod fields;
 mod flights;
 mod freshness;
 mod hosts;

@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::error::FetchError;
+use crate::fields::normalise;
 use crate::freshness::Head;
 use crate::hosts::{Hosts, Private, Resolver};
 use crate::tls::tls;
@@ -119,6 +120,7 @@ impl Origins {
         let (mut head, ()) = http::Response::new(()).into_parts();
         (head.status, head.version) = (response.status(), response.version());
         head.headers = response.headers().clone();
+        normalise(&mut head.headers);
         bound_age(&mut head.headers);
         let mut body = Vec::new();
         while let Some(piece) = response.chunk().await.map_err(broken)? {

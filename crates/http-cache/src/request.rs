@@ -5,6 +5,7 @@ use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use sha2::{Digest, Sha256};
 
 use crate::error::FetchError;
+use crate::fields::normalise;
 use crate::freshness::Request;
 use crate::terms::named;
 
@@ -111,6 +112,7 @@ pub(crate) fn merged(of_all: &HeaderMap, own: &HeaderMap) -> Result<HeaderMap, F
         own.keys().for_each(|name| drop(merged.remove(name)));
         merged.extend(own.clone());
     }
+    normalise(&mut merged);
     // The client says it by itself.
     if merged.get("accept").is_some_and(|accept| accept == "*/*") {
         merged.remove("accept");

@@ -7,10 +7,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::request::is_of_cache;
 
+/// The current [`Terms::version`]. Entries without a version were stored with headers that were not normalised, so their freshness,
+/// variants and tags may be wrong.
+pub(crate) const VERSION: u8 = 1;
+
 /// The first line of [`Kept::policy`](crate::Kept::policy), as JSON. A hit is decided by it and needs no other line. Most answers have the
-/// first field alone.
+/// first two fields only.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Terms {
+    /// Entries of any other version than [`VERSION`] are treated as missing.
+    #[serde(default)]
+    pub(crate) version: u8,
     /// When the answer came, in milliseconds since the epoch.
     pub(crate) at_ms: u64,
     /// How old it was then, in milliseconds.

@@ -5,6 +5,7 @@
 mod channels;
 mod cluster;
 mod faults;
+mod headers;
 mod origin;
 mod peers;
 mod stores;

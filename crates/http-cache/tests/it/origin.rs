@@ -21,8 +21,12 @@ pub(crate) struct Origin {
     pub(crate) go_on: Arc<Notify>,
 }
 
+/// Computes the response to a request, which is given in lower case.
+type Script = fn(&str) -> Vec<u8>;
+
 #[derive(Clone)]
 struct Shared {
+    script: Option<Script>,
     hits: Arc<AtomicUsize>,
     now: Arc<AtomicUsize>,
     most: Arc<AtomicUsize>,
@@ -32,9 +36,19 @@ struct Shared {
 
 impl Origin {
     pub(crate) async fn start() -> Self {
+        Self::start_with(None).await
+    }
+
+    /// Starts a server whose responses come from `script`.
+    pub(crate) async fn scripted(script: Script) -> Self {
+        Self::start_with(Some(script)).await
+    }
+
+    async fn start_with(script: Option<Script>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let shared = Shared {
+            script,
             hits: Arc::default(),
             now: Arc::default(),
             most: Arc::default(),
@@ -74,7 +88,9 @@ async fn serve(mut socket: TcpStream, shared: Shared) {
     let hit = shared.hits.fetch_add(1, Ordering::SeqCst) + 1;
     let now = shared.now.fetch_add(1, Ordering::SeqCst) + 1;
     shared.most.fetch_max(now, Ordering::SeqCst);
-    let answer = answer(&path, &request.to_ascii_lowercase(), hit, &shared);
+    let request = request.to_ascii_lowercase();
+    let answer =
+        shared.script.map_or_else(|| answer(&path, &request, hit, &shared), |script| script(&request));
     // Others have the chance to come meanwhile.
     tokio::task::yield_now().await;
     shared.now.fetch_sub(1, Ordering::SeqCst);
@@ -108,7 +124,7 @@ async fn serve(mut socket: TcpStream, shared: Shared) {
     }
 }
 
-fn head(status: &str, headers: &str, body: &[u8]) -> Vec<u8> {
+pub(crate) fn head(status: &str, headers: &str, body: &[u8]) -> Vec<u8> {
     let length = body.len();
     let head = format!("HTTP/1.1 {status}\r\nconnection: close\r\n{headers}content-length: {length}\r\n\r\n");
     [head.as_bytes(), body].concat()
@@ -181,7 +197,7 @@ fn answer(path: &str, request: &str, hit: usize, shared: &Shared) -> Vec<u8> {
 }
 
 /// What a request says in a header.
-fn said<'r>(request: &'r str, header: &str) -> &'r str {
+pub(crate) fn said<'r>(request: &'r str, header: &str) -> &'r str {
     let value = request.lines().find_map(|line| line.strip_prefix(header)?.strip_prefix(": "));
     value.unwrap_or("nothing")
 }

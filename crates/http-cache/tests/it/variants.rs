@@ -5,7 +5,7 @@ use mnemon_http_cache::{FetchError, HeaderMap, HttpCache, Source};
 use crate::cache;
 use crate::origin::Origin;
 
-fn says(name: &'static str, value: &str) -> HeaderMap {
+pub(crate) fn says(name: &'static str, value: &str) -> HeaderMap {
     HeaderMap::from_iter([(name.parse().unwrap(), value.parse().unwrap())])
 }
 
