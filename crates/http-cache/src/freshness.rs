@@ -18,6 +18,9 @@ pub(crate) type Head = http::response::Parts;
 /// What an origin says beyond is cut.
 pub(crate) const LONGEST_FRESH: Duration = Duration::from_secs(365 * 24 * 3_600);
 
+/// Fields that describe the stored body, which a 304 does not update (RFC 9111, section 3.2).
+const BODY_FIELDS: [&str; 4] = ["content-encoding", "content-length", "content-range", "transfer-encoding"];
+
 /// Clocks of several nodes differ by less. What came later than that from now is of a clock that was set back.
 const CLOCKS_DIFFER_MS: u64 = 10_000;
 
@@ -109,9 +112,24 @@ pub(crate) fn usable(policy: &CachePolicy, found: &Found, request: &Request, now
 /// The head of an answer that is no longer fresh; `None`: it must not be used any more.
 pub(crate) fn stale_head(policy: &CachePolicy, request: &Request, now: SystemTime) -> Option<Head> {
     match policy.before_request(&with_cache_control(request, "max-stale"), now) {
-        BeforeRequest::Fresh(head) => Some(head),
+        BeforeRequest::Fresh(head) => Some(with_all_cookies(head, policy)),
         BeforeRequest::Stale { .. } => None,
     }
+}
+
+/// Restores the lines of `Set-Cookie` in a head that the library built from `policy`. The library returns only the last line, and
+/// exposes the others only in its serialised form.
+fn with_all_cookies(mut head: Head, policy: &CachePolicy) -> Head {
+    if head.headers.contains_key("set-cookie")
+        && let Ok(stored) = serde_json::to_value(policy)
+        && let Some(lines) = stored["res"]["set-cookie"].as_array()
+    {
+        head.headers.remove("set-cookie");
+        for line in lines.iter().filter_map(|line| HeaderValue::from_str(line.as_str()?).ok()) {
+            head.headers.append("set-cookie", line);
+        }
+    }
+    head
 }
 
 fn with_cache_control(request: &Request, directive: &'static str) -> Request {
@@ -140,11 +158,22 @@ pub(crate) fn renewed(
     head: &Head,
     now: SystemTime,
 ) -> (CachePolicy, Head, bool) {
-    match old.map(|old| old.after_response(request, head, now)) {
-        Some(AfterResponse::NotModified(policy, head)) => (policy, head, true),
-        _ => {
-            let options = CacheOptions { shared: true, ..CacheOptions::default() };
-            (CachePolicy::new_options(request, head, now, options), head.clone(), false)
-        }
+    let updated = old.and_then(|old| updated_head(old, request, head, now));
+    let is_unchanged = updated.is_some();
+    let head = updated.unwrap_or_else(|| head.clone());
+    let options = CacheOptions { shared: true, ..CacheOptions::default() };
+    (CachePolicy::new_options(request, &head, now, options), head, is_unchanged)
+}
+
+/// The stored head updated by `response`, or `None` unless that is a 304 which validates it.
+fn updated_head(old: &CachePolicy, request: &Request, response: &Head, now: SystemTime) -> Option<Head> {
+    let AfterResponse::NotModified(_, head) = old.after_response(request, response, now) else { return None };
+    let mut head = with_all_cookies(head, old);
+    // The library ignores fields that the stored response lacks, such as a new `Cache-Control`.
+    let mut fields = response.headers.clone();
+    for name in BODY_FIELDS {
+        fields.remove(name);
     }
+    head.headers.extend(fields);
+    Some(head)
 }

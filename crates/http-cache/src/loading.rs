@@ -141,13 +141,19 @@ impl HttpCache {
             found = renewed(None, request, &head, now);
         }
         let (policy, head, is_unchanged) = found;
+        let is_good = head.status.is_success() || head.status.is_redirection();
+        // Nothing will overwrite the superseded entry, which could still be served as fresh or stale.
+        if let Some(kept) = kept.filter(|_| is_good && !policy.is_storable())
+            && let Err(cause) = self.0.answer_index.store.remove(&kept.url).await
+        {
+            tracing::warn!(url = %url, %cause, "cannot remove a superseded response");
+        }
         let (source, body) = match old {
             Some(old) if is_unchanged => (Source::Revalidated, old.found.kept.body),
             _ => (Source::Origin, body),
         };
         let age = policy.age(now);
         let is_for_others = stale_head(&policy, request, now).is_some();
-        let is_good = head.status.is_success() || head.status.is_redirection();
         // The policy counts it as fresh where `*` is not all that `Vary` says.
         let fits_others = !varies_by_all(&head.headers);
         let fresh_for =
