@@ -86,7 +86,7 @@ impl Described {
 
 /// The address in a key.
 fn address(key: &str) -> &str {
-    key.split_once('\n').map_or(key, |(address, _)| address)
+    key.split_once(['\n', '#']).map_or(key, |(address, _)| address)
 }
 
 impl Answer {
@@ -106,7 +106,7 @@ impl Answer {
         Self { url, status, headers, body, source, age, asked_at: u64::MAX, failure: None }
     }
 
-    /// The address that has answered, after all redirects.
+    /// The address that has answered, after all redirects, without a user name or password.
     #[must_use]
     pub fn url(&self) -> &str {
         address(&self.url)

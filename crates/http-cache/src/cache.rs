@@ -15,7 +15,7 @@ use crate::error::FetchError;
 use crate::flights::Flights;
 use crate::freshness::{Grace, Time, Usable, is_fresh, stale_head, time_at, usable};
 use crate::origin::{Deadline, Limits, Origins};
-use crate::request::{Asked, leave_host, merged, parse};
+use crate::request::{Asked, leave_host, merged, parse, redacted, store_key};
 use crate::terms::tags;
 
 /// How often an origin may send from one address to the next.
@@ -106,11 +106,11 @@ impl HttpCache {
         Box::pin(self.follow_redirects(url, headers, until, found)).await
     }
 
-    /// Whether an answer may be kept under an address as it is written, so that it need not be parsed. It is kept as the parser writes it,
-    /// and never with a line break, behind which the keys of variants go on.
+    /// Whether a URL can be looked up as written, without parsing it. Credentials (`@`) must not be sent to the store, and a caller must
+    /// not reach an entry by naming its variant (line break) or the digest of its credentials (`#`).
     fn may_be_key(&self, url: &str) -> bool {
         url.starts_with("http")
-            && !url.contains('\n')
+            && !url.bytes().any(|byte| matches!(byte, b'\n' | b'@' | b'#'))
             && (!self.0.origins.are_restricted()
                 || parse(url).is_ok_and(|url| self.0.origins.check(&url).is_ok()))
     }
@@ -129,7 +129,7 @@ impl HttpCache {
             self.0.origins.check(&next)?;
             let found = match found.take() {
                 Some(found) => found,
-                None => self.0.answer_index.find(next.as_str(), &headers).await,
+                None => self.0.answer_index.find(&store_key(&next), &headers).await,
             };
             let answer = self.get_one(&next, &headers, until, found).await?;
             match answer.redirect() {
@@ -141,10 +141,10 @@ impl HttpCache {
                     next = led;
                 }
                 None if is_final(answer.status) => return Ok(answer),
-                None => return Err(FetchError::Status { url: next.to_string(), status: answer.status }),
+                None => return Err(FetchError::Status { url: redacted(&next), status: answer.status }),
             }
         }
-        Err(FetchError::TooManyRedirects { url: url.to_owned(), limit: REDIRECTS_MAX })
+        Err(FetchError::TooManyRedirects { url: redacted(&parse(url)?), limit: REDIRECTS_MAX })
     }
 
     /// Waits until the requests that are under way have ended, each within its deadline. Call it before a program ends: an answer that was
@@ -158,7 +158,7 @@ impl HttpCache {
     /// # Errors
     /// `BadUrl`, `Store`.
     pub async fn forget(&self, url: &str) -> Result<(), FetchError> {
-        self.0.answer_index.remove(parse(url)?.as_str()).await
+        self.0.answer_index.remove(&store_key(&parse(url)?)).await
     }
 
     /// Drops all answers with a tag: a name that their origin has given them in the header `Cache-Tag` or `Surrogate-Key`.
@@ -194,7 +194,7 @@ impl HttpCache {
         let policies = &self.0.answer_index.policies;
         let Some(policy) = policies.of(&found.kept.url, &found.kept.policy) else {
             if self.stale_for(&found) == Duration::ZERO {
-                return Err(FetchError::Status { url: url.to_string(), status: found.kept.status });
+                return Err(FetchError::Status { url: redacted(url), status: found.kept.status });
             }
             return self.load(asked, None, until).await;
         };
@@ -226,7 +226,7 @@ impl HttpCache {
         };
         let failed = match self.load(asked, Some(stale), until).await {
             Err(failed) if failed.is_of_origin() => failed,
-            Ok(Answer { status, .. }) if status >= 500 => FetchError::Status { url: url.to_string(), status },
+            Ok(Answer { status, .. }) if status >= 500 => FetchError::Status { url: redacted(url), status },
             loaded => return loaded,
         };
         old.failure = Some(Arc::new(failed));
@@ -241,14 +241,14 @@ impl HttpCache {
             let (this, request, stale) = (self.clone(), asked.clone(), stale.take());
             let load = || async move { this.ask(&request, stale, until).await };
             let loaded = tokio::time::timeout_at(until.at, self.0.flights.join(&asked.key, load)).await;
-            let late = || FetchError::TimedOut { url: asked.url.to_string(), within: until.within };
+            let late = || FetchError::TimedOut { url: redacted(&asked.url), within: until.within };
             let answer = loaded.unwrap_or_else(|_| Err(late()))?;
             // A request that was under way when this caller came may have been answered before something was dropped.
             if answer.asked_at >= called_at {
                 return Ok(answer);
             }
             let names: Vec<String> = tags(answer.headers()).iter().map(|tag| tag_key(tag)).collect();
-            let names = names.iter().map(String::as_str).chain([asked.url.as_str()]);
+            let names = names.iter().map(String::as_str).chain([asked.store_key.as_str()]);
             if !drops.have_since(answer.asked_at, names) {
                 return Ok(answer);
             }

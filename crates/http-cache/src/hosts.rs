@@ -8,6 +8,7 @@ use reqwest::Url;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
 use crate::error::FetchError;
+use crate::request::redacted;
 
 /// Hosts that may be asked.
 #[derive(Clone, Debug, Default)]
@@ -49,7 +50,7 @@ impl Hosts {
     /// Whether this may be asked, as far as the address says. Names are resolved, and their addresses judged, when a connection is made.
     pub(crate) fn check(&self, url: &Url) -> Result<(), FetchError> {
         let host = url.host_str().unwrap_or_default();
-        let forbidden = |cause: &str| FetchError::Forbidden { url: url.to_string(), cause: cause.to_owned() };
+        let forbidden = |cause: &str| FetchError::Forbidden { url: redacted(url), cause: cause.to_owned() };
         if self.private.contains(host) {
             return Ok(());
         }

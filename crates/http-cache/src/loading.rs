@@ -11,7 +11,7 @@ use crate::cache::{HttpCache, Stale};
 use crate::error::FetchError;
 use crate::freshness::{LONGEST_FRESH, is_fresh, name_unchanged, renewed, stale_head, time_at};
 use crate::origin::Deadline;
-use crate::request::Asked;
+use crate::request::{Asked, redacted};
 use crate::store::{CLAIM_TIME, Claim};
 use crate::terms::varies_by_all;
 
@@ -47,7 +47,7 @@ impl HttpCache {
                 break;
             }
             if Instant::now() + pause > until.at {
-                return Err(FetchError::TimedOut { url: asked.url.to_string(), within: until.within });
+                return Err(FetchError::TimedOut { url: redacted(&asked.url), within: until.within });
             }
             sleep(pause).await;
             pause = longest.min(pause * 2);
@@ -97,13 +97,13 @@ impl HttpCache {
         has_waited: bool,
     ) -> Option<Result<Answer, FetchError>> {
         let headers = asked.request.headers();
-        let found = self.0.answer_index.find(asked.url.as_str(), headers).await.ok()??;
+        let found = self.0.answer_index.find(&asked.store_key, headers).await.ok()??;
         if stale.is_some_and(|stale| stale.found.kept.policy == found.kept.policy) {
             return None;
         }
         let policies = &self.0.answer_index.policies;
         let Some(policy) = policies.of(&found.kept.url, &found.kept.policy) else {
-            let failed = FetchError::Status { url: asked.url.to_string(), status: found.kept.status };
+            let failed = FetchError::Status { url: redacted(&asked.url), status: found.kept.status };
             return (self.stale_for(&found) == Duration::ZERO).then_some(Err(failed));
         };
         let now_ms = self.0.time.now_ms();
@@ -123,7 +123,7 @@ impl HttpCache {
         stale: Option<Stale>,
         until: Deadline,
     ) -> Result<(Answer, bool), FetchError> {
-        let Asked { url, request, .. } = asked;
+        let Asked { url, store_key, request, .. } = asked;
         let asked_at = self.0.answer_index.drops.count();
         let headers = stale.as_ref().map_or(request.headers(), |stale| &stale.headers);
         let (mut head, mut body) = self.0.origins.get(url, headers, until).await?;
@@ -146,7 +146,7 @@ impl HttpCache {
         if let Some(kept) = kept.filter(|_| is_good && !policy.is_storable())
             && let Err(cause) = self.0.answer_index.store.remove(&kept.url).await
         {
-            tracing::warn!(url = %url, %cause, "cannot remove a superseded response");
+            tracing::warn!(url = redacted(url), %cause, "cannot remove a superseded response");
         }
         let (source, body) = match old {
             Some(old) if is_unchanged => (Source::Revalidated, old.found.kept.body),
@@ -166,14 +166,14 @@ impl HttpCache {
         let mut is_kept = false;
         if let Some((policy, fresh_for)) = terms {
             let body = if is_good { body.clone() } else { bytes::Bytes::new() };
-            let url = url.as_str();
-            let fresh = Fresh { url, request, head: &head, policy, body, fresh_for, now, asked_at };
+            let fresh =
+                Fresh { url: store_key, request, head: &head, policy, body, fresh_for, now, asked_at };
             is_kept = self.0.answer_index.keep(fresh).await.unwrap_or_else(|cause| {
-                tracing::warn!(url, %cause, "an answer cannot be kept");
+                tracing::warn!(url = redacted(url), %cause, "an answer cannot be kept");
                 false
             });
         }
-        let (url, status, headers) = (url.to_string(), head.status.as_u16(), head.headers.into());
+        let (url, status, headers) = (redacted(url), head.status.as_u16(), head.headers.into());
         let answer = Answer { url, status, headers, body, source, age, asked_at, failure: None };
         Ok((answer, is_kept && is_for_others))
     }

@@ -15,6 +15,7 @@ use crate::error::FetchError;
 use crate::fields::normalise;
 use crate::freshness::Head;
 use crate::hosts::{Hosts, Private, Resolver};
+use crate::request::redacted;
 use crate::tls::tls;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
@@ -81,7 +82,7 @@ impl Origins {
         headers: &HeaderMap,
         until: Deadline,
     ) -> Result<(Head, Bytes), FetchError> {
-        let late = || FetchError::TimedOut { url: url.to_string(), within: until.within };
+        let late = || FetchError::TimedOut { url: redacted(url), within: until.within };
         let turn = self.turns_of(url);
         let _turn = timeout_at(until.at, turn.acquire()).await.map_err(|_| late())?;
         let mut wait = RETRY_AFTER;
@@ -104,7 +105,7 @@ impl Origins {
 
     async fn ask(&self, url: &Url, headers: &HeaderMap) -> Result<(Head, Bytes), FetchError> {
         let broken = |cause: reqwest::Error| {
-            let (url, is_connect) = (url.to_string(), cause.is_connect());
+            let (url, is_connect) = (redacted(url), cause.is_connect());
             let first = first_cause(&cause);
             let (cause, is_forbidden) = (first.to_string(), first.is::<Private>());
             if is_forbidden {
@@ -126,7 +127,7 @@ impl Origins {
         while let Some(piece) = response.chunk().await.map_err(broken)? {
             // What was announced says nothing about what a compressed body unpacks to.
             if body.len() + piece.len() > self.limits.max_body {
-                return Err(FetchError::TooLarge { url: url.to_string(), limit: self.limits.max_body });
+                return Err(FetchError::TooLarge { url: redacted(url), limit: self.limits.max_body });
             }
             body.extend_from_slice(&piece);
         }

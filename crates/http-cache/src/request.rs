@@ -1,7 +1,7 @@
 //! Requests: addresses and headers, as they are asked for and told apart.
 
 use reqwest::Url;
-use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
+use reqwest::header::{HeaderMap, HeaderValue};
 use sha2::{Digest, Sha256};
 
 use crate::error::FetchError;
@@ -34,37 +34,62 @@ const SECRETS: [&str; 3] = ["authorization", "cookie", "proxy-authorization"];
 /// A request.
 #[derive(Clone)]
 pub(crate) struct Asked {
+    /// May contain credentials. Use [`redacted`] in messages.
     pub(crate) url: Url,
+    /// The [`store_key`] of the URL.
+    pub(crate) store_key: String,
     /// What it has in common with all that are the same.
     pub(crate) key: String,
     pub(crate) request: Request,
 }
 
 /// What tells a header's value from others. Other nodes see it, and who may read the table of requests: of a secret it is the digest.
-fn distinguishing(name: &HeaderName, value: &HeaderValue) -> String {
-    if SECRETS.contains(&name.as_str()) {
-        return Sha256::digest(value.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect();
+pub(crate) fn distinguishing(name: &str, value: &HeaderValue) -> String {
+    if SECRETS.contains(&name) {
+        return digest(value.as_bytes());
     }
     String::from_utf8_lossy(value.as_bytes()).into_owned()
 }
 
+fn digest(secret: &[u8]) -> String {
+    Sha256::digest(secret).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// The URL without its user name and password.
+pub(crate) fn redacted(url: &Url) -> String {
+    let mut url = url.clone();
+    // These fail only for URLs that cannot have credentials.
+    let _ = (url.set_password(None), url.set_username(""));
+    url.into()
+}
+
+/// The key under which responses for a URL are stored. Credentials are replaced by a digest of the whole URL, so that each set of
+/// credentials has its own entries. The digest follows a `#`, which [`parse`] removes from every URL.
+pub(crate) fn store_key(url: &Url) -> String {
+    if url.username().is_empty() && url.password().is_none() {
+        return url.to_string();
+    }
+    format!("{}#{}", redacted(url), digest(url.as_str().as_bytes()))
+}
+
 impl Asked {
     pub(crate) fn new(url: &Url, headers: &HeaderMap) -> Result<Self, FetchError> {
-        let bad = |cause: http::Error| FetchError::BadUrl { url: url.to_string(), cause: cause.to_string() };
-        let mut request = http::Request::get(url.as_str()).body(()).map_err(bad)?;
+        let bad = |cause: http::Error| FetchError::BadUrl { url: redacted(url), cause: cause.to_string() };
+        let mut request = http::Request::get(redacted(url)).body(()).map_err(bad)?;
         headers.clone_into(request.headers_mut());
+        let store_key = store_key(url);
         let key = if request.headers().is_empty() {
-            url.to_string()
+            store_key.clone()
         } else {
             let mut said: Vec<(&str, String)> = request
                 .headers()
                 .iter()
-                .map(|(name, value)| (name.as_str(), distinguishing(name, value)))
+                .map(|(name, value)| (name.as_str(), distinguishing(name.as_str(), value)))
                 .collect();
             said.sort();
-            named(url.as_str(), said.into_iter())
+            named(&store_key, said.into_iter())
         };
-        Ok(Self { url: url.clone(), key, request })
+        Ok(Self { url: url.clone(), store_key, key, request })
     }
 }
 

@@ -109,6 +109,7 @@ impl FromStr for StoreKind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
     /// The address. With a line break behind it other variants of the same address, and behind `tag:` what tags are known by.
+    /// Credentials are removed from the address, and `#` and a digest are appended instead.
     pub url: String,
     /// When and for whom it may be used: text.
     #[serde(with = "text")]

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use reqwest::header::HeaderMap;
 use serde::{Deserialize, Serialize};
 
-use crate::request::is_of_cache;
+use crate::request::{distinguishing, is_of_cache};
 
 /// The current [`Terms::version`]. Entries without a version were stored with headers that were not normalised, so their freshness,
 /// variants and tags may be wrong.
@@ -23,7 +23,7 @@ pub(crate) struct Terms {
     /// How old it was then, in milliseconds.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) age_ms: u64,
-    /// The headers of its request that `Vary` names, sorted, with their values.
+    /// The headers of its request that `Vary` names, sorted, with their values. Secret values are digests.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) varies: Vec<(String, String)>,
     /// What the variants of an address have in common with the first. They count no more when that is gone.
@@ -63,7 +63,7 @@ pub(crate) fn named<'n>(url: &str, headers: impl Iterator<Item = (&'n str, Strin
 }
 
 fn value_of(headers: &HeaderMap, name: &str) -> String {
-    let values = headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
+    let values = headers.get_all(name).iter().map(|value| distinguishing(name, value));
     values.collect::<Vec<_>>().join(", ")
 }
 

@@ -4,6 +4,7 @@
 
 mod channels;
 mod cluster;
+mod credentials;
 mod faults;
 mod headers;
 mod origin;
