@@ -5,18 +5,25 @@ use std::hash::{BuildHasher, RandomState};
 use reqwest::header::HeaderMap;
 use serde::{Deserialize, Serialize};
 
-use crate::request::is_of_cache;
+use crate::request::{distinguishing, is_of_cache};
+
+/// The current [`Terms::version`]. Entries without a version were stored with headers that were not normalised, so their freshness,
+/// variants and tags may be wrong.
+pub(crate) const VERSION: u8 = 1;
 
 /// The first line of [`Kept::policy`](crate::Kept::policy), as JSON. A hit is decided by it and needs no other line. Most answers have the
-/// first field alone.
+/// first two fields only.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Terms {
+    /// Entries of any other version than [`VERSION`] are treated as missing.
+    #[serde(default)]
+    pub(crate) version: u8,
     /// When the answer came, in milliseconds since the epoch.
     pub(crate) at_ms: u64,
     /// How old it was then, in milliseconds.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) age_ms: u64,
-    /// The headers of its request that `Vary` names, sorted, with their values.
+    /// The headers of its request that `Vary` names, sorted, with their values. Secret values are digests.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) varies: Vec<(String, String)>,
     /// What the variants of an address have in common with the first. They count no more when that is gone.
@@ -56,7 +63,7 @@ pub(crate) fn named<'n>(url: &str, headers: impl Iterator<Item = (&'n str, Strin
 }
 
 fn value_of(headers: &HeaderMap, name: &str) -> String {
-    let values = headers.get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
+    let values = headers.get_all(name).iter().map(|value| distinguishing(name, value));
     values.collect::<Vec<_>>().join(", ")
 }
 

@@ -4,7 +4,9 @@
 
 mod channels;
 mod cluster;
+mod credentials;
 mod faults;
+mod headers;
 mod origin;
 mod peers;
 mod stores;
