@@ -45,6 +45,8 @@ mod process;
 mod redis_cluster;
 mod redis_import;
 mod reference;
+#[cfg(unix)]
+mod released;
 mod repair;
 #[cfg(target_os = "linux")]
 mod scale;
