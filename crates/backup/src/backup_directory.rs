@@ -185,6 +185,11 @@ pub struct Draft {
 }
 
 impl Draft {
+    /// Changes the name that [`Draft::keep`] gives to the backup.
+    pub(crate) fn rename(&mut self, name: &str) {
+        name.clone_into(&mut self.name);
+    }
+
     /// Makes the file durable and gives it its name.
     ///
     /// # Errors

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use mnemon_table::{Catalog, CatalogSnapshot, TableSnapshot};
+use mnemon_table::{Catalog, CatalogSnapshot, TableSnapshot, is_partition};
 
 use crate::error::BackupError;
 use crate::format::{BackedTable, BackupHeader, BackupMeta};
@@ -131,6 +131,23 @@ pub(crate) async fn open_moment(catalog: &Catalog) -> CatalogSnapshot {
     catalog.moment(MOMENT_TTL_MS).await
 }
 
+/// The tables that a backup of `moment` cannot contain: only other nodes have them, or a partition is unreachable.
+///
+/// `remote` lists the remote tables from before the moment was opened, because one of them may have moved here since.
+pub(crate) async fn left_out(
+    catalog: &Catalog,
+    moment: &CatalogSnapshot,
+    mut remote: Vec<String>,
+) -> Vec<String> {
+    let is_in_moment = |name: &str| moment.tables().iter().any(|table| table.schema.name() == name);
+    remote.extend(catalog.remote_tables());
+    remote.retain(|name| !is_partition(name) && !is_in_moment(name));
+    remote.extend(catalog.partitioned_out_of_reach().await);
+    remote.sort_unstable();
+    remote.dedup();
+    remote
+}
+
 fn choose<'m>(source: &Source<'m>, tables: Option<&[String]>) -> Result<Vec<&'m TableSnapshot>, BackupError> {
     let all = source.moment.tables();
     let Some(wanted) = tables else { return Ok(all.iter().collect()) };
@@ -146,4 +163,14 @@ fn choose<'m>(source: &Source<'m>, tables: Option<&[String]>) -> Result<Vec<&'m 
         }
     }
     Ok(chosen)
+}
+
+/// Random bytes from the keys that the standard library draws for its maps.
+pub(crate) fn random_id() -> [u8; 16] {
+    use std::hash::{BuildHasher, RandomState};
+    let mut bytes = [0; 16];
+    for half in bytes.chunks_exact_mut(8) {
+        half.copy_from_slice(&RandomState::new().hash_one(0_u8).to_le_bytes());
+    }
+    bytes
 }

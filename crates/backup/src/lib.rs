@@ -10,7 +10,7 @@
 //! | the layout | `format.rs`, `writer.rs`, `reader.rs` |
 //! | taking one; restoring one | `create.rs`; `restore.rs` |
 //! | records one by one | `traverse.rs` |
-//! | the directory, names, retention | `backup_directory.rs`, `names.rs`, `schedule.rs` |
+//! | the directory, names, retention | `backup_directory.rs`, `names.rs`, `retention.rs`, `schedule.rs` |
 //! | what a node offers | `service.rs` |
 //! | a restore that the next start does | `pending.rs` |
 //! | JSON lines and CSV | `text.rs` |
@@ -31,6 +31,7 @@ mod old_names;
 mod pending;
 mod reader;
 mod restore;
+mod retention;
 mod schedule;
 mod service;
 mod statistics;

@@ -1,7 +1,10 @@
-//! Names of backups that nobody named: the node, then the time; and which of the scheduled ones may go.
+//! Names of backups that nobody named: the node, then the time.
 
 /// How the names of scheduled backups begin; only these are ever removed by retention.
 pub const SCHEDULED: &str = "scheduled-";
+
+/// The suffix of a scheduled backup that lacks tables.
+pub(crate) const PARTIAL: &str = "-partial";
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -15,18 +18,16 @@ pub(crate) fn scheduled(node: &str, now_ms: u64) -> String {
     format!("{}{}", scheduled_prefix(node), time_text(now_ms))
 }
 
-/// The names that retention removes: the oldest scheduled ones of this node beyond `keep`. Those whose time is still to come were
-/// taken by a wrong clock. They go first: else they would stay for as long as it was wrong, and each new one would go instead.
-pub(crate) fn superfluous(node: &str, names: &[String], keep: usize, now_ms: u64) -> Vec<String> {
-    let prefix = scheduled_prefix(node);
+/// Whether this is the name of a scheduled backup of the node.
+pub(crate) fn is_scheduled(node: &str, name: &str) -> bool {
     let is_time =
         |rest: &str| rest.len() == TIME_LEN && rest.bytes().all(|b| b.is_ascii_digit() || b == b'-');
-    let mut own: Vec<&String> =
-        names.iter().filter(|name| name.strip_prefix(&prefix).is_some_and(is_time)).collect();
-    let now = scheduled(node, now_ms);
-    own.sort_unstable_by_key(|name| (**name <= now, *name));
-    let many = own.len().saturating_sub(keep.max(1));
-    own.into_iter().take(many).cloned().collect()
+    name.strip_suffix(PARTIAL).unwrap_or(name).strip_prefix(&scheduled_prefix(node)).is_some_and(is_time)
+}
+
+/// Whether this is the name of a scheduled backup that lacks tables.
+pub(crate) fn is_partial(name: &str) -> bool {
+    name.starts_with(SCHEDULED) && name.ends_with(PARTIAL)
 }
 
 fn scheduled_prefix(node: &str) -> String {
@@ -106,26 +107,6 @@ mod tests {
         assert_eq!(time_text(1_795_250_575_123), "20261121-084255-123");
         assert_eq!(time_text(4_107_542_400_000), "21000301-000000-000");
         assert_eq!(time_text(1_735_689_599_000).len(), TIME_LEN);
-    }
-
-    #[test]
-    fn retention_takes_the_oldest_of_this_nodes_scheduled_ones_and_nothing_else() {
-        let of = |ms| scheduled("shop1@10.0.0.1", ms);
-        let mut names: Vec<String> = (0..5).map(|day| of(day * DAY_MS)).collect();
-        names.push(scheduled("shop1", 1));
-        names.push("before-upgrade".to_owned());
-        names.push(format!("{}x", of(0)));
-        let superfluous = |keep| superfluous("shop1@10.0.0.1", &names, keep, 4 * DAY_MS);
-        assert_eq!(superfluous(3), [of(0), of(DAY_MS)]);
-        assert!(superfluous(9).is_empty());
-        assert_eq!(superfluous(0).len(), 4);
-    }
-
-    #[test]
-    fn a_backup_of_a_time_to_come_does_not_cost_a_new_one_its_place() {
-        let names: Vec<String> = [1, 2, 3, 400, 500].map(|day| scheduled("shop1", day * DAY_MS)).into();
-        let gone = superfluous("shop1", &names, 2, 3 * DAY_MS);
-        assert_eq!(gone, [400, 500, 1].map(|day| scheduled("shop1", day * DAY_MS)));
     }
 
     #[test]

@@ -8,6 +8,10 @@ use tokio::time::{Instant, MissedTickBehavior};
 use crate::error::BackupError;
 use crate::service::Backups;
 
+/// How long the first backup waits for a starting node to get the cluster's tables.
+const CLUSTER_WITHIN: Duration = Duration::from_secs(60);
+const CLUSTER_POLL: Duration = Duration::from_millis(100);
+
 /// When a scheduled backup is taken and how many stay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Schedule {
@@ -22,10 +26,15 @@ impl Backups {
     /// is older than the interval, so restarts neither skip backups nor add any. One that fails is tried again at the next
     /// time.
     pub async fn run_schedule(self: Arc<Self>, schedule: Schedule) {
+        let until = Instant::now() + CLUSTER_WITHIN.min(schedule.every);
+        while self.catalog().awaits_groups() && Instant::now() < until {
+            tokio::time::sleep(CLUSTER_POLL).await;
+        }
         let first = match self.newest_ms().await {
-            Ok(_) => self
-                .newest_age_ms()
-                .map_or(Duration::ZERO, |ms| schedule.every.saturating_sub(Duration::from_millis(ms))),
+            Ok(newest_ms) => newest_ms.map_or(Duration::ZERO, |newest_ms| {
+                let age_ms = self.catalog().now_ms().saturating_sub(newest_ms);
+                schedule.every.saturating_sub(Duration::from_millis(age_ms))
+            }),
             Err(cause) => {
                 tracing::error!(%cause, "the directory of backups cannot be read");
                 Duration::ZERO

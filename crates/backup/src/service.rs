@@ -10,20 +10,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_table::{Catalog, TableError, is_partition};
+use mnemon_table::{Catalog, TableError};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::backup_directory::{BackupDirectory, Listed};
-use crate::create::{Progress, Source, open_moment, write_backup};
+use crate::create::{Progress, Source, left_out, open_moment, random_id, write_backup};
 use crate::error::BackupError;
 use crate::jobs::Jobs;
 use crate::names;
 use crate::pending::{Noted, Pending, PendingRestore};
 use crate::reader::{BackupReader, Summary};
 use crate::restore::{RestorePlan, Restored, Unnoted, check, check_own, restore_noting};
-use crate::statistics::{BackupReport, BackupStatistics, Book};
+use crate::retention::{self, Contents};
+use crate::statistics::{BackupReport, BackupStatistics, Book, partial_cause};
 
 /// How long a node that stops waits for work that changes tables.
 const STOP_WITHIN: Duration = Duration::from_secs(60);
@@ -135,6 +136,7 @@ impl Backups {
         let taken =
             aside(&self.runtime, async move || turn.take(&name, tables.as_deref(), began_ms).await).await;
         match &taken {
+            Ok(report) if names::is_partial(&report.name) => self.book.failed(&partial_cause(report)),
             Ok(report) => {
                 self.book.taken(report, began_ms);
                 tracing::info!(
@@ -304,7 +306,7 @@ impl Backups {
         self.tell_restored(done).map(Some)
     }
 
-    /// Removes the oldest scheduled backups of this node beyond `keep`. Gives their names.
+    /// Removes the oldest scheduled backups of this node beyond `keep`, and returns their names. Partial backups never displace complete ones.
     ///
     /// # Errors
     /// `NoDirectory`, `Io`.
@@ -313,14 +315,21 @@ impl Backups {
         aside(&self.runtime, async move || {
             let backup_directory = own.backup_directory()?;
             let now_ms = own.catalog.now_ms();
-            let gone = names::superfluous(&own.node, &backup_directory.names()?, keep, now_ms);
+            let contents = |listed: Listed| {
+                let mut tables = listed.header.map(|header| header.meta.tables).unwrap_or_default();
+                tables
+                    .retain(|name| !matches!(own.catalog.table_anywhere(name), Err(TableError::NoTable(_))));
+                (listed.name, tables)
+            };
+            let backups: Vec<Contents> = backup_directory.list()?.into_iter().map(contents).collect();
+            let gone = retention::superfluous(&own.node, &backups, keep, now_ms);
             gone.iter().try_for_each(|name| backup_directory.remove(name))?;
             Ok(gone)
         })
         .await
     }
 
-    /// Takes a scheduled backup of all tables.
+    /// Takes a scheduled backup of all tables. If it lacks any, its name ends in `-partial` and it counts as failed.
     ///
     /// # Errors
     /// As [`Backups::create`].
@@ -329,19 +338,22 @@ impl Backups {
         self.create(Some(name), None).await
     }
 
-    /// When the newest readable backup of this node was taken, which may be before its start. One whose time is still to come was
-    /// taken by a wrong clock, and nobody knows when: it does not count.
+    /// When the newest readable backup of this node was taken, which may be before its start. Backups dated in the future were taken with a
+    /// wrong clock and are ignored. A partial one counts here, but not for [`Backups::newest_age_ms`].
     ///
     /// # Errors
     /// `NoDirectory`, `Io`.
     pub async fn newest_ms(self: &Arc<Self>) -> Result<Option<u64>, BackupError> {
         let listed = self.list().await?;
-        let own = listed.iter().filter_map(|listed| listed.header.as_ref().ok());
         let (now_ms, monotonic_ms) = (self.catalog.now_ms(), self.catalog.monotonic_ms());
-        let times = own.filter(|header| header.meta.node == self.node).map(|header| header.created_ms);
-        let newest = times.filter(|created_ms| *created_ms <= now_ms).max();
-        self.book.known(newest.map(|at_ms| (at_ms, monotonic_ms.saturating_sub(now_ms - at_ms))));
-        Ok(newest)
+        let time_ms = |listed: &Listed| {
+            let header = listed.header.as_ref().ok()?;
+            (header.meta.node == self.node && header.created_ms <= now_ms).then_some(header.created_ms)
+        };
+        let complete =
+            listed.iter().filter(|listed| !names::is_partial(&listed.name)).filter_map(time_ms).max();
+        self.book.known(complete.map(|at_ms| (at_ms, monotonic_ms.saturating_sub(now_ms - at_ms))));
+        Ok(listed.iter().filter_map(time_ms).max())
     }
 
     /// Gives up a backup that is under way and waits for a restore; nothing begins after that.
@@ -401,14 +413,19 @@ impl Turn {
     ) -> Result<BackupReport, BackupError> {
         let catalog = &*self.owner.catalog;
         let draft = self.owner.backup_directory()?.create(name)?;
+        let (awaited_cluster, remote) = (catalog.awaits_groups(), catalog.remote_tables());
         let moment = open_moment(catalog).await;
         let source = Source { catalog, moment: &moment, node: &self.owner.node, id: random_id() };
         let file = format!("{name}{}", crate::SUFFIX);
-        let left_out = if tables.is_none() { left_out(catalog).await } else { Vec::new() };
+        let left_out = if tables.is_none() { left_out(catalog, &moment, remote).await } else { Vec::new() };
         let reachable = moment.tables().iter().map(|table_snapshot| table_snapshot.schema.name().to_owned());
         let reachable: Vec<String> = reachable.filter(|name| !left_out.contains(name)).collect();
         let tables = tables.unwrap_or(&reachable);
-        let (draft, written) = write_backup(&source, Some(tables), &file, draft, &self.progress)?;
+        let (mut draft, written) = write_backup(&source, Some(tables), &file, draft, &self.progress)?;
+        let is_partial =
+            (awaited_cluster || !left_out.is_empty()) && names::is_scheduled(&self.owner.node, name);
+        let name = format!("{name}{}", if is_partial { names::PARTIAL } else { "" });
+        draft.rename(&name);
         draft.keep()?;
         if !left_out.is_empty() {
             let tables = left_out.join(", ");
@@ -420,7 +437,7 @@ impl Turn {
         }
         Ok(BackupReport {
             left_out,
-            name: name.to_owned(),
+            name,
             tables: written.tables,
             rows: written.rows,
             raw_bytes: written.raw_bytes,
@@ -452,16 +469,6 @@ impl Turn {
     }
 }
 
-/// The tables that a backup of all cannot have: only other nodes have them, or some partition cannot be reached.
-async fn left_out(catalog: &Catalog) -> Vec<String> {
-    let mut left_out = catalog.remote_tables();
-    let is_partitioned =
-        |name: &String| catalog.table_as_whole(name).is_ok_and(|of| of.partitions().is_some());
-    left_out.retain(|name| !is_partition(name) && !is_partitioned(name));
-    left_out.extend(catalog.partitioned_out_of_reach().await);
-    left_out
-}
-
 /// A backup anywhere in the file system.
 ///
 /// # Errors
@@ -486,14 +493,4 @@ where
     let own = runtime.clone();
     let done = runtime.spawn_blocking(move || own.block_on(work())).await;
     done.unwrap_or_else(|stopped| Err(BackupError::Unsupported(format!("the work stopped: {stopped}"))))
-}
-
-/// Random bytes from the keys that the standard library draws for its maps.
-fn random_id() -> [u8; 16] {
-    use std::hash::{BuildHasher, RandomState};
-    let mut bytes = [0; 16];
-    for half in bytes.chunks_exact_mut(8) {
-        half.copy_from_slice(&RandomState::new().hash_one(0_u8).to_le_bytes());
-    }
-    bytes
 }

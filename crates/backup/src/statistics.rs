@@ -29,6 +29,17 @@ pub struct BackupReport {
     pub left_out: Vec<String>,
 }
 
+/// Why a scheduled backup counts as failed although its file was kept.
+pub(crate) fn partial_cause(BackupReport { name, left_out, .. }: &BackupReport) -> String {
+    if left_out.is_empty() {
+        return format!(
+            "{name} may lack the cluster's tables, because this node has not caught up with the cluster"
+        );
+    }
+    let tables = left_out.join(", ");
+    format!("{name} lacks {tables}: this node has no copy, or a partition is unreachable")
+}
+
 /// Counts since the start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

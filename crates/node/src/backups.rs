@@ -69,8 +69,8 @@ impl NodeBuilder {
         self
     }
 
-    /// Scheduled backups that stay; the oldest beyond go after a new one was taken. Those that somebody named are never
-    /// removed. Default: 7.
+    /// Scheduled backups that stay; the oldest beyond go after a new one was taken. Named backups are never removed, and
+    /// backups that lack a table never displace complete ones. Default: 7.
     #[must_use]
     pub fn backup_keep(mut self, count: usize) -> Self {
         self.backups.keep = count;
@@ -112,18 +112,23 @@ impl NodeBackups {
                 () = disc.clone().write_rows() => {}
             }
         }
-        let own = backups.clone();
-        let schedule = settings.every.map(|every| {
+        Ok(Self { backups, schedule: None })
+    }
+
+    /// Starts the schedule. Must be called after the cluster has been started: until then the catalog does not expect the cluster's tables,
+    /// and a backup without them would count as complete.
+    pub(crate) fn start_schedule(&mut self, settings: &BackupSettings, disc: Option<Arc<Disc>>) {
+        let backups = self.backups.clone();
+        self.schedule = settings.every.map(|every| {
             let schedule = Schedule { every, keep: settings.keep };
             tokio::spawn(async move {
                 if let Some(disc) = disc {
-                    // Why it failed is told by the loader.
+                    // The loader reports its own errors.
                     let _ = disc.loaded().await;
                 }
-                own.run_schedule(schedule).await;
+                backups.run_schedule(schedule).await;
             })
         });
-        Ok(Self { backups, schedule })
     }
 
     pub(crate) fn backups(&self) -> &Arc<Backups> {

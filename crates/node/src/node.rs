@@ -67,7 +67,7 @@ impl Node {
         let (catalog, disc) = open_tables(data.clone(), settings.clock, default, bytes).await?;
         let directory = data.as_deref();
         let backups = NodeBackups::open(catalog.clone(), &name, &settings.backups, directory, disc.clone());
-        let backups = backups.await?;
+        let mut backups = backups.await?;
         let mut cluster = match data.as_ref().zip(disc.as_ref()) {
             Some((data, disc)) => {
                 Cluster::start(settings.cluster, &name, data, settings.checkpoint_bytes, disc).await?
@@ -94,6 +94,7 @@ impl Node {
             operators.into_iter().chain(base.disc.as_ref().map(disc_processes::child)).chain([tables]);
         let tree = Tree::start(&base.system, parts.chain(others).collect()).await?;
         servers.watch(&tree);
+        backups.start_schedule(&settings.backups, base.disc.clone());
         let node = Self { base, servers, tree, backups, cluster };
         node.servers.log_start(node.name());
         if !settings.load_in_background

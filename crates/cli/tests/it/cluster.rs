@@ -94,7 +94,7 @@ impl Cluster {
         }
     }
 
-    fn begin_again(&mut self, at: usize) {
+    pub(crate) fn begin_again(&mut self, at: usize) {
         let name = format!("n{}", at + 1);
         let flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
         // Clients find it where it was.

@@ -37,6 +37,8 @@ mod mnesia_node;
 #[cfg(target_os = "linux")]
 mod nemesis;
 mod operator;
+#[cfg(unix)]
+mod partial_backups;
 mod partition_pipelines;
 mod partitioned_tables;
 mod partitioning;

@@ -1,0 +1,85 @@
+//! Selects the scheduled backups to remove.
+//!
+//! Invariants: only complete backups displace a complete one, and the newest backup of an existing table is never removed.
+
+use std::collections::HashSet;
+
+use crate::names::{PARTIAL, is_partial, is_scheduled, scheduled};
+
+/// A backup's name, and the existing tables that it contains.
+pub(crate) type Contents = (String, Vec<String>);
+
+/// The names of the node's scheduled backups that exceed `keep`, oldest first.
+///
+/// Backups dated in the future were taken with a wrong clock and count as the oldest. Otherwise they would displace every new backup.
+pub(crate) fn superfluous(node: &str, backups: &[Contents], keep: usize, now_ms: u64) -> Vec<String> {
+    let now = scheduled(node, now_ms) + PARTIAL;
+    let mut own: Vec<&Contents> = backups.iter().filter(|(name, _)| is_scheduled(node, name)).collect();
+    own.sort_unstable_by_key(|backup| (backup.0 <= now, backup.0.clone()));
+    let (mut newer_complete, mut covered, mut removed) = (0, HashSet::new(), Vec::new());
+    for (newer, (name, tables)) in own.into_iter().rev().enumerate() {
+        let is_needed = if is_partial(name) {
+            newer < keep.max(1) || newer_complete == 0 && tables.iter().any(|table| !covered.contains(table))
+        } else {
+            newer_complete += 1;
+            newer_complete <= keep.max(1)
+        };
+        if is_needed {
+            covered.extend(tables);
+        } else {
+            removed.push(name.clone());
+        }
+    }
+    removed.reverse();
+    removed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY_MS: u64 = 86_400_000;
+
+    fn complete(day: u64) -> Contents {
+        (scheduled("shop1", day * DAY_MS), Vec::new())
+    }
+
+    fn partial(day: u64, tables: &[&str]) -> Contents {
+        (complete(day).0 + PARTIAL, tables.iter().map(|table| (*table).to_owned()).collect())
+    }
+
+    #[test]
+    fn retention_takes_the_oldest_of_this_nodes_scheduled_ones_and_nothing_else() {
+        let of = |ms| scheduled("shop1@10.0.0.1", ms);
+        let others = [scheduled("shop1", 1), "before-upgrade".to_owned(), format!("{}x", of(0))];
+        let names = (0..5).map(|day| of(day * DAY_MS)).chain(others);
+        let backups: Vec<Contents> = names.map(|name| (name, Vec::new())).collect();
+        let superfluous = |keep| superfluous("shop1@10.0.0.1", &backups, keep, 4 * DAY_MS);
+        assert_eq!(superfluous(3), [of(0), of(DAY_MS)]);
+        assert!(superfluous(9).is_empty());
+        assert_eq!(superfluous(0).len(), 4);
+    }
+
+    #[test]
+    fn a_backup_of_a_time_to_come_does_not_cost_a_new_one_its_place() {
+        let removed = superfluous("shop1", &[1, 2, 3, 400, 500].map(complete), 2, 3 * DAY_MS);
+        assert_eq!(removed, [400, 500, 1].map(|day| complete(day).0));
+    }
+
+    #[test]
+    fn partial_backups_displace_only_partial_ones() {
+        let mut backups = vec![complete(1), complete(2)];
+        backups.extend([3, 4, 5].map(|day| partial(day, &["users"])));
+        assert_eq!(superfluous("shop1", &backups, 2, 5 * DAY_MS), [partial(3, &[]).0]);
+        backups.extend([6, 7].map(complete));
+        let older: Vec<String> = backups[..5].iter().map(|(name, _)| name.clone()).collect();
+        assert_eq!(superfluous("shop1", &backups, 2, 7 * DAY_MS), older);
+    }
+
+    #[test]
+    fn the_newest_backup_of_a_table_is_kept_even_if_it_is_partial() {
+        let both = ["users", "orders"];
+        let backups = [partial(1, &both), partial(2, &both), partial(3, &["users"]), partial(4, &["users"])];
+        assert_eq!(superfluous("shop1", &backups, 1, 4 * DAY_MS), [1, 3].map(|day| partial(day, &[]).0));
+    }
+}
