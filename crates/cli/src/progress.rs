@@ -59,5 +59,10 @@ pub(crate) fn tell(bar: &ProgressBar, text: &str) {
 
 /// Says that a copy has all that its source has.
 pub(crate) fn tell_in_step(bar: &ProgressBar, source: &str) {
-    tell(bar, &format!("in step with {source}: move the programs over, then end this with Ctrl-C"));
+    tell(
+        bar,
+        &format!(
+            "in step with {source}: stop the programs that write, press Ctrl-C, then start them with Mnemon"
+        ),
+    );
 }

@@ -45,6 +45,9 @@ pub(super) struct Import {
     /// With --from and --mnesia-node: ends as soon as all is there that the server had.
     #[arg(long, requires = "running")]
     once: bool,
+    /// With --from: accepts a node of a Redis Cluster, and copies only the keys of its slots.
+    #[arg(long, requires = "from")]
+    one_shard: bool,
     #[command(flatten)]
     mnesia: MnesiaImport,
     /// From Redis and Mnesia: replaces keys or tables that are there already, instead of refusing them.
@@ -120,7 +123,7 @@ pub(super) fn import(wanted: &Import) -> Result<(), CliError> {
         return wanted.mnesia.import(&wanted.target, wanted.replace, wanted.once);
     }
     match (&wanted.from, &wanted.table, &wanted.file) {
-        (Some(url), ..) => redis::follow(&wanted.target, url, present, wanted.once),
+        (Some(url), ..) => redis::follow(&wanted.target, url, present, (wanted.once, wanted.one_shard)),
         (None, Some(table), Some(file)) => import_text(wanted, table, file),
         (None, None, Some(file)) => redis::import_file(&wanted.target, file, present),
         (None, _, None) => Err(CliError::Usage("say which file to read".to_owned())),

@@ -1,5 +1,7 @@
 //! Bringing over what a Redis server has: from a file that it has saved, or from the server itself while it goes on.
 
+mod counts;
+mod deadlines;
 mod following;
 mod sink;
 mod source;
@@ -12,6 +14,7 @@ use std::time::Duration;
 use indicatif::ProgressBar;
 use mnemon_rdb::{Item, RdbError, Snapshot};
 
+use self::counts::Sizes;
 use self::sink::Sink;
 use super::transfer::of_file;
 use crate::error::CliError;
@@ -38,7 +41,7 @@ pub(super) enum Present {
 /// Brings the keys of a file over that Redis has saved; `-` is standard input.
 ///
 /// # Errors
-/// `Unreachable`; `Refused` when the file is none of Redis's, the node has keys already, or something was left out.
+/// `Unreachable`; `Refused` when the file is none of Redis's, the node has keys already, something was left out, or the final counts differ.
 pub(super) fn import_file(target: &Target, file: &Path, present: Present) -> Result<(), CliError> {
     let (input, length): (Box<dyn Read>, u64) = if file.as_os_str() == "-" {
         (Box::new(io::stdin().lock()), 0)
@@ -55,11 +58,11 @@ pub(super) fn import_file(target: &Target, file: &Path, present: Present) -> Res
         cause => CliError::Refused(format!("{}: {cause}", file.display())),
     };
     let mut snapshot = Snapshot::open(BufReader::with_capacity(PIECE, input)).map_err(refused)?;
-    let mut sink = Sink::open(target, present)?;
+    let mut sink = Sink::open(target, present, 0)?;
     let bar = drawn(length);
     let taken = take_over(&mut snapshot, &mut sink, &bar);
     bar.finish_and_clear();
-    taken.map_err(|failed| match failed {
+    let there = taken.map_err(|failed| match failed {
         Failed::Reading(cause) => CliError::Refused(format!(
             "{}: {cause}; {} keys before it were taken over",
             file.display(),
@@ -68,7 +71,7 @@ pub(super) fn import_file(target: &Target, file: &Path, present: Present) -> Res
         Failed::Writing(cause) => cause,
     })?;
     print(&format!("{}: {} keys\n", file.display(), sink.keys()));
-    sink.conclude()
+    counts::report(&mut sink, &there, false)
 }
 
 /// Why keys were not taken over.
@@ -89,14 +92,22 @@ impl From<CliError> for Failed {
     }
 }
 
-/// Sends all keys of a snapshot to the node.
-fn take_over<R: Read>(snapshot: &mut Snapshot<R>, sink: &mut Sink, bar: &ProgressBar) -> Result<(), Failed> {
-    let mut stream_database = None;
+/// Sends all keys of a snapshot to the node, and returns how many each database has.
+fn take_over<R: Read>(
+    snapshot: &mut Snapshot<R>,
+    sink: &mut Sink,
+    bar: &ProgressBar,
+) -> Result<Sizes, Failed> {
+    let (mut stream_database, mut database, mut sizes) = (None, 0, Sizes::new());
     while let Some(item) = snapshot.next_item()? {
         match item {
-            Item::Database(number) => sink.select(number)?,
+            Item::Database(number) => {
+                sink.select(number)?;
+                database = number;
+            }
             Item::Key { key, expires_at_ms, payload } => {
                 sink.restore(&key, expires_at_ms, &payload)?;
+                *sizes.entry(database).or_default() += 1;
                 if sink.keys().is_multiple_of(BAR_EVERY) {
                     bar.set_position(snapshot.position());
                     bar.set_message(format!("{} keys", sink.keys()));
@@ -111,7 +122,8 @@ fn take_over<R: Read>(snapshot: &mut Snapshot<R>, sink: &mut Sink, bar: &Progres
     if let Some(number) = stream_database {
         sink.select(number)?;
     }
-    Ok(sink.settle()?)
+    sink.settle()?;
+    Ok(sizes)
 }
 
 /// A bar for so many bytes; 0: nobody knows how many there are.

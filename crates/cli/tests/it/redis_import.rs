@@ -18,6 +18,10 @@ struct Redis {
 impl Redis {
     /// `None` where Redis is not installed, unless it is required.
     fn start() -> Option<Self> {
+        Self::start_with(&[])
+    }
+
+    fn start_with(flags: &[&str]) -> Option<Self> {
         let free = TcpListener::bind(("127.0.0.1", 0)).expect("a port is free");
         let port = free.local_addr().expect("it has one").port();
         drop(free);
@@ -25,6 +29,7 @@ impl Redis {
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--requirepass", "s@fe"])
             .args(["--repl-diskless-sync-delay", "0"])
             .current_dir(std::env::temp_dir())
+            .args(flags)
             .stdout(Stdio::null())
             .spawn();
         match started {
@@ -122,7 +127,6 @@ fn a_running_redis_server_is_copied_and_followed() {
     for key in (1..500).map(number) {
         assert_eq!(ours.get::<_, i64>(&key).unwrap(), theirs.get::<_, i64>(&key).unwrap(), "{key}");
     }
-    // Until the copy was in step it had longer, so that it would not end before a command that prolongs it.
     assert!((1..=600_000).contains(&ours.pttl::<_, i64>("session").unwrap()));
     let members = |of: &mut redis::Connection| {
         let mut members: Vec<String> = of.smembers("set").unwrap();
@@ -143,4 +147,126 @@ fn what_has_no_counterpart_is_told() {
     theirs.set::<_, _, ()>("key", 1).unwrap();
     refused(&node, &["ctl", "import", "--once", "--from", &redis.url()], "functions have no counterpart");
     assert_eq!(client_of(&node).get::<_, i64>("key").unwrap(), 1, "the others are there");
+}
+
+#[track_caller]
+fn run<T: redis::FromRedisValue>(client: &mut redis::Connection, command: &str) -> T {
+    let words: Vec<&str> = command.split(' ').collect();
+    redis::cmd(words[0]).arg(&words[1..]).query(client).unwrap_or_else(|cause| panic!("{command}: {cause}"))
+}
+
+#[cfg(unix)]
+fn follow(node: &Running, redis: &Redis) -> Running {
+    Running::spawn(binary().args(["ctl", "import", "--connect", &node.http(), "--from", &redis.url()]))
+}
+
+/// Runs commands on Redis while an import is paused after the snapshot, then compares all keys and their expiry times.
+/// Commands in `delayed` reach the node at least 300 ms late.
+#[cfg(unix)]
+fn check_delayed_commands(name: &str, before: &[&str], delayed: &[&str]) {
+    // Keys stay until they are accessed, as they may in a large database.
+    let Some(redis) = Redis::start_with(&["--enable-debug-command", "yes"]) else { return };
+    let (mut theirs, node) = (redis.client(), start(&place(name)));
+    let mut ours = client_of(&node);
+    for command in ["DEBUG SET-ACTIVE-EXPIRE 0", "SET first 1"].iter().chain(before) {
+        run::<()>(&mut theirs, command);
+    }
+    let follower = follow(&node, &redis);
+    wait_until(|| ours.exists("first").expect("it replies"));
+    follower.signal("STOP");
+    // In a transaction, no key expires between two commands however slow the machine is.
+    for command in ["MULTI"].iter().chain(delayed).chain(&["EXEC", "SET last 1", "SET timer 1 PX 300"]) {
+        run::<()>(&mut theirs, command);
+    }
+    wait_until(|| !theirs.exists::<_, bool>("timer").expect("it replies"));
+    follower.signal("CONT");
+    wait_until(|| ours.exists("last").expect("it replies"));
+    follower.signal("INT");
+    let (status, log) = follower.end();
+    assert!(status.success(), "{log}");
+    for database in 0..3 {
+        let [there, here] = [&mut theirs, &mut ours].map(|client| {
+            run::<()>(client, &format!("SELECT {database}"));
+            let mut keys: Vec<String> = run(client, "KEYS *");
+            keys.sort_unstable();
+            let describe = |key: String| {
+                let value: String = run(client, &format!("GET {key}"));
+                (run::<i64>(client, &format!("PEXPIRETIME {key}")), key, value)
+            };
+            keys.into_iter().map(describe).collect::<Vec<_>>()
+        });
+        assert_eq!(here, there, "db{database}");
+    }
+}
+
+#[cfg(unix)]
+#[test]
+fn a_key_whose_short_ttl_is_extended_during_an_import_arrives() {
+    let delayed = [
+        "SET lock owner PX 200",
+        "PEXPIRE lock 600000",
+        "SET kept v PX 200",
+        "PERSIST kept",
+        "SET hits 5",
+        "PEXPIRE hits 200",
+        "INCR hits",
+        "EXPIRE hits 600 GT",
+        "SET expired v PX 200",
+    ];
+    check_delayed_commands("redis-extended", &[], &delayed);
+}
+
+#[cfg(unix)]
+#[test]
+fn a_key_that_is_renamed_copied_or_moved_during_an_import_keeps_its_ttl() {
+    let before = ["SET a 1 EX 300", "SET b 2 EX 400", "SET c 3 EX 500", "SET d 4 EX 600"];
+    let delayed = ["RENAME a renamed", "COPY b copied", "MOVE c 1", "SWAPDB 1 2", "MSET d 5"];
+    check_delayed_commands("redis-renamed", &before, &delayed);
+}
+
+#[cfg(unix)]
+#[test]
+fn an_import_from_redis_fails_if_the_key_counts_differ_without_a_reason() {
+    let Some(redis) = Redis::start() else { return };
+    let (mut theirs, node) = (redis.client(), start(&place("redis-counts")));
+    let mut ours = client_of(&node);
+    run::<()>(&mut theirs, "SET session x EX 600");
+    let follower = follow(&node, &redis);
+    wait_until(|| ours.exists("session").unwrap());
+    run::<()>(&mut theirs, "SET lost x");
+    wait_until(|| ours.del("lost").unwrap());
+    follower.signal("INT");
+    let (status, log) = follower.end();
+    assert!(status.code() == Some(1) && log.contains("the key counts of db0 differ"), "{log}");
+    assert_eq!(run::<i64>(&mut ours, "PEXPIRETIME session"), run::<i64>(&mut theirs, "PEXPIRETIME session"));
+
+    run::<()>(&mut ours, "SET own x");
+    let output = done(&node, &["ctl", "import", "--once", "--replace", "--from", &redis.url()]);
+    assert!(output.contains("keys from other sources"), "{output}");
+}
+
+#[test]
+fn a_node_of_a_redis_cluster_is_imported_only_as_one_shard() {
+    let data = place("redis-shard");
+    let node = start(&data);
+    let bus = TcpListener::bind(("127.0.0.1", 0)).unwrap().local_addr().unwrap().port().to_string();
+    let config = data.join("nodes.conf");
+    let flags = [
+        "--cluster-enabled",
+        "yes",
+        "--cluster-port",
+        &bus,
+        "--cluster-config-file",
+        config.to_str().unwrap(),
+    ];
+    let Some(redis) = Redis::start_with(&flags) else { return };
+    let mut theirs = redis.client();
+    run::<()>(&mut theirs, "CONFIG SET cluster-require-full-coverage no");
+    // The key `b` is in slot 3300.
+    run::<()>(&mut theirs, "CLUSTER ADDSLOTSRANGE 0 8191");
+    wait_until(|| theirs.set::<_, _, ()>("b", 1).is_ok());
+    refused(&node, &["ctl", "import", "--once", "--from", &redis.url()], "is a node of a Redis Cluster");
+    assert!(!client_of(&node).exists::<_, bool>("b").unwrap());
+    done(&node, &["ctl", "import", "--once", "--one-shard", "--from", &redis.url()]);
+    assert_eq!(client_of(&node).get::<_, i64>("b").unwrap(), 1);
 }

@@ -9,19 +9,23 @@ use mnemon_rdb::Snapshot;
 use mnemon_resp::protocol::Reply;
 use tokio::time::Instant;
 
-use super::sink::{Sink, sizes_of, text_of};
+use super::counts::{self, Sizes, sizes_of};
+use super::sink::{Sink, text_of};
 use super::source::{Begun, Source, of_source};
 use super::{Failed, Present, drawn, take_over};
-use crate::client::{Client, Server, encode};
+use crate::client::{Client, Server};
 use crate::error::CliError;
 use crate::operator::Target;
-use crate::output::{print, table};
 use crate::progress::{tell, tell_in_step};
 use crate::stop::Stop;
 
 /// How long a lost connection is tried again.
 const TRY_FOR: Duration = Duration::from_secs(60);
 const TRY_EVERY: Duration = Duration::from_secs(1);
+/// How much later than at the source keys expire on the node, until the copy is in step. Changes may be delayed for this long.
+const CATCH_UP_GRACE_MS: u64 = 24 * 3_600_000;
+/// The same afterwards. It is long enough to detect a lost connection and to reconnect.
+const IN_STEP_GRACE_MS: u64 = 3 * 60_000;
 
 /// The server that a URL names: `redis://[[user]:password@]host[:port]`, `rediss://` for TLS.
 fn server_of(url: &str) -> Result<Server, CliError> {
@@ -64,45 +68,27 @@ impl Watch {
         Ok(Self { server: server.clone(), client })
     }
 
-    /// Asks, and once more on a new connection: servers close those that are idle.
-    fn ask_all(&mut self, commands: &[Vec<&[u8]>]) -> Result<Vec<Reply>, CliError> {
-        let mut encoded = Vec::new();
-        commands.iter().for_each(|words| encode(words, &mut encoded));
-        let ask = |client: &mut Client| {
-            client.send_encoded(&encoded)?;
-            commands.iter().map(|_| client.receive()).collect()
-        };
-        let asked: io::Result<Vec<Reply>> = ask(&mut self.client);
-        if let Ok(replies) = asked {
-            return Ok(replies);
+    /// Runs `INFO` for a section. Retries once on a new connection, because servers close idle ones.
+    fn info(&mut self, section: &str) -> Result<String, CliError> {
+        if let Ok(reply) = self.client.ask(&["INFO", section]) {
+            return text_of(reply);
         }
         *self = Self::open(&self.server)?;
-        let asked: io::Result<Vec<Reply>> = ask(&mut self.client);
-        asked.map_err(|cause| lost(self.client.address(), &cause))
+        text_of(self.client.ask(&["INFO", section]).map_err(|cause| lost(self.client.address(), &cause))?)
     }
 
-    fn info(&mut self, section: &str) -> Result<String, CliError> {
-        let replies = self.ask_all(&[vec![b"INFO", section.as_bytes()]])?;
-        text_of(replies.into_iter().next().unwrap_or(Reply::Null))
-    }
-
-    /// How many bytes of history the server has written.
-    fn offset(&mut self) -> Result<u64, CliError> {
-        let text = self.info("replication")?;
+    /// The server's replication offset, and the sizes of its databases at exactly that offset.
+    fn state(&mut self) -> Result<(u64, Sizes), CliError> {
+        let text = self.info("default")?;
         let offset = text.lines().find_map(|line| line.strip_prefix("master_repl_offset:"));
-        offset.and_then(|offset| offset.trim().parse().ok()).ok_or_else(|| {
-            CliError::Refused("the server does not tell of its replication; is it a Redis server?".to_owned())
-        })
+        let offset = offset.and_then(|offset| offset.trim().parse().ok()).ok_or_else(|| {
+            CliError::Refused("the server reports no replication offset; is it a Redis server?".to_owned())
+        })?;
+        Ok((offset, sizes_of(&text)))
     }
 
-    /// How many milliseconds keys of a database have left; negative: they have no expiry, or are gone.
-    fn lifetimes(&mut self, database: u64, keys: &[Vec<u8>]) -> Result<Vec<i64>, CliError> {
-        let number = database.to_string();
-        let select = vec![&b"SELECT"[..], number.as_bytes()];
-        let commands: Vec<Vec<&[u8]>> =
-            [select].into_iter().chain(keys.iter().map(|key| vec![&b"PTTL"[..], key])).collect();
-        let lifetime = |reply| if let Reply::Int(left_ms) = reply { left_ms } else { -1 };
-        Ok(self.ask_all(&commands)?.into_iter().skip(1).map(lifetime).collect())
+    fn is_cluster_node(&mut self) -> Result<bool, CliError> {
+        Ok(self.info("cluster")?.lines().any(|line| line.trim() == "cluster_enabled:1"))
     }
 }
 
@@ -113,32 +99,35 @@ fn lost(url: &str, cause: &io::Error) -> CliError {
 /// Copies a server into a node and goes on with each change until a signal, or, `once`, until all is there that was at the snapshot's end.
 ///
 /// # Errors
-/// `Source`, `Unreachable`; `Refused` with what was left out.
+/// `Source`, `Unreachable`; `Refused` for a node of a Redis Cluster unless `one_shard` is set, with what was left out, or when the final counts differ.
 pub(in super::super) fn follow(
     target: &Target,
     url: &str,
     present: Present,
-    once: bool,
+    (once, one_shard): (bool, bool),
 ) -> Result<(), CliError> {
     let server = server_of(url)?;
     let mut watch = Watch::open(&server)?;
-    let mut sink = Sink::open(target, present)?;
-    sink.expect_changes()?;
+    if !one_shard && watch.is_cluster_node()? {
+        return Err(CliError::Refused(format!(
+            "{} is a node of a Redis Cluster and has only the keys of its own slots; nothing was imported. \
+             To import the whole cluster, import each primary with --one-shard --replace",
+            server.connect
+        )));
+    }
+    let mut sink = Sink::open(target, present, CATCH_UP_GRACE_MS)?;
     let (source, begun) = Source::open(&server, None)?;
     let bar = drawn(if let Begun::Snapshot(Some(length)) = begun { length } else { 0 });
     let copied = copy(&server, source, &begun, &mut watch, &mut sink, once, &bar);
     bar.finish_and_clear();
-    copied?;
-    let (there, here) = (sizes_of(&watch.info("keyspace")?), sink.sizes()?);
-    let names = there.keys().chain(here.keys().filter(|name| !there.contains_key(*name)));
-    let size = |sizes: &std::collections::BTreeMap<String, u64>, name| {
-        sizes.get(name).copied().unwrap_or_default().to_string()
-    };
-    let rows = names.map(|name| vec![name.clone(), size(&there, name), size(&here, name)]);
-    print(&table(&["database", "keys there", "keys here"], rows));
-    sink.conclude()
+    // Counted during the grace period, while the node still has the expired keys that Redis has not deleted yet.
+    let compared = copied.and_then(|there| counts::report(&mut sink, &there, one_shard));
+    // Also after a failure, because the keys stay on the node.
+    let corrected = sink.set_grace(0, || ());
+    compared.and(corrected).and_then(|()| sink.check_left_out())
 }
 
+/// Applies the snapshot and the changes. Returns the sizes of the source's databases as of the last change that was applied.
 fn copy(
     server: &Server,
     mut source: Source,
@@ -147,7 +136,7 @@ fn copy(
     sink: &mut Sink,
     once: bool,
     bar: &ProgressBar,
-) -> Result<(), CliError> {
+) -> Result<Sizes, CliError> {
     if let Begun::Snapshot(length) = begun {
         let url = source.url().to_owned();
         let refused = |cause| CliError::Refused(format!("the snapshot of {url}: {cause}"));
@@ -163,23 +152,24 @@ fn copy(
     // Until here a signal ends all at once.
     let stop = Stop::on_signals()?;
     bar.set_style(indicatif::ProgressStyle::default_spinner());
-    let mut goal = if once { Some(watch.offset()?) } else { None };
+    let mut goal = None;
     let mut was_in_step = false;
     loop {
-        if goal.is_none() && stop.status().is_some() {
-            goal = Some(watch.offset()?);
+        if goal.is_none() && (once || stop.status().is_some()) {
+            goal = Some(watch.state()?);
         }
-        if goal.is_some_and(|goal| source.place().offset >= goal) {
-            return sink.end_reprieves(|database, keys| watch.lifetimes(database, keys));
+        if let Some((_, sizes)) = goal.take_if(|(offset, _)| source.place().offset >= *offset) {
+            return Ok(sizes);
         }
-        match step(&mut source, sink) {
+        match step(&mut source, sink, goal.as_ref().map_or(u64::MAX, |(offset, _)| *offset)) {
             Ok(Step::Idle) => {
                 // A server that is away for a moment is noticed by what reads the changes.
-                let Ok(offset) = watch.offset() else { continue };
+                let Ok((offset, _)) = watch.state() else { continue };
                 let behind = offset.saturating_sub(source.place().offset);
                 bar.set_message(format!("{behind} bytes behind; Ctrl-C ends it"));
                 if behind == 0 && !std::mem::replace(&mut was_in_step, true) {
-                    sink.end_reprieves(|database, keys| watch.lifetimes(database, keys))?;
+                    // The next read detects a lost connection.
+                    sink.set_grace(IN_STEP_GRACE_MS, || drop(source.say()))?;
                     tell_in_step(bar, source.url());
                 }
             }
@@ -199,12 +189,13 @@ enum Step {
     Applied,
 }
 
-/// Applies what has come, or waits a second for more.
-fn step(source: &mut Source, sink: &mut Sink) -> Result<Step, Failed> {
+/// Applies the commands that have arrived, up to the offset `goal`, or waits a second for more.
+fn step(source: &mut Source, sink: &mut Sink, goal: u64) -> Result<Step, Failed> {
     let reading = |cause: io::Error| Failed::Reading(cause.into());
     let mut is_idle = true;
-    while let Some(done) =
-        source.next_command(|command, words| apply(command, words, sink)).map_err(reading)?
+    while source.place().offset < goal
+        && let Some(done) =
+            source.next_command(|command, words| apply(command, words, sink)).map_err(reading)?
     {
         done?;
         is_idle = false;
@@ -212,7 +203,7 @@ fn step(source: &mut Source, sink: &mut Sink) -> Result<Step, Failed> {
     if !is_idle {
         sink.settle()?;
     }
-    let has_more = source.fill().map_err(reading)?;
+    let has_more = source.place().offset >= goal || source.fill().map_err(reading)?;
     Ok(if is_idle && !has_more { Step::Idle } else { Step::Applied })
 }
 

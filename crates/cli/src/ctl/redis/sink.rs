@@ -1,29 +1,28 @@
 //! The node that takes the keys: commands go out in batches, and answers are looked at while the next batch is filled.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 
 use mnemon_resp::protocol::Reply;
 use mnemon_table::DATABASES;
+use tokio::time::Instant;
 
 use super::Present;
+use super::counts::Sizes;
+use super::deadlines::{Deadlines, with_grace};
 use crate::client::{Client, encode};
 use crate::ctl::left_out::LeftOut;
 use crate::error::CliError;
 use crate::operator::Target;
-use crate::output::printable;
+use crate::output::{note, printable};
 
 /// Commands and bytes that are sent at once.
 const BATCH_COMMANDS: usize = 512;
 const BATCH_BYTES: usize = 256 << 10;
 /// A longer value is no argument of a command.
 const VALUE_MAX: usize = 512 << 20;
-/// Keys that expire before a copy is in step would be gone before the command comes that has prolonged their lives. So those that expire within
-/// an hour get a day more, until they are given the expiry that they have at the source.
-const SOON_MS: u64 = 3_600_000;
-const REPRIEVE_MS: u64 = 24 * 3_600_000;
-/// Expiries that are asked for at once.
-const EXPIRIES: usize = 1_000;
+/// The maximum error of the importer's estimate of the node's time.
+const CLOCK_ERROR_MS: u64 = 1_000;
 /// As much of a name is shown.
 const NAME_MAX: usize = 80;
 
@@ -38,28 +37,22 @@ pub(super) struct Sink {
     left_out: LeftOut,
     /// What commands are about.
     database: u64,
-    /// When the source is followed, the keys that have a reprieve, and until when those need one that expire.
-    reprieved: Vec<(u64, Vec<u8>)>,
-    soon_ms: Option<u64>,
+    deadlines: Deadlines,
+    /// The node's time in milliseconds, and when it was read.
+    clock: (u64, Instant),
+    /// The sizes of the node's databases before the import.
+    before: Sizes,
 }
 
 impl Sink {
-    /// Connects to a node.
+    /// Connects to a node. Keys expire there `grace_ms` later than at the source, until [`Sink::set_grace`] changes that.
     ///
     /// # Errors
     /// `Unreachable`; `Refused` when it has keys and must not.
-    pub(super) fn open(target: &Target, present: Present) -> Result<Self, CliError> {
+    pub(super) fn open(target: &Target, present: Present, grace_ms: u64) -> Result<Self, CliError> {
         let mut client = Client::connect(&target.for_redis_clients()?)?;
-        if present == Present::Refused {
-            let asked = client.ask(&["INFO", "keyspace"]).map_err(|cause| lost(&client, cause))?;
-            let text = text_of(asked)?;
-            if let Some(database) = text.lines().find(|line| line.starts_with("db")) {
-                return Err(CliError::Refused(format!(
-                    "the node has keys already ({database}); --replace lets those of the same name be replaced"
-                )));
-            }
-        }
-        Ok(Self {
+        let clock = (time_ms(&mut client)?, Instant::now());
+        let mut sink = Self {
             client,
             batch: Vec::new(),
             awaited: VecDeque::new(),
@@ -67,52 +60,66 @@ impl Sink {
             keys: 0,
             left_out: LeftOut::default(),
             database: 0,
-            reprieved: Vec::new(),
-            soon_ms: None,
-        })
-    }
-
-    /// What is restored from here on may be changed by commands that come later.
-    ///
-    /// # Errors
-    /// `Lost`.
-    pub(super) fn expect_changes(&mut self) -> Result<(), CliError> {
-        let time = self.client.ask(&["TIME"]).map_err(|cause| lost(&self.client, cause))?;
-        let seconds = match &time {
-            Reply::Array(parts) => parts.first().and_then(|part| text_of(part.clone()).ok()),
-            _ => None,
+            deadlines: Deadlines::new(grace_ms),
+            clock,
+            before: Sizes::new(),
         };
-        let now_ms = seconds.and_then(|seconds| seconds.parse::<u64>().ok()).unwrap_or_default() * 1_000;
-        self.soon_ms = Some(now_ms + SOON_MS);
-        Ok(())
+        sink.before = sink.sizes()?;
+        match sink.before.iter().find(|(_, keys)| **keys > 0) {
+            Some((database, keys)) if present == Present::Refused => Err(CliError::Refused(format!(
+                "the node has keys already ({keys} in db{database}); --replace lets those of the same name be replaced"
+            ))),
+            _ => Ok(sink),
+        }
     }
 
-    /// Gives the keys with a reprieve the expiry that they have at the source, which `source` is asked for.
+    fn now_ms(&self) -> u64 {
+        self.clock.0.saturating_add(u64::try_from(self.clock.1.elapsed().as_millis()).unwrap_or(u64::MAX))
+    }
+
+    /// Changes the grace period of all keys that have a TTL; 0 gives them the expiry times of the source. Calls `keep_alive` between batches.
     ///
     /// # Errors
     /// `Lost`, `Refused`.
-    pub(super) fn end_reprieves(
-        &mut self,
-        mut source: impl FnMut(u64, &[Vec<u8>]) -> Result<Vec<i64>, CliError>,
-    ) -> Result<(), CliError> {
-        let (database, mut reprieved) = (self.database, std::mem::take(&mut self.reprieved));
-        reprieved.sort_unstable();
-        for same in reprieved.chunk_by(|one, other| one.0 == other.0) {
-            let number = same.first().map_or(0, |(number, _)| *number);
-            self.select(number)?;
-            for some in same.chunks(EXPIRIES) {
-                let keys: Vec<Vec<u8>> = some.iter().map(|(_, key)| key.clone()).collect();
-                // What is gone there is deleted by a command that comes, and what has no expiry was given none by one.
-                for (key, ttl_ms) in
-                    keys.iter().zip(source(number, &keys)?).filter(|(_, ttl_ms)| *ttl_ms >= 0)
-                {
-                    encode(&[&b"PEXPIRE"[..], key, ttl_ms.to_string().as_bytes()], &mut self.batch);
-                    self.sent(shown(key))?;
+    pub(super) fn set_grace(&mut self, grace_ms: u64, keep_alive: impl FnMut()) -> Result<(), CliError> {
+        self.rewrite_expiries(grace_ms, keep_alive).inspect_err(|_| {
+            note("the TTLs of the imported keys could not be corrected and may be up to 24 hours too long");
+        })
+    }
+
+    fn rewrite_expiries(&mut self, grace_ms: u64, mut keep_alive: impl FnMut()) -> Result<(), CliError> {
+        let (selected, old_ms) = (self.database, std::mem::replace(&mut self.deadlines.grace_ms, grace_ms));
+        let times = std::mem::take(&mut self.deadlines.times);
+        for (database, keys) in &times {
+            self.select(*database)?;
+            for some in keys.iter().collect::<Vec<_>>().chunks(BATCH_COMMANDS) {
+                keep_alive();
+                let commands: Vec<[&[u8]; 2]> =
+                    some.iter().map(|(key, _)| [&b"PEXPIRETIME"[..], key]).collect();
+                for (&(key, &at_ms), reply) in some.iter().zip(self.ask_all(&commands)?) {
+                    self.judge(&reply, &shown(key))?;
+                    if matches!(reply, Reply::Int(found) if u64::try_from(found) == Ok(with_grace(at_ms, old_ms)))
+                    {
+                        let expiry = with_grace(at_ms, grace_ms).to_string();
+                        encode(&[&b"PEXPIREAT"[..], key, expiry.as_bytes()], &mut self.batch);
+                        self.sent(shown(key))?;
+                    }
                 }
             }
         }
-        self.select(database)?;
+        self.deadlines.times = times;
+        self.select(selected)?;
         self.settle()
+    }
+
+    /// Runs commands after all pending ones, and returns their replies.
+    fn ask_all<'a>(&mut self, commands: &[impl AsRef<[&'a [u8]]>]) -> Result<Vec<Reply>, CliError> {
+        self.settle()?;
+        let mut encoded = Vec::new();
+        commands.iter().for_each(|words| encode(words.as_ref(), &mut encoded));
+        let sent = self.client.send_encoded(&encoded);
+        let replies = sent.and_then(|()| commands.iter().map(|_| self.client.receive()).collect());
+        replies.map_err(|cause| lost(&self.client, cause))
     }
 
     /// How many keys were sent.
@@ -144,23 +151,26 @@ impl Sink {
             self.leave_out("a value takes more than 512 MiB", &shown(key));
             return Ok(());
         }
-        let needs_reprieve = expires_at_ms.zip(self.soon_ms).is_some_and(|(at_ms, soon_ms)| at_ms < soon_ms);
-        if needs_reprieve {
-            self.reprieved.push((self.database, key.to_vec()));
-        }
-        let reprieve_ms = self.soon_ms.filter(|_| needs_reprieve).map(|soon_ms| soon_ms + REPRIEVE_MS);
-        let expiry = reprieve_ms.or(expires_at_ms).unwrap_or(0).to_string();
+        let expiry =
+            expires_at_ms.map_or(0, |at_ms| self.deadlines.record(self.database, key, at_ms)).to_string();
         let words: [&[u8]; 6] = [b"RESTORE", key, expiry.as_bytes(), payload, b"REPLACE", b"ABSTTL"];
         encode(&words, &mut self.batch);
         self.keys += 1;
         self.sent(shown(key))
     }
 
-    /// Runs a command, which is encoded already.
+    /// Runs a replicated command, given both encoded and as words.
     pub(super) fn run(&mut self, command: &[u8], words: &[Reply]) -> Result<(), CliError> {
-        self.batch.extend(command);
-        let text = |word: &Reply| if let Reply::Bulk(bytes) = word { shown(bytes) } else { String::new() };
-        self.sent(words.iter().take(2).map(text).collect::<Vec<_>>().join(" "))
+        let words: Vec<&[u8]> = words
+            .iter()
+            .map(|word| if let Reply::Bulk(bytes) = word { bytes.as_slice() } else { &[] })
+            .collect();
+        let now_ms = self.now_ms();
+        match self.deadlines.translate(self.database, &words, now_ms) {
+            Some(translated) => encode(&translated, &mut self.batch),
+            None => self.batch.extend(command),
+        }
+        self.sent(words.iter().take(2).map(|word| shown(word)).collect::<Vec<_>>().join(" "))
     }
 
     /// Sets a string: a key and its value.
@@ -227,17 +237,35 @@ impl Sink {
         self.left_out.add(reason.to_owned(), Some(about));
     }
 
-    /// How many keys the databases have, by their names.
-    pub(super) fn sizes(&mut self) -> Result<BTreeMap<String, u64>, CliError> {
-        let asked = self.client.ask(&["INFO", "keyspace"]).map_err(|cause| lost(&self.client, cause))?;
-        Ok(sizes_of(&text_of(asked)?))
+    /// The sizes of the databases that the node can count. `INFO` would omit keys that are stored on other nodes.
+    pub(super) fn sizes(&mut self) -> Result<Sizes, CliError> {
+        let mut sizes = Sizes::new();
+        for database in 0..DATABASES as u64 {
+            let number = database.to_string();
+            let commands = [vec![&b"SELECT"[..], number.as_bytes()], vec![&b"DBSIZE"[..]]];
+            if let [Reply::Simple(_), Reply::Int(keys)] = self.ask_all(&commands)?.as_slice() {
+                sizes.insert(database, keys.unsigned_abs());
+            }
+        }
+        self.select(self.database)?;
+        Ok(sizes)
     }
 
-    /// Ends it, with what was left out.
+    /// How many keys a database had before the import.
+    pub(super) fn keys_before(&self, database: u64) -> u64 {
+        self.before.get(&database).copied().unwrap_or(0)
+    }
+
+    /// An upper bound on the imported keys of a database that have expired on the node.
+    pub(super) fn expired(&self, database: u64) -> u64 {
+        self.deadlines.overdue(database, self.now_ms() + CLOCK_ERROR_MS)
+    }
+
+    /// Reports what was left out.
     ///
     /// # Errors
     /// `Refused` when there is any.
-    pub(super) fn conclude(self) -> Result<(), CliError> {
+    pub(super) fn check_left_out(&self) -> Result<(), CliError> {
         if self.left_out.is_empty() {
             return Ok(());
         }
@@ -265,22 +293,12 @@ pub(super) fn text_of(reply: Reply) -> Result<String, CliError> {
     }
 }
 
-/// Of `INFO keyspace`, the databases and how many keys they have.
-pub(super) fn sizes_of(text: &str) -> BTreeMap<String, u64> {
-    let size = |line: &str| {
-        let (name, facts) = line.split_once(":keys=")?;
-        Some((name.to_owned(), facts.split(',').next()?.trim().parse().ok()?))
+/// The node's time in milliseconds since the epoch.
+fn time_ms(client: &mut Client) -> Result<u64, CliError> {
+    let reply = client.ask(&["TIME"]).map_err(|cause| lost(client, cause))?;
+    let Reply::Array(parts) = reply else {
+        return Err(CliError::Refused(format!("the node refuses TIME: {}", text_of(reply)?)));
     };
-    text.lines().filter_map(size).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sizes_are_read_from_what_servers_tell() {
-        let text = "# Keyspace\r\ndb0:keys=12,expires=1,avg_ttl=0\r\ndb3:keys=4\r\n";
-        assert_eq!(sizes_of(text), [("db0".to_owned(), 12), ("db3".to_owned(), 4)].into());
-    }
+    let mut numbers = parts.into_iter().filter_map(|part| text_of(part).ok()?.parse::<u64>().ok());
+    Ok(numbers.next().unwrap_or(0).saturating_mul(1_000) + numbers.next().unwrap_or(0) / 1_000)
 }

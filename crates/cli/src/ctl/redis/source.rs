@@ -169,7 +169,7 @@ impl Source {
     }
 
     /// Tells the server that this side is there, and up to where it has read.
-    fn say(&mut self) -> io::Result<()> {
+    pub(super) fn say(&mut self) -> io::Result<()> {
         let mut out = Vec::new();
         match self.stage {
             Stage::Greeting => return Ok(()),

@@ -1,0 +1,121 @@
+//! The final check of an import: every database has as many keys as its source, or the difference has a stated reason.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::sink::Sink;
+use crate::error::CliError;
+use crate::output::{note, print, table};
+
+/// A mismatch is counted again after this time, because replicas of eventual databases lag.
+const RECOUNT_AFTER: Duration = Duration::from_secs(1);
+
+/// The number of keys by database.
+pub(super) type Sizes = BTreeMap<u64, u64>;
+
+/// The keys of one database on both sides.
+struct Count {
+    there: u64,
+    /// `None` if the node could not count them.
+    here: Option<u64>,
+    /// At most this many keys have expired on the node and are still counted at the source.
+    expired: u64,
+    /// At most this many keys on the node have another origin.
+    foreign: u64,
+}
+
+impl Count {
+    fn is_equal(&self) -> bool {
+        self.here.unwrap_or(0) == self.there
+    }
+
+    /// The reason for the difference, if one is known.
+    fn reason(&self) -> Option<&'static str> {
+        let here = self.here?;
+        if here < self.there {
+            (self.there - here <= self.expired).then_some("keys have expired")
+        } else {
+            (here - self.there <= self.foreign).then_some("the node also has keys from other sources")
+        }
+    }
+
+    fn is_unexplained(&self) -> bool {
+        !self.is_equal() && self.reason().is_none()
+    }
+}
+
+fn count(sink: &mut Sink, there: &Sizes, is_shard: bool) -> Result<Vec<(String, Count)>, CliError> {
+    let here = sink.sizes()?;
+    let mut databases: Vec<u64> = there.keys().chain(here.keys()).copied().collect();
+    databases.sort_unstable();
+    databases.dedup();
+    let count = |database: u64| Count {
+        there: there.get(&database).copied().unwrap_or(0),
+        here: here.get(&database).copied(),
+        expired: sink.expired(database),
+        // The other shards may be imported at the same time.
+        foreign: if is_shard { u64::MAX } else { sink.keys_before(database) },
+    };
+    let counts = databases.into_iter().map(|database| (format!("db{database}"), count(database)));
+    Ok(counts.filter(|(_, count)| count.there > 0 || count.here != Some(0)).collect())
+}
+
+/// Compares the node's databases with the sizes at the source, and prints both.
+///
+/// # Errors
+/// `Lost`; `Refused` if anything was left out, or if a difference has no reason.
+pub(super) fn report(sink: &mut Sink, there: &Sizes, is_shard: bool) -> Result<(), CliError> {
+    let mut counts = count(sink, there, is_shard)?;
+    if counts.iter().any(|(_, count)| count.is_unexplained()) {
+        std::thread::park_timeout(RECOUNT_AFTER);
+        counts = count(sink, there, is_shard)?;
+    }
+    let rows = counts.iter().map(|(name, count)| {
+        let here = count.here.map_or_else(|| "unknown".to_owned(), |here| here.to_string());
+        vec![name.clone(), count.there.to_string(), here]
+    });
+    print(&table(&["database", "keys there", "keys here"], rows));
+    sink.check_left_out()?;
+    let mut unexplained = Vec::new();
+    for (name, count) in counts.iter().filter(|(_, count)| !count.is_equal()) {
+        match count.reason() {
+            Some(reason) => note(&format!("the counts of {name} differ because {reason}")),
+            None => unexplained.push(name.as_str()),
+        }
+    }
+    if unexplained.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::Refused(format!(
+        "the key counts of {} differ. The node may have evicted keys, or another client may have written to it. \
+         Empty these databases and import again",
+        unexplained.join(", ")
+    )))
+}
+
+/// Parses the keyspace section of `INFO`.
+pub(super) fn sizes_of(info: &str) -> Sizes {
+    let size = |line: &str| {
+        let (database, facts) = line.strip_prefix("db")?.split_once(":keys=")?;
+        Some((database.parse().ok()?, facts.split(',').next()?.trim().parse().ok()?))
+    };
+    info.lines().filter_map(size).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_parsed_from_info() {
+        let text = "# Keyspace\r\ndb0:keys=12,expires=1,avg_ttl=0\r\ndb3:keys=4\r\n";
+        assert_eq!(sizes_of(text), [(0, 12), (3, 4)].into());
+    }
+
+    #[test]
+    fn a_reason_explains_only_as_many_keys_as_it_concerns() {
+        let is_unexplained = |here| Count { there: 10, here, expired: 2, foreign: 3 }.is_unexplained();
+        assert_eq!([7, 8, 10, 13, 14].map(Some).map(is_unexplained), [true, false, false, false, true]);
+        assert!(is_unexplained(None));
+    }
+}
