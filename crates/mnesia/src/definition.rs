@@ -14,6 +14,8 @@ pub struct Definition {
     pub kind: Kind,
     /// Where they are stored. `Disc`, in RAM and on disc, if the nodes of Mnesia differed.
     pub storage: Storage,
+    /// Whether any node keeps it only in RAM. A backup taken there may hold the last dump instead of the current records.
+    pub has_ram_copies: bool,
     /// The attributes, the key first. Characters that a name cannot have here have become `_`.
     pub attributes: Vec<String>,
     /// The attributes with an index.
@@ -37,6 +39,7 @@ impl Definition {
             name: name.to_owned(),
             kind: Kind::Set,
             storage: Storage::Ram,
+            has_ram_copies: false,
             attributes: Vec::new(),
             indexes: Vec::new(),
             load_order: 0,
@@ -82,6 +85,14 @@ impl Definition {
             }
         }
         definition.storage = copies.storage();
+        definition.has_ram_copies = copies.ram;
+        if copies.have_local_content && copies.count > 1 {
+            definition.unsupported.push(format!(
+                "local_content: each of its {} nodes has different records, and only those of one node are imported; \
+                 import each node's table separately with --rename",
+                copies.count
+            ));
+        }
         if definition.attributes.is_empty() {
             return Err(format!("table {name:?} has no attributes"));
         }
@@ -92,9 +103,13 @@ impl Definition {
     }
 
     fn set(&mut self, key: &str, value: Term, copies: &mut Copies) -> Result<(), String> {
+        if let (true, Term::List(nodes)) = (key.ends_with("_copies"), &value) {
+            copies.count += nodes.len();
+        }
         match (key, &value) {
             // Mnemon needs no such property: a write to several copies always needs a majority.
-            ("name" | "record_name" | "cookie" | "version" | "majority" | "local_content", _) => {}
+            ("name" | "record_name" | "cookie" | "version" | "majority", _) => {}
+            ("local_content", _) => copies.have_local_content = value.view().as_bool() == Some(true),
             ("type", Term::Atom(kind)) => {
                 let known = Kind::ALL.into_iter().find(|known| known.as_str() == kind.as_str());
                 let unknown = || format!("table {:?} is a {}, which is unknown", self.name, kind.as_str());
@@ -199,6 +214,9 @@ struct Copies {
     ram: bool,
     disc: bool,
     disc_only: bool,
+    count: usize,
+    /// Whether each copy has its own records.
+    have_local_content: bool,
 }
 
 impl Copies {

@@ -6,6 +6,7 @@
 
 mod batch;
 mod check;
+mod counts;
 mod live;
 mod loader;
 mod plan;
@@ -18,12 +19,13 @@ use mnemon_erlang::NodeName;
 use mnemon_http::api::{Command, CommandAnswer, Status};
 use mnemon_mnesia::Definition;
 
+use self::counts::{Count, records_of};
 use self::plan::{Plan, TablePlan};
 use self::reading::{BackupFile, Source};
 use super::all_tables;
 use crate::error::CliError;
 use crate::operator::Target;
-use crate::output::{note, print, table};
+use crate::output::{note, print};
 
 /// Where Mnesia's tables are, and how they are imported.
 #[derive(Debug, Args)]
@@ -89,13 +91,15 @@ impl MnesiaImport {
     fn import_file(&self, target: &Target, file: &Path, replace: bool) -> Result<(), CliError> {
         let file = BackupFile(file);
         let mut plan = self.plan(reading::tables(&file)?)?;
+        if plan.tables.is_empty() {
+            return Err(CliError::Refused(format!(
+                "{} has no tables. If Mnesia's schema is in RAM, back up a checkpoint with {{ram_overrides_dump, true}}, or use --mnesia-node",
+                file.name()
+            )));
+        }
         let existing = if self.dry_run { Vec::new() } else { existing(target, &plan, replace)? };
         let checked = self.check(&file, &mut plan);
-        for name in plan.tables.iter().filter(|table| table.may_lack_records()).map(|table| &table.source) {
-            note(&format!(
-                "the backup has no records of {name}: Mnesia backs up a table in RAM as mnesia:dump_tables/1 has written it last"
-            ));
-        }
+        plan.tables.iter().filter_map(TablePlan::dump_warning).for_each(|warning| note(&warning));
         checked?;
         if self.dry_run {
             return Ok(());
@@ -103,14 +107,15 @@ impl MnesiaImport {
         create(target, &plan, &existing)?;
         let done = loader::load(target, &plan, &file, self.undefined_as_null)?;
         make_read_only(target, &plan)?;
-        let there = all_tables(target)?;
-        let rows = plan.tables.iter().zip(done).map(|(planned, done)| {
-            let name = planned.schema.name();
-            let keys = there.iter().find(|table| table.name == name).map_or(0, |table| table.rows);
-            vec![name.to_owned(), done.records.to_string(), keys.to_string()]
-        });
-        print(&format!("\n{}", table(&["imported", "records read", "keys now"], rows)));
-        Ok(())
+        let mut counted = Vec::new();
+        for (planned, done) in plan.tables.iter().zip(done) {
+            let (there, here) = (done.records, records_of(target, planned)?);
+            let reason = (here < there && planned.deletions > 0).then_some(
+                "it was written to during the backup, which therefore has several versions of some records",
+            );
+            counted.push(Count { table: planned.schema.name(), there, here, reason });
+        }
+        counts::report(&["imported", "records read", "records now"], &counted)
     }
 
     fn plan(&self, definitions: Vec<Definition>) -> Result<Plan, CliError> {

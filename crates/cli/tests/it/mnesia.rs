@@ -195,6 +195,16 @@ async fn read_in_a_program(data: &Path) {
 }
 
 #[test]
+fn a_ram_table_in_a_backup_gets_a_warning_that_it_may_be_an_old_dump() {
+    let file = fixture("tables.backup");
+    let output = finished(binary().args(import(&file, &["--dry-run", "--tables", "ranks,users"])));
+    let warnings = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success(), "{warnings}");
+    assert!(warnings.contains("outdated records of ranks") && warnings.contains("dump_tables"), "{warnings}");
+    assert!(!warnings.contains("users"), "{warnings}");
+}
+
+#[test]
 fn a_dry_run_asks_no_node() {
     let file = fixture("tables.backup");
     let words = import(&file, &["--dry-run", "--tables", "users,orders", "--connect", "http://127.0.0.1:1"]);

@@ -270,3 +270,48 @@ fn a_copy_that_cannot_go_on_says_so() {
     assert!(status.code() == Some(1) && log.contains("lost the connection to shop@127.0.0.1"), "{log}");
     assert!(log.contains("--replace"), "{log}");
 }
+
+#[test]
+fn a_local_content_table_of_several_nodes_is_listed_as_unsupported() {
+    let Some(erlang) = Erlang::start("mnesia-local-content") else { return };
+    let ours = start(&erlang.place.join("data"));
+    let (mut shop, mut other) = (erlang.node("shop"), erlang.node("other"));
+    shop.does("mnesia:start()");
+    other.does("mnesia:start()");
+    shop.evaluate("mnesia:change_config(extra_db_nodes, ['other@127.0.0.1'])");
+    for (table, nodes) in [("spool", "[node(), 'other@127.0.0.1']"), ("own", "[node()]")] {
+        shop.does(&format!(
+            "element(2, mnesia:create_table({table}, [{{local_content, true}}, {{ram_copies, {nodes}}}]))"
+        ));
+    }
+    let file = erlang.place.join("shop.backup");
+    shop.does(&format!("mnesia:backup({file:?})"));
+    refused(&ours, &["ctl", "import", "--mnesia-backup", file.to_str().unwrap()], "has no tables");
+    shop.evaluate(
+        "mnesia:activate_checkpoint([{name, all}, {min, [schema, spool]}, {ram_overrides_dump, true}])",
+    );
+    shop.does(&format!("mnesia:backup_checkpoint(all, {file:?})"));
+    let cause = "spool: local_content: each of its 2 nodes";
+    refused(&ours, &["ctl", "import", "--mnesia-backup", file.to_str().unwrap()], cause);
+    refused(&ours, &words(&erlang.import("shop@127.0.0.1", &["--once"])), cause);
+    done(&ours, &words(&erlang.import("shop@127.0.0.1", &["--once", "--tables", "own"])));
+}
+
+#[test]
+fn an_import_from_mnesia_fails_if_the_record_counts_differ_without_a_reason() {
+    let Some(erlang) = Erlang::start("mnesia-counts") else { return };
+    let ours = start(&erlang.place.join("data"));
+    let mut theirs = erlang.node("shop");
+    theirs.does("mnesia:create_schema([node()]), mnesia:start()");
+    theirs.does("element(2, mnesia:create_table(tags, [{type, bag}, {disc_copies, [node()]}]))");
+    // --undefined-as-null makes these two records equal.
+    theirs.does("mnesia:dirty_write({tags, 1, undefined}), mnesia:dirty_write({tags, 1, nil})");
+    let file = erlang.place.join("shop.backup");
+    theirs.does(&format!("mnesia:backup({file:?})"));
+    let live = erlang.import("shop@127.0.0.1", &["--once"]);
+    for import in [words(&live), vec!["ctl", "import", "--mnesia-backup", file.to_str().unwrap()]] {
+        done(&ours, &[&import[..], &["--replace"]].concat());
+        let merging = [&import[..], &["--replace", "--undefined-as-null"]].concat();
+        refused(&ours, &merging, "the record counts of tags differ");
+    }
+}

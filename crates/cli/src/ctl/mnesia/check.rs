@@ -25,7 +25,8 @@ pub(super) fn check(source: &dyn Source, plan: &mut Plan) -> Result<(), CliError
         let Some(table) = destination.and_then(|place| tables.get_mut(place)) else { return Ok(()) };
         match unsupported(&table.schema, &item.change, &mut text) {
             Some(cause) => count_unsupported(table, item.number, cause),
-            None => table.records += u64::from(matches!(item.change, Change::Write(_))),
+            None if matches!(item.change, Change::Write(_)) => table.records += 1,
+            None => table.deletions += 1,
         }
         Ok(())
     })

@@ -6,32 +6,30 @@ mod following;
 mod node;
 mod spool;
 
-use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
 use indicatif::ProgressBar;
 use mnemon_erlang::NodeName;
-use mnemon_http::api::Table;
-use mnemon_table::schema::Kind;
 
 use self::backup::RemoteBackup;
 use self::following::Following;
 use self::node::ErlangNode;
 use self::spool::Spool;
+use super::counts::{self, Count, records_of};
 use super::plan::{Plan, TablePlan};
 use super::{MnesiaImport, create, existing, loader, make_read_only, reading};
-use crate::ctl::escaped;
 use crate::erlang::cookie_of;
 use crate::error::CliError;
 use crate::operator::Target;
-use crate::output::{print, table};
 use crate::progress::tell;
+
+const RECOUNT_AFTER: Duration = Duration::from_millis(500);
 
 /// Copies the tables of a node into `target` and goes on with each change until a signal, or, `once`, until all is there that was in them.
 ///
 /// # Errors
-/// `ErlangNode`, `Usage`, `Unreachable`; `Refused` with the table, or with what was left out.
+/// `ErlangNode`, `Usage`, `Unreachable`; `Refused` with the table, with what was left out, or when the final counts differ.
 pub(super) fn copy(
     wanted: &MnesiaImport,
     target: &Target,
@@ -76,19 +74,14 @@ pub(super) fn copy(
     let followed = following.run(once, &bar);
     bar.finish_and_clear();
     followed?;
-    let mut rows = Vec::new();
+    let mut counted = Vec::new();
     for (place, planned) in plan.tables.iter().enumerate() {
-        let sources = sources(&plan).filter(|(_, destination)| *destination == place);
-        let there: u64 = sources.map(|(name, _)| node.size(name)).sum::<Result<_, _>>()?;
-        // What was told before these answers is in their numbers.
-        following.apply_until(spool.added())?;
-        let here = records_of(target, planned)?;
-        rows.push(vec![planned.schema.name().to_owned(), there.to_string(), here.to_string()]);
+        counted.push(count((&node, &spool, target), &mut following, (&plan, place, planned))?);
     }
     make_read_only(target, &plan)?;
-    print(&format!("\n{}", table(&["table", "records there", "records here"], rows.into_iter())));
+    let compared = counts::report(&["table", "records there", "records here"], &counted);
     match following.left_out() {
-        left_out if left_out.is_empty() || wanted.skip_unsupported => Ok(()),
+        left_out if left_out.is_empty() || wanted.skip_unsupported => compared,
         left_out => Err(CliError::Refused(format!("what was left out of the changes:{}", left_out.lines()))),
     }
 }
@@ -119,28 +112,32 @@ fn check_places(node: &ErlangNode, tables: &[&str]) -> Result<(), CliError> {
     )))
 }
 
-/// How many records a table has here.
-fn records_of(target: &Target, planned: &TablePlan) -> Result<u64, CliError> {
-    let path = format!("/api/v1/tables/{}", escaped(planned.schema.name()));
-    if planned.schema.kind() != Kind::Bag {
-        return Ok(target.read::<Table>(&path)?.summary.rows);
+/// Counts the records of the table at `place` in the plan on both sides. A mismatch is counted again, because a change may be in flight.
+fn count<'a>(
+    (node, spool, target): (&ErlangNode, &Spool, &Target),
+    following: &mut Following<'_>,
+    (plan, place, planned): (&Plan, usize, &'a TablePlan),
+) -> Result<Count<'a>, CliError> {
+    let changes_before = following.applied(place).changes;
+    let mut count_both = || {
+        let sources = sources(plan).filter(|(_, destination)| *destination == place);
+        let there: u64 = sources.map(|(name, _)| node.size(name)).sum::<Result<_, _>>()?;
+        // Changes that arrived before these replies are included in them.
+        following.apply_until(spool.added())?;
+        Ok::<_, CliError>((there, records_of(target, planned)?))
+    };
+    let (mut there, mut here) = count_both()?;
+    if there != here {
+        std::thread::park_timeout(RECOUNT_AFTER);
+        (there, here) = count_both()?;
     }
-    // The size of a bag is that of its keys.
-    let mut lines = Lines(0);
-    target.download(&format!("{path}/export?format=jsonl"), &mut lines)?;
-    Ok(lines.0)
-}
-
-/// Counts lines.
-struct Lines(u64);
-
-impl Write for Lines {
-    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-        self.0 += text.iter().filter(|byte| **byte == b'\n').count() as u64;
-        Ok(text.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+    let applied = following.applied(place);
+    let left_out =
+        applied.left_out + planned.unsupported_records.values().map(|found| found.count).sum::<u64>();
+    let reason = if applied.changes > changes_before {
+        Some("the table is still being written to")
+    } else {
+        (here < there && there - here <= left_out).then_some("unsupported records were left out")
+    };
+    Ok(Count { table: planned.schema.name(), there, here, reason })
 }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use mnemon_mnesia::Definition;
 use mnemon_table::database_number;
-use mnemon_table::schema::{Attribute, AttributeType, Schema, Storage};
+use mnemon_table::schema::{Attribute, AttributeType, Schema};
 
 use crate::error::CliError;
 use crate::output::{printable, table};
@@ -27,10 +27,13 @@ pub(super) struct TablePlan {
     pub(super) source: String,
     pub(super) schema: Schema,
     pub(super) is_read_only: bool,
+    pub(super) has_ram_copies: bool,
     /// The properties that Mnemon does not support.
     pub(super) unsupported: Vec<String>,
     /// How many records the backup has for it.
     pub(super) records: u64,
+    /// How many deletions the backup has for it. Mnesia adds them for keys that were written during the backup.
+    pub(super) deletions: u64,
     /// The records that Mnemon does not support, by the reason.
     pub(super) unsupported_records: BTreeMap<String, Unsupported>,
 }
@@ -116,15 +119,25 @@ impl TablePlan {
             source: source.clone(),
             schema,
             is_read_only: definition.is_read_only,
+            has_ram_copies: definition.has_ram_copies,
             unsupported: definition.unsupported.clone(),
             records: 0,
+            deletions: 0,
             unsupported_records: BTreeMap::new(),
         })
     }
 
-    /// Whether it may be empty only because Mnesia leaves tables in RAM out of a backup.
-    pub(super) fn may_lack_records(&self) -> bool {
-        self.schema.storage() == Storage::Ram && self.records == 0 && self.unsupported_records.is_empty()
+    /// The warning for a table of which a backup file may hold only an old dump. The file does not say whether it does.
+    pub(super) fn dump_warning(&self) -> Option<String> {
+        let is_empty = self.records == 0 && self.unsupported_records.is_empty();
+        let problem = if is_empty { "has no records of" } else { "may have outdated records of" };
+        self.has_ram_copies.then(|| {
+            format!(
+                "the backup {problem} {}: Mnesia backs up a table in RAM as mnesia:dump_tables/1 last wrote it, \
+                 unless the checkpoint has {{ram_overrides_dump, true}}; --mnesia-node copies the current records",
+                self.source
+            )
+        })
     }
 
     /// The command that makes it.

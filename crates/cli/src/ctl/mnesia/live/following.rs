@@ -29,6 +29,14 @@ const SHOW_EVERY: u64 = 1_024;
 const SEND_COUNT: u64 = 10_000;
 const SEND_BYTES: usize = 8 << 20;
 
+/// Counts of the changes to one table.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Applied {
+    pub(super) changes: u64,
+    /// Changes that were left out as unsupported.
+    pub(super) left_out: u64,
+}
+
 /// Brings tables in step with those of an Erlang node.
 pub(super) struct Following<'a> {
     node: &'a ErlangNode,
@@ -36,6 +44,7 @@ pub(super) struct Following<'a> {
     plan: &'a Plan,
     events: Events,
     tables: Vec<Changes<'a>>,
+    applied: Vec<Applied>,
     unsent_count: u64,
     unsent_bytes: usize,
     /// By the table and the cause.
@@ -59,6 +68,7 @@ impl<'a> Following<'a> {
             plan,
             events: Events::new(plan.definitions.clone()),
             tables: plan.tables.iter().map(changes).collect(),
+            applied: vec![Applied::default(); plan.tables.len()],
             unsent_count: 0,
             unsent_bytes: 0,
             left_out: LeftOut::default(),
@@ -143,6 +153,9 @@ impl<'a> Following<'a> {
                 let place = self.plan.destinations.get(source).copied().flatten();
                 let sources = self.plan.destinations.iter().filter(|other| **other == place).count();
                 let Some(table) = place.and_then(|place| self.tables.get_mut(place)) else { return Ok(()) };
+                if let Some(applied) = place.and_then(|place| self.applied.get_mut(place)) {
+                    applied.changes += 1;
+                }
                 if sources == 1 {
                     return table.clear();
                 }
@@ -166,11 +179,14 @@ impl<'a> Following<'a> {
         let place = self.plan.destinations.get(source).copied().flatten();
         let found = place.and_then(|place| Some((self.plan.tables.get(place)?, self.tables.get_mut(place)?)));
         let Some((planned, table)) = found else { return };
+        let Some(applied) = place.and_then(|place| self.applied.get_mut(place)) else { return };
+        applied.changes += 1;
         let schema = &planned.schema;
         let Some(cause) = unsupported(schema, &change, &mut Vec::new()) else {
             table.add(change);
             return;
         };
+        applied.left_out += 1;
         let key = match change {
             Change::Write(record) => record.as_ref().key().and_then(|key| key.to_term().ok()),
             Change::Unsupported { key, .. } => key,
@@ -181,6 +197,11 @@ impl<'a> Following<'a> {
             table.add(Change::Delete(key));
         }
         self.left_out.add(format!("{}: {cause}", planned.source), None);
+    }
+
+    /// The changes so far to the table at this place in the plan.
+    pub(super) fn applied(&self, place: usize) -> Applied {
+        self.applied.get(place).copied().unwrap_or_default()
     }
 
     /// What was left out of the changes.

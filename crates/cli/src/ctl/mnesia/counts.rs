@@ -1,0 +1,72 @@
+//! The final check of an import: every table has as many records as its source, or the difference has a stated reason.
+
+use std::io::{self, Write};
+
+use mnemon_http::api::Table;
+use mnemon_table::schema::Kind;
+
+use super::plan::TablePlan;
+use crate::ctl::escaped;
+use crate::error::CliError;
+use crate::operator::Target;
+use crate::output::{note, print, table};
+
+/// The records of one table on both sides.
+pub(super) struct Count<'a> {
+    pub(super) table: &'a str,
+    pub(super) there: u64,
+    pub(super) here: u64,
+    /// The reason for a difference, if one is known.
+    pub(super) reason: Option<&'static str>,
+}
+
+/// Prints the counts under `header`, and the reason for each difference.
+///
+/// # Errors
+/// `Refused` if a difference has no reason.
+pub(super) fn report(header: &[&str; 3], counts: &[Count<'_>]) -> Result<(), CliError> {
+    let row =
+        |count: &Count<'_>| vec![count.table.to_owned(), count.there.to_string(), count.here.to_string()];
+    print(&format!("\n{}", table(header, counts.iter().map(row))));
+    let mut unexplained = Vec::new();
+    for count in counts.iter().filter(|count| count.there != count.here) {
+        match count.reason {
+            Some(reason) => note(&format!("the counts of {} differ because {reason}", count.table)),
+            None => unexplained.push(count.table),
+        }
+    }
+    if unexplained.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::Refused(format!(
+        "the record counts of {} differ. Another client may have written to the node, or records that differ in Mnesia are equal here. \
+         Import again with --replace",
+        unexplained.join(", ")
+    )))
+}
+
+/// How many records a table has here.
+pub(super) fn records_of(target: &Target, planned: &TablePlan) -> Result<u64, CliError> {
+    let path = format!("/api/v1/tables/{}", escaped(planned.schema.name()));
+    if planned.schema.kind() != Kind::Bag {
+        return Ok(target.read::<Table>(&path)?.summary.rows);
+    }
+    // The size of a bag is that of its keys.
+    let mut lines = Lines(0);
+    target.download(&format!("{path}/export?format=jsonl"), &mut lines)?;
+    Ok(lines.0)
+}
+
+/// Counts lines.
+struct Lines(u64);
+
+impl Write for Lines {
+    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+        self.0 += text.iter().filter(|byte| **byte == b'\n').count() as u64;
+        Ok(text.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
