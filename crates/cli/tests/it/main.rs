@@ -40,6 +40,8 @@ mod mnesia_node;
 #[cfg(target_os = "linux")]
 mod nemesis;
 mod operator;
+#[cfg(unix)]
+mod partial_backups;
 mod partition_pipelines;
 mod partitioned_tables;
 mod partitioning;
@@ -48,6 +50,8 @@ mod process;
 mod redis_cluster;
 mod redis_import;
 mod reference;
+#[cfg(unix)]
+mod released;
 mod repair;
 #[cfg(unix)]
 mod routing;
