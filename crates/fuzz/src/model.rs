@@ -54,7 +54,7 @@ pub(crate) fn attribute(record: &Record, place: u16) -> Term {
 /// bytes.
 fn holds(condition: &Condition, record: RecordRef<'_>) -> bool {
     match condition {
-        Condition::On(place, test) | Condition::Named(place, test, _) => {
+        Condition::On(place, test) => {
             let value = record.get(usize::from(*place)).and_then(|value| value.to_term().ok());
             value.is_some_and(|value| passes(test, &value))
         }

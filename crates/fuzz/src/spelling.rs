@@ -7,7 +7,7 @@ use mnemon_term::{Term, json};
 /// Writes a condition as text. Each object has one member, so the text is as deep as the condition.
 pub(crate) fn spell(condition: &Condition, schema: &Schema, out: &mut Vec<u8>) {
     match condition {
-        Condition::On(place, test) | Condition::Named(place, test, _) => {
+        Condition::On(place, test) => {
             let name = schema.attributes()[usize::from(*place)].name();
             let (operator, operand) = spell_test(test);
             let mut text = Vec::new();

@@ -9,6 +9,7 @@ mod condition;
 mod equality;
 mod key_bounds;
 mod language;
+mod names;
 mod pattern;
 mod plan;
 mod span;
@@ -29,6 +30,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::TableError;
 use crate::schema::Schema;
+use names::Names;
 
 /// A question to one table.
 ///
@@ -57,6 +59,8 @@ pub struct Query {
     condition: Condition,
     limit: Option<usize>,
     reverse: bool,
+    #[serde(default)]
+    names: Names,
 }
 
 impl Query {
@@ -64,15 +68,16 @@ impl Query {
     ///
     /// # Errors
     /// `BadQuery` when the condition is nested deeper than [`MAX_NESTING`] or has more than [`MAX_NODES`] nodes.
-    pub fn new(condition: Condition) -> Result<Self, TableError> {
+    pub fn new(mut condition: Condition) -> Result<Self, TableError> {
+        let names = Names::take_from(&mut condition)?;
         condition.check()?;
-        Ok(Self { condition, limit: None, reverse: false })
+        Ok(Self { condition, limit: None, reverse: false, names })
     }
 
     /// All records of a table.
     #[must_use]
     pub fn all() -> Self {
-        Self { condition: Condition::all(), limit: None, reverse: false }
+        Self { condition: Condition::all(), limit: None, reverse: false, names: Names::default() }
     }
 
     /// Reads a condition in the match language, which `docs/match.md` describes. O(bytes × nesting).
@@ -81,7 +86,9 @@ impl Query {
     /// `BadQuery` for what is no JSON, an unknown attribute or operator, an operand that does not fit, and those of
     /// [`Query::new`].
     pub fn from_json(input: &[u8], schema: &Schema) -> Result<Self, TableError> {
-        Self::new(language::parse(input, schema)?)
+        let mut query = Self::new(language::parse(input, schema)?)?;
+        query.names = Names::from_schema(&mut query.condition, schema);
+        Ok(query)
     }
 
     /// At most so many records.
@@ -127,11 +134,11 @@ impl Query {
     /// # Errors
     /// `BadQuery` if the schema lacks one of them.
     pub(crate) fn bound_to(&self, schema: &Schema) -> Result<Cow<'_, Self>, TableError> {
-        if self.condition.is_bound_to(schema) {
+        if self.names.fit(schema) {
             return Ok(Cow::Borrowed(self));
         }
         let mut query = self.clone();
-        query.condition.bind(schema)?;
+        query.names.rebind(&mut query.condition, schema)?;
         Ok(Cow::Owned(query))
     }
 

@@ -153,7 +153,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
             let known = schema.attribute_names().join(", ");
             Error::BadQuery(format!("unknown attribute {attribute:?}; the attributes are {known}"))
         })?;
-        Ok(Condition::Named(place, test, attribute.to_owned()))
+        Ok(Condition::named(place, test, attribute))
     }
 
     /// Folds all records. O(n).

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::TableError;
 use crate::query::equality::equal;
-use crate::schema::Schema;
 
 /// Most levels of conditions: a lone test is one level, and each `And`, `Or` and `Not` around it is another.
 pub const MAX_NESTING: usize = 32;
@@ -23,8 +22,6 @@ pub enum Condition {
     Or(Vec<Condition>),
     /// This does not hold.
     Not(Box<Condition>),
-    /// As `On`, with the name of the attribute. A table evaluates it by that name, wherever the attribute is in its records.
-    Named(u16, Test, String),
 }
 
 /// A test of one attribute.
@@ -90,9 +87,7 @@ impl Condition {
     #[must_use]
     pub fn matches(&self, record: RecordRef<'_>) -> bool {
         match self {
-            Self::On(place, test) | Self::Named(place, test, _) => {
-                record.get(usize::from(*place)).is_some_and(|value| test.passes(value))
-            }
+            Self::On(place, test) => record.get(usize::from(*place)).is_some_and(|value| test.passes(value)),
             Self::And(conditions) => conditions.iter().all(|condition| condition.matches(record)),
             Self::Or(conditions) => conditions.iter().any(|condition| condition.matches(record)),
             Self::Not(condition) => !condition.matches(record),
@@ -107,51 +102,12 @@ impl Condition {
         self.count(1, &mut MAX_NODES.clone())
     }
 
-    /// Whether every named attribute is at the same place in `schema`.
-    pub(super) fn is_bound_to(&self, schema: &Schema) -> bool {
-        match self {
-            Self::On(..) => true,
-            Self::Named(place, _, name) => {
-                schema.attributes().get(usize::from(*place)).is_some_and(|attribute| attribute.name() == name)
-            }
-            Self::And(conditions) | Self::Or(conditions) => {
-                conditions.iter().all(|condition| condition.is_bound_to(schema))
-            }
-            Self::Not(condition) => condition.is_bound_to(schema),
-        }
-    }
-
-    /// Gives every named attribute its place in `schema`.
-    ///
-    /// # Errors
-    /// `BadQuery` if the schema lacks one of them.
-    pub(super) fn bind(&mut self, schema: &Schema) -> Result<(), TableError> {
-        match self {
-            Self::On(..) => Ok(()),
-            Self::Named(place, _, name) => {
-                *place = schema.place_of(name).ok_or_else(|| {
-                    let (table, known) = (schema.name(), schema.attribute_names().join(", "));
-                    TableError::BadQuery(format!(
-                        "unknown attribute {name:?} of table {table:?}; the attributes are {known}"
-                    ))
-                })?;
-                Ok(())
-            }
-            Self::And(conditions) | Self::Or(conditions) => {
-                conditions.iter_mut().try_for_each(|condition| condition.bind(schema))
-            }
-            Self::Not(condition) => condition.bind(schema),
-        }
-    }
-
     fn count(&self, level: usize, left: &mut usize) -> Result<(), TableError> {
         if level > MAX_NESTING {
             return Err(too_deep());
         }
         let nodes = match self {
-            Self::On(_, Test::In(terms)) | Self::Named(_, Test::In(terms), _) => {
-                terms.len().saturating_add(1)
-            }
+            Self::On(_, Test::In(terms)) => terms.len().saturating_add(1),
             _ => 1,
         };
         *left = left.checked_sub(nodes).ok_or_else(|| {
@@ -160,7 +116,7 @@ impl Condition {
             ))
         })?;
         match self {
-            Self::On(..) | Self::Named(..) => Ok(()),
+            Self::On(..) => Ok(()),
             Self::And(conditions) | Self::Or(conditions) => {
                 conditions.iter().try_for_each(|condition| condition.count(level + 1, left))
             }

@@ -103,10 +103,9 @@ fn tests(name: &str, raw: &RawValue, schema: &Schema, all: &mut Vec<Condition>) 
             schema.name()
         )));
     };
-    let named = |test| Condition::Named(place, test, name.to_owned());
     let what = format!("the test of attribute {name:?}");
     if !raw.get().starts_with('{') {
-        all.push(named(Test::Eq(value(raw, &what)?)));
+        all.push(Condition::On(place, Test::Eq(value(raw, &what)?)));
         return Ok(());
     }
     let members = members(raw, &what)?;
@@ -114,11 +113,11 @@ fn tests(name: &str, raw: &RawValue, schema: &Schema, all: &mut Vec<Condition>) 
         [] => Err(bad(format!("{what} is empty; for the empty map write {{\"==\":{{}}}}"))),
         // A tagged value such as {"$atom":"ok"}.
         [(tag, _)] if tag.starts_with('$') => {
-            all.push(named(Test::Eq(value(raw, &what)?)));
+            all.push(Condition::On(place, Test::Eq(value(raw, &what)?)));
             Ok(())
         }
         members => members.iter().try_for_each(|(operator, operand)| {
-            all.push(named(test(operator, operand, &what)?));
+            all.push(Condition::On(place, test(operator, operand, &what)?));
             Ok(())
         }),
     }

@@ -140,7 +140,7 @@ impl Planner<'_> {
             return Some(KeyBounds::default());
         }
         match condition {
-            Condition::On(place, test) | Condition::Named(place, test, _) => {
+            Condition::On(place, test) => {
                 let ordered =
                     if *place == 0 { self.kind == Kind::OrderedSet } else { self.indexed.contains(place) };
                 KeyBounds::of(*place, test, self.kind.keying(), ordered)

@@ -17,17 +17,13 @@ fn refusal(text: &str) -> String {
     Query::from_json(text.as_bytes(), &users()).unwrap_err().to_string()
 }
 
-fn on(place: u16, test: Test) -> Condition {
-    Condition::Named(place, test, users().attribute_names()[usize::from(place)].to_owned())
-}
-
 fn age(test: Test) -> Condition {
-    on(2, test)
+    Condition::On(2, test)
 }
 
 #[test]
 fn members_are_anded_and_plain_values_are_equality() {
-    let ada = on(1, Test::Eq(Term::from("Ada")));
+    let ada = Condition::On(1, Test::Eq(Term::from("Ada")));
     assert_eq!(read(r#"{"name":"Ada"}"#), ada);
     assert_eq!(
         read(r#" {"age":{">=":30,"<":60},"name":"Ada"} "#),
@@ -64,9 +60,9 @@ fn every_operator_is_read() {
 #[test]
 fn maps_and_tagged_values_are_literals() {
     let map = Term::map([(Term::from(">"), Term::from(1))]);
-    assert_eq!(read(r#"{"extra":{"==":{">":1}}}"#), on(5, Test::Eq(map)));
-    assert_eq!(read(r#"{"extra":{"==":{}}}"#), on(5, Test::Eq(Term::map([]))));
-    assert_eq!(read(r#"{"state":{"$atom":"on"}}"#), on(4, Test::Eq(Term::atom("on"))));
+    assert_eq!(read(r#"{"extra":{"==":{">":1}}}"#), Condition::On(5, Test::Eq(map)));
+    assert_eq!(read(r#"{"extra":{"==":{}}}"#), Condition::On(5, Test::Eq(Term::map([]))));
+    assert_eq!(read(r#"{"state":{"$atom":"on"}}"#), Condition::On(4, Test::Eq(Term::atom("on"))));
     let pair = Term::tuple([Term::from(1)]);
     assert_eq!(read(r#"{"age":{"$tuple":[1]}}"#), age(Test::Eq(pair)));
 }
