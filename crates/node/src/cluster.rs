@@ -23,6 +23,7 @@ mod names;
 mod neighbours;
 mod peers;
 mod placer;
+mod probe;
 mod processes;
 mod questions;
 mod ram_groups;

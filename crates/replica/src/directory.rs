@@ -3,7 +3,7 @@
 //! The manifest's `meta` says all that is not rows: who this member is, the entry that the snapshot is of, the hard state of then, and what
 //! the machine and the store know beside rows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use crate::entry::{decode, encode};
 use crate::error::GroupError;
 use crate::log::SnapshotMark;
 use crate::members::Member;
+use crate::registry::ReplicaRegistry;
 use crate::state_machine::StateMachine;
 use crate::wire::{HardStateRecord, Voters};
 
@@ -52,8 +53,11 @@ impl SnapshotMeta {
     pub(crate) fn to_bytes(&self) -> Result<Vec<u8>, StoreError> {
         let mut bytes = encode(self)?;
         let in_ram = self.machine.groups.placed.iter().filter(|(_, placed)| placed.in_ram);
-        let in_ram: BTreeSet<u32> = in_ram.map(|(group, _)| *group).collect();
+        let registries: BTreeMap<u32, &ReplicaRegistry> =
+            in_ram.map(|(group, placed)| (*group, &placed.registry)).collect();
+        let in_ram: BTreeSet<u32> = registries.keys().copied().collect();
         bytes.extend(encode(&(&self.machine.claims, in_ram, &self.machine.zones))?);
+        bytes.extend(encode(&registries)?);
         Ok(bytes)
     }
 
@@ -64,11 +68,16 @@ impl SnapshotMeta {
         let (mut snapshot, added) =
             postcard::take_from_bytes::<Self>(bytes).map_err(|cause| damaged(cause.to_string()))?;
         if !added.is_empty() {
-            let (claims, in_ram, zones): (_, BTreeSet<u32>, _) =
-                decode(added).map_err(|cause| damaged(cause.to_string()))?;
+            let ((claims, in_ram, zones), added): ((_, BTreeSet<u32>, _), _) =
+                postcard::take_from_bytes(added).map_err(|cause| damaged(cause.to_string()))?;
+            let mut registries: BTreeMap<u32, ReplicaRegistry> = match added {
+                [] => BTreeMap::new(),
+                _ => decode(added).map_err(|cause| damaged(cause.to_string()))?,
+            };
             (snapshot.machine.claims, snapshot.machine.zones) = (claims, zones);
             for (group, placed) in &mut snapshot.machine.groups.placed {
                 placed.in_ram = in_ram.contains(group);
+                placed.registry = registries.remove(group).unwrap_or_default();
             }
         }
         if snapshot.format > FORMAT {
@@ -219,5 +228,39 @@ pub(crate) fn place(directory: &DataDirectory) -> (Arc<dyn Disc>, NodeId) {
 impl From<DiscError> for GroupError {
     fn from(cause: DiscError) -> Self {
         Self::Disc(cause)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::placement::GroupChange;
+    use crate::registry::RegistryChange;
+
+    #[test]
+    fn snapshots_keep_the_registries_and_open_without_them() {
+        let mut machine = StateMachine::default();
+        let make = GroupChange::MakeInRam { nodes: vec![10], copies: None };
+        machine.groups.change(make, &BTreeMap::new()).unwrap();
+        let unregistered = machine.clone();
+        let register = GroupChange::Registry { group: 1, change: RegistryChange::Register(10) };
+        machine.groups.change(register, &BTreeMap::new()).unwrap();
+        let snapshot = SnapshotMeta {
+            format: FORMAT,
+            cluster: 1,
+            own: 1,
+            index: BEGINNING,
+            term: BEGINNING,
+            voters: Voters::first(&[1]),
+            hard: HardStateRecord::default(),
+            age: 0,
+            machine,
+            tables: Vec::new(),
+        };
+        assert_eq!(SnapshotMeta::read(&snapshot.to_bytes().unwrap()).unwrap().machine, snapshot.machine);
+
+        let added = (&unregistered.claims, BTreeSet::from([1_u32]), &unregistered.zones);
+        let earlier_format = [encode(&snapshot).unwrap(), encode(&added).unwrap()].concat();
+        assert_eq!(SnapshotMeta::read(&earlier_format).unwrap().machine, unregistered);
     }
 }

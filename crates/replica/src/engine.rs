@@ -4,6 +4,7 @@ mod announcing;
 mod applying;
 mod busy_poll;
 mod driver;
+mod fencing;
 mod full_disc;
 mod membership;
 mod peer_activity;
@@ -45,6 +46,7 @@ use crate::wire::{Frame, encode_message};
 use announcing::Announcement;
 pub(crate) use driver::Driver;
 use driver::{Runner, is_short};
+use fencing::Fence;
 use peer_activity::PeerActivity;
 use quiescence::Quiescence;
 use thrifty::Delayed;
@@ -88,6 +90,9 @@ pub(crate) enum Input {
     Alone,
     /// These members vote no more.
     Excluded(BTreeSet<u64>),
+    Fence,
+    /// This member starts a new generation, after members up to this ID.
+    StartGeneration(members::Member, u64),
     Lost(u64),
     /// The connection to a member has ended, or nothing has come through it for so many milliseconds.
     Parted(u64, u64),
@@ -157,6 +162,7 @@ pub(crate) struct Engine {
     heard: u64,
     peer_activity: PeerActivity,
     quiescence: Quiescence,
+    fence: Fence,
     /// Each entry that was applied.
     #[cfg(test)]
     pub(crate) history: Vec<(u64, Vec<u8>)>,
@@ -209,6 +215,7 @@ impl Engine {
             heard: 0,
             peer_activity: PeerActivity::default(),
             quiescence: Quiescence::default(),
+            fence: Fence::default(),
             #[cfg(test)]
             history: Vec::new(),
         }
@@ -229,6 +236,8 @@ impl Engine {
             Input::HandOver(to) => self.hand_over(to),
             Input::Alone => self.stand_alone()?,
             Input::Excluded(members) => self.go_on_without(&members)?,
+            Input::Fence => self.close_fence(),
+            Input::StartGeneration(own, last_member) => self.start_generation(own, last_member)?,
             Input::Lost(member) => self.member.lost(member),
             Input::Parted(member, silent_ms) => self.parted(member, silent_ms)?,
             Input::Arrived(arrived) => self.take_snapshot(*arrived)?,
@@ -250,6 +259,7 @@ impl Engine {
             }
             // For the member that this node was before it started anew.
             Frame::Raft { message, .. } if message.to != self.base.own => {}
+            Frame::Raft { message, .. } if self.fence.blocks(message.from) => {}
             Frame::Quiesce { to, .. } if to != self.base.own => {}
             Frame::Quiesce { from, term, word, .. } => self.take_quiesce(from, term, word),
             Frame::Raft { message, .. } if !self.stir_by(&message) => {}
@@ -280,7 +290,9 @@ impl Engine {
     }
 
     pub(crate) fn tick(&mut self) -> Result<(), GroupError> {
-        self.member.tick();
+        if !self.fence.is_closed {
+            self.member.tick();
+        }
         self.ticks += 1;
         self.watch_room();
         self.free_names()?;

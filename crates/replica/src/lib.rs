@@ -25,6 +25,7 @@ mod placement;
 mod proposals;
 mod raft_replica;
 mod reads;
+mod registry;
 mod reservations;
 mod shared;
 #[cfg(test)]
@@ -44,4 +45,5 @@ pub use names::{Claim, GIVEN_UP_AFTER, NAMES_MAX, Names};
 pub use opening::{Opening, Setup};
 pub use placement::Placed;
 pub use raft_replica::RaftReplica;
+pub use registry::{Registration, RegistryChange, ReplicaPhase, ReplicaRegistry};
 pub use timing::Timing;

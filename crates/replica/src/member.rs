@@ -141,6 +141,17 @@ impl Member {
         self.node.raft.raft_log.last_index()
     }
 
+    /// Term and index of that entry.
+    pub(crate) fn last_entry(&self) -> (u64, u64) {
+        (self.node.raft.raft_log.last_term(), self.last_index())
+    }
+
+    /// Becomes a follower without a leader.
+    pub(crate) fn step_down(&mut self) {
+        let raft = &mut self.node.raft;
+        raft.become_follower(raft.term, 0);
+    }
+
     /// Who votes and follows.
     pub(crate) fn voters(&self) -> &Voters {
         &self.voters

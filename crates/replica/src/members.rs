@@ -104,6 +104,8 @@ pub struct Status {
     pub enough: usize,
     /// Where the members are that have said it, by their numbers.
     pub zones: BTreeMap<u64, String>,
+    /// Whether this replica is [fenced](crate::RaftReplica::fence).
+    pub is_fenced: bool,
 }
 
 impl Status {

@@ -15,9 +15,10 @@ use crate::entry::Body;
 use crate::members::Member;
 use crate::proposals::Answer;
 use crate::raft_replica::{RaftReplica, ended};
+use crate::registry::{RegistryChange, ReplicaPhase, ReplicaRegistry};
 
 /// A group of some of the cluster's nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placed {
     /// The lasting numbers of its nodes, the one that founds it first.
     pub nodes: Vec<u128>,
@@ -30,6 +31,9 @@ pub struct Placed {
     /// Whether its tables are in RAM only. Snapshots have it behind the rest.
     #[serde(skip)]
     pub in_ram: bool,
+    /// The replicas of a RAM group; empty for a group on disk. Snapshots store it after `in_ram`.
+    #[serde(skip)]
+    pub registry: ReplicaRegistry,
 }
 
 /// A change of the groups.
@@ -47,8 +51,10 @@ pub(crate) enum GroupChange {
     Place { group: u32, nodes: Vec<u128>, copies: Option<u16> },
     /// As `Make`, of a group in RAM.
     MakeInRam { nodes: Vec<u128>, copies: Option<u16> },
-    /// All members of a group in RAM have ended. It is founded anew, without rows.
+    /// Occurs only in logs of earlier versions, and has no effect.
     FoundAnew(u32),
+    /// A change of the replicas of a RAM group.
+    Registry { group: u32, change: RegistryChange },
 }
 
 /// All groups by their numbers, that of all nodes left out.
@@ -78,8 +84,17 @@ impl Groups {
             }
             GroupChange::Make { nodes, copies } => self.make(nodes, copies, false),
             GroupChange::MakeInRam { nodes, copies } => self.make(nodes, copies, true),
-            GroupChange::FoundAnew(group) => {
-                self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?.excluded.clear();
+            GroupChange::FoundAnew(group) => Ok(group),
+            GroupChange::Registry { group, change } => {
+                let placed = self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?;
+                let generation = placed.registry.generation;
+                if !placed.registry.apply(change, &placed.nodes) {
+                    return Err(StoreError::Cancelled);
+                }
+                if placed.registry.generation != generation {
+                    // An excluded member may become the survivor.
+                    placed.excluded.clear();
+                }
                 Ok(group)
             }
             GroupChange::Founded(group) => {
@@ -88,7 +103,8 @@ impl Groups {
             }
             GroupChange::Exclude { group, member, by } => {
                 let placed = self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?;
-                if placed.excluded.contains(&by) {
+                let is_retired = placed.in_ram && placed.registry.phase(by) != Some(ReplicaPhase::Active);
+                if is_retired || placed.excluded.contains(&by) {
                     return Err(StoreError::Closed);
                 }
                 placed.excluded.insert(member);
@@ -115,10 +131,7 @@ impl Groups {
             return Err(StoreError::Exists(cause));
         }
         self.made += 1;
-        self.placed.insert(
-            self.made,
-            Placed { nodes, copies, is_founded: false, excluded: BTreeSet::new(), in_ram },
-        );
+        self.placed.insert(self.made, Placed { nodes, copies, in_ram, ..Placed::default() });
         Ok(self.made)
     }
 
@@ -156,6 +169,13 @@ impl Groups {
             }
         }
         self.fill(members);
+    }
+
+    /// Releases the RAM replicas of a node that was removed from the cluster.
+    pub(crate) fn forget_node(&mut self, node: u128) {
+        for placed in self.placed.values_mut() {
+            placed.registry.forget_node(node, &placed.nodes);
+        }
     }
 
     /// Gives groups that lack copies to nodes that have few.
@@ -213,15 +233,23 @@ impl RaftReplica {
         })
     }
 
-    /// Lets a group in RAM be founded anew, of which all members have ended.
+    /// Changes the registry of a RAM group. Returns `false` if the change was outdated and had no effect.
     ///
     /// # Errors
     /// As [`make_group`](Self::make_group); `NoGroup`.
-    pub fn found_group_anew(
+    pub fn change_registry(
         &self,
         group: u32,
-    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        self.group_answer(GroupChange::FoundAnew(group))
+        change: RegistryChange,
+    ) -> impl Future<Output = Result<bool, StoreError>> + Send + use<> {
+        let answer = self.group_answer(GroupChange::Registry { group, change });
+        async move {
+            match answer.await {
+                Ok(_) => Ok(true),
+                Err(StoreError::Cancelled) => Ok(false),
+                Err(cause) => Err(cause),
+            }
+        }
     }
 
     /// Notes that a group was founded.

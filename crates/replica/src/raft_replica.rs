@@ -85,7 +85,7 @@ impl RaftReplica {
         self.tell(Input::HandOver(to));
     }
 
-    /// Has a node taken in, if this member leads; its number is given by the group. It is seen in the [status](Self::status) when it is a
+    /// Has a node taken in, if this member leads; its number is given by the group, or by the registry of a RAM group. It is seen in the [status](Self::status) when it is a
     /// member, and may have to be asked for again. It takes the place of a member that is `replaces`.
     pub fn add_member(&self, member: members::Member, replaces: Option<u64>) {
         self.tell(Input::Change(MemberChange::Add { member, replaces }));
@@ -137,6 +137,16 @@ impl RaftReplica {
     /// asked for until it leads.
     pub fn stand_alone(&self) {
         self.tell(Input::Alone);
+    }
+
+    /// Stops this replica for a recovery. Once its [status](Self::status) says so, [`Self::last_entry`] is final.
+    pub fn fence(&self) {
+        self.tell(Input::Fence);
+    }
+
+    /// Continues the group with this fenced replica as its only voter. All other members up to `last_member` must be fenced or gone.
+    pub fn start_generation(&self, own: members::Member, last_member: u64) {
+        self.tell(Input::StartGeneration(own, last_member));
     }
 
     /// Term and number of the last entry in this member's log. Of several survivors the one with the highest has the most.

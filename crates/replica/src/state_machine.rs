@@ -357,7 +357,10 @@ impl StateMachine {
                 self.last_member = self.last_member.max(member.number);
                 self.members.insert(member.number, member.clone());
                 match replaced {
-                    Some(replaced) => self.groups.replace(replaced.node, Some(member.node), &self.members),
+                    Some(replaced) => {
+                        self.groups.replace(replaced.node, Some(member.node), &self.members);
+                        self.groups.forget_node(replaced.node);
+                    }
                     None => self.groups.fill(&self.members),
                 }
             }
@@ -365,6 +368,7 @@ impl StateMachine {
             MemberChange::Remove(number) => {
                 if let Some(gone) = self.members.remove(number) {
                     self.groups.replace(gone.node, None, &self.members);
+                    self.groups.forget_node(gone.node);
                 }
             }
         }

@@ -94,7 +94,8 @@ impl Cluster {
         }
     }
 
-    fn begin_again(&mut self, at: usize) {
+    /// Starts a killed node without waiting until it is ready.
+    pub(crate) fn begin_again(&mut self, at: usize) {
         let name = format!("n{}", at + 1);
         let flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
         // Clients find it where it was.
@@ -164,7 +165,7 @@ fn cluster_address(node: &Running) -> String {
     line.expect("the banner has the address").trim().to_owned()
 }
 
-fn is_ready(node: &Running) -> bool {
+pub(crate) fn is_ready(node: &Running) -> bool {
     finished(binary().args(["check", "ready", "--connect", &node.http()])).status.success()
 }
 

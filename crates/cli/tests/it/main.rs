@@ -42,6 +42,8 @@ mod partitioned_tables;
 mod partitioning;
 mod partitions;
 mod process;
+#[cfg(unix)]
+mod ram_recovery;
 mod redis_cluster;
 mod redis_import;
 mod reference;

@@ -1,12 +1,12 @@
 //! This node's copies of the Raft groups, by group number.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use mnemon_cluster::NodeId;
 use mnemon_replica::Member;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 
 use super::group_links::{GroupCopy, MAIN};
 
@@ -18,8 +18,6 @@ pub(crate) struct Copies {
     /// Where those of some nodes are.
     place: PathBuf,
     copies: RwLock<BTreeMap<u32, GroupCopy>>,
-    /// Members of groups in RAM that have ended, by their nodes' word.
-    ended: Mutex<BTreeMap<u32, BTreeSet<u64>>>,
     is_closed: AtomicBool,
 }
 
@@ -27,7 +25,7 @@ impl Copies {
     /// Those in the directory of the cluster.
     pub(super) fn new(cluster: &Path) -> Self {
         let place = cluster.join(DIRECTORY);
-        Self { place, copies: RwLock::default(), ended: Mutex::default(), is_closed: AtomicBool::new(false) }
+        Self { place, copies: RwLock::default(), is_closed: AtomicBool::new(false) }
     }
 
     pub(super) fn directory(&self, group: u32) -> PathBuf {
@@ -82,15 +80,6 @@ impl Copies {
 
     pub(super) fn remove(&self, group: u32) {
         self.copies.write().remove(&group);
-    }
-
-    /// Notes that a member of a group in RAM has ended, and will never vote again.
-    pub(super) fn note_ended(&self, group: u32, member: u64) {
-        self.ended.lock().entry(group).or_default().insert(member);
-    }
-
-    pub(super) fn ended(&self, group: u32) -> BTreeSet<u64> {
-        self.ended.lock().get(&group).cloned().unwrap_or_default()
     }
 
     pub(super) fn are_closed(&self) -> bool {

@@ -23,9 +23,9 @@ const PART_WITHIN: Duration = Duration::from_secs(60);
 pub(super) struct Numbers(RwLock<HashMap<u64, NodeId>>);
 
 impl Numbers {
-    /// The member that a node is.
+    /// The member that a node is. A restarted node may also be known by an earlier, lower ID.
     pub(super) fn number_of(&self, node: NodeId) -> Option<u64> {
-        self.0.read().iter().find(|(_, known)| **known == node).map(|(number, _)| *number)
+        self.0.read().iter().filter(|(_, known)| **known == node).map(|(number, _)| *number).max()
     }
 
     pub(super) fn node_of(&self, number: u64) -> Option<NodeId> {

@@ -20,6 +20,7 @@ use super::group_links::{GroupCopy, GroupLinks, MAIN};
 use super::joining::{ANSWER_WITHIN, blocking};
 use super::membership::remove;
 use super::peers::Peers;
+use super::ram_groups::has_registered_members;
 use super::service::{RETIRE_WITHIN, Reply, Request, decode, encode};
 use crate::disc::random_uuid;
 
@@ -80,6 +81,7 @@ impl GroupController {
             // What changes from here on is not missed.
             let status = copy.as_ref().map(|copy| copy.status());
             let failure = match &placed {
+                Some(placed) if placed.in_ram => self.reconcile_ram_group(&main, group, placed).await.err(),
                 Some(placed) => self.tend(&main, group, placed).await.err(),
                 None => None,
             };
@@ -113,7 +115,10 @@ impl GroupController {
     /// Whether a group has the members that it is to have, and a leader, as far as this node's copy knows. If this node is to have none, it has none.
     fn is_settled(&self, group: u32, copy: Option<&RaftReplica>, placed: &Placed) -> bool {
         let is_wanted = placed.nodes.contains(&self.peers.own().0);
-        let Some(copy) = copy else { return !is_wanted && !self.copies.has_directory(group) };
+        let is_registered = placed.registry.member_on(self.peers.own().0).is_some();
+        let Some(copy) = copy else {
+            return !is_wanted && !is_registered && !self.copies.has_directory(group);
+        };
         let status = copy.status();
         let now = status.borrow();
         let is_in_place = |member: &Member| {
@@ -125,9 +130,10 @@ impl GroupController {
             && now.leader.is_some()
             && now.members.len() == placed.nodes.len()
             && now.members.iter().all(is_in_place)
+            && (!placed.in_ram || has_registered_members(&placed.registry, &now))
     }
 
-    /// Does what there is to be done for a group.
+    /// Does what there is to be done for a group on disk.
     async fn tend(&self, main: &Arc<RaftReplica>, group: u32, placed: &Placed) -> Result<(), String> {
         let own = self.peers.own();
         let is_wanted = placed.nodes.contains(&own.0);
@@ -145,9 +151,6 @@ impl GroupController {
                 if now.leader == Some(number) {
                     self.note_founded(main, group, placed).await?;
                     return self.remove_others(&copy, &now, placed).await;
-                }
-                if placed.in_ram {
-                    self.outlive_others(main, &copy, &now, placed).await?;
                 }
                 self.go_on_alone(main, &copy, &now, placed).await?;
                 if self.was_removed(&copy, is_wanted).await {
@@ -196,14 +199,8 @@ impl GroupController {
             }
         }
         let path = self.copies.directory(group);
-        let anew = if placed.in_ram { self.begin_in_ram(main, group, placed).await? } else { None };
         let mut directory = blocking(move || GroupDirectory::open(&path, random_uuid)).await?;
-        let clock = Arc::new(GroupClock::new({
-            let catalog = Arc::downgrade(&self.catalog);
-            let started_ms = self.catalog.now_ms();
-            move || catalog.upgrade().map_or(started_ms, |catalog| catalog.now_ms())
-        }));
-        let store = Store::new(self.catalog.group_store(Box::new(clock.clone())));
+        let (store, clock) = self.new_store();
         if directory.membership().is_none() {
             if !placed.nodes.contains(&self.peers.own().0) {
                 return self.remove_directory(group).await;
@@ -211,19 +208,37 @@ impl GroupController {
             let known = main.status().borrow().members.clone();
             let own = known.into_iter().find(|member| member.node == self.peers.own().0);
             let own = own.ok_or("this node is no member of the cluster yet")?;
-            if placed.is_founded && anew.is_none() {
+            if placed.is_founded {
                 self.join(&mut directory, &store, group, placed, own).await?;
             } else if placed.nodes.first() == Some(&own.node) {
-                let number = anew.unwrap_or(1);
-                let first = Member { number, ..own };
+                let first = Member { number: 1, ..own };
                 let cluster = main.membership().cluster;
-                directory
-                    .found((cluster, group), number, &[first], &store)
-                    .map_err(|cause| cause.to_string())?;
+                directory.found((cluster, group), 1, &[first], &store).map_err(|cause| cause.to_string())?;
             } else {
                 return Err("its first node has not founded it yet".to_owned());
             }
         }
+        self.open(group, directory, (store, clock), false).await.map(drop)
+    }
+
+    /// An empty store for a replica, and its clock.
+    pub(super) fn new_store(&self) -> (Store, Arc<GroupClock>) {
+        let clock = Arc::new(GroupClock::new({
+            let catalog = Arc::downgrade(&self.catalog);
+            let started_ms = self.catalog.now_ms();
+            move || catalog.upgrade().map_or(started_ms, |catalog| catalog.now_ms())
+        }));
+        (Store::new(self.catalog.group_store(Box::new(clock.clone()))), clock)
+    }
+
+    /// Opens and starts the replica in a directory.
+    pub(super) async fn open(
+        &self,
+        group: u32,
+        directory: GroupDirectory,
+        (store, clock): (Store, Arc<GroupClock>),
+        in_ram: bool,
+    ) -> Result<Arc<RaftReplica>, String> {
         let links = Arc::new(GroupLinks::new(&self.peers, group));
         let setup = Setup {
             store,
@@ -231,21 +246,22 @@ impl GroupController {
             watcher: Some(self.catalog.follower()),
             clock: Some(clock),
             timing: self.timing,
-            in_ram: placed.in_ram,
+            in_ram,
         };
         let opening = blocking(move || RaftReplica::open(directory, setup)).await?;
         let member = opening.member().clone();
         links.set_own(member.membership().member);
-        if self.copies.insert(GroupCopy { member: member.clone(), links }) {
+        let copy = GroupCopy { member: member.clone(), links };
+        if self.copies.insert(copy.clone()) {
             self.catalog.add_group(member.clone());
-            blocking(move || opening.start()).await?;
+            let started = blocking(move || opening.start()).await;
+            if started.is_err() && in_ram {
+                // It could never report to a recovery.
+                self.end(&copy).await?;
+            }
+            started?;
         }
-        if anew.is_some() {
-            let replica: Arc<dyn Group> = member;
-            let made = self.catalog.make_tables_again(group, &replica).await;
-            made.map_err(|cause| cause.to_string())?;
-        }
-        Ok(())
+        Ok(member)
     }
 
     pub(super) async fn remove_directory(&self, group: u32) -> Result<(), String> {
@@ -287,7 +303,12 @@ impl GroupController {
     }
 
     /// Lets the others know that they can join.
-    async fn note_founded(&self, main: &RaftReplica, group: u32, placed: &Placed) -> Result<(), String> {
+    pub(super) async fn note_founded(
+        &self,
+        main: &RaftReplica,
+        group: u32,
+        placed: &Placed,
+    ) -> Result<(), String> {
         if placed.is_founded {
             return Ok(());
         }
@@ -308,7 +329,7 @@ impl GroupController {
     }
 
     /// Lets this copy go on when the only other one that votes is gone.
-    async fn go_on_alone(
+    pub(super) async fn go_on_alone(
         &self,
         main: &RaftReplica,
         copy: &GroupCopy,
@@ -319,7 +340,8 @@ impl GroupController {
         let left_cluster = |member: &Member| {
             member.number == own || self.peers.members.number_of(NodeId(member.node)).is_none()
         };
-        if copy.member.without_leader_ms().is_some()
+        if !placed.in_ram
+            && copy.member.without_leader_ms().is_some()
             && !placed.excluded.contains(&own)
             && now.members.iter().all(left_cluster)
             && self.is_only_copy(copy, placed).await
@@ -349,7 +371,12 @@ impl GroupController {
     }
 
     /// Removes members that are to have no copy, once those are there that are to have one, and those that were excluded.
-    async fn remove_others(&self, copy: &GroupCopy, now: &Status, placed: &Placed) -> Result<(), String> {
+    pub(super) async fn remove_others(
+        &self,
+        copy: &GroupCopy,
+        now: &Status,
+        placed: &Placed,
+    ) -> Result<(), String> {
         let is_settled = |node: &u128| {
             let member = now.members.iter().find(|member| member.node == *node);
             member.is_some_and(|member| now.is_settled(member.number))
@@ -406,7 +433,7 @@ impl GroupController {
     }
 
     /// Gives up a copy that the others have let go.
-    async fn end(&self, copy: &GroupCopy) -> Result<(), String> {
+    pub(super) async fn end(&self, copy: &GroupCopy) -> Result<(), String> {
         let (member, group) = (copy.member.clone(), copy.links.group());
         self.copies.remove(group);
         let replica: Arc<dyn Group> = member.clone();

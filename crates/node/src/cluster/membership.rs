@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use mnemon_cluster::Peer;
 use mnemon_replica::{Member, Status};
+use mnemon_store::Replica as _;
 use mnemon_table::Catalog;
 
 use super::group_links::GroupCopy;
@@ -34,8 +35,12 @@ pub(super) async fn admit(
     agree(copy, &request, |now| joined(copy, now, &node), propose).await
 }
 
-/// Has a node of the cluster taken into a group.
+/// Has a node of the cluster taken into a group on disk.
 pub(super) async fn admit_to_group(copy: &GroupCopy, node: Member) -> Reply {
+    // An outdated list of members could return the ID of a replica that the node has since deleted.
+    if let Err(cause) = copy.member.read().await {
+        return Reply::Later(cause.to_string());
+    }
     let propose = |_: &Status| {
         copy.member.add_member(node.clone(), None);
         Ok(())

@@ -317,6 +317,7 @@ mod tests {
                 is_founded: true,
                 excluded: BTreeSet::new(),
                 in_ram: false,
+                ..Placed::default()
             },
         );
         assert_eq!(choose("2", &placed, 40), Ok((vec![30, 10], Some(2))));

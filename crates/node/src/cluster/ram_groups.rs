@@ -1,147 +1,243 @@
-//! Groups whose tables are in RAM only: a node that starts anew has nothing of them, and is another member.
+//! Drives this node's replica of a RAM group to the state that the main group's [`ReplicaRegistry`] records. The invariants are listed there.
 //!
-//! What must stay true: a majority that cannot be reached may still decide, so nobody goes on without it. One that has *ended* never will:
-//! those that are left may go on, if all of them can be reached, and the one with the newest log does. When none is left, the first node begins
-//! anew without rows.
+//! This node's copy of the registry may be outdated at any step. That is safe because every change is checked when the main group applies it, a
+//! member ID is opened only by the step that registered it, and only the group's task fences, reports and restarts the local replica.
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use mnemon_cluster::NodeId;
-use mnemon_replica::{Placed, RaftReplica, Status};
-use mnemon_store::Replica as _;
+use mnemon_replica::{
+    GroupDirectory, Member, Membership, Placed, RaftReplica, RegistryChange, ReplicaPhase, ReplicaRegistry,
+    Status,
+};
+use mnemon_store::{Group, Replica as _};
 
-use super::copies::Copies;
 use super::group_links::GroupCopy;
 use super::groups::GroupController;
-use super::joining::ANSWER_WITHIN;
+use super::joining::blocking;
 use super::membership::remove;
-use super::service::{Reply, Request, decode, encode};
+use super::probe::ReplicaState;
+use super::service::Reply;
+use crate::disc::random_uuid;
 
-/// Lets the member of a node go that says that it has ended.
-pub(super) async fn end_member(copies: &Copies, copy: &GroupCopy, node: NodeId) -> Reply {
-    let now = copy.member.status().borrow().clone();
-    let Some(member) = now.members.iter().find(|member| member.node == node.0) else { return Reply::Taken };
-    copies.note_ended(copy.links.group(), member.number);
-    match remove(copy, member.number).await {
-        Reply::Gone => Reply::Taken,
-        other => other,
+/// How long the leader waits for a new member to be added before it proposes that again.
+const ADD_WITHIN: Duration = Duration::from_millis(200);
+
+/// Proposes a change. An outdated one is not an error: the caller's next step sees the current registry.
+async fn propose(main: &RaftReplica, group: u32, change: RegistryChange) -> Result<bool, String> {
+    main.change_registry(group, change).await.map_err(|cause| cause.to_string())
+}
+
+/// Waits until the replica is in the given state.
+async fn until_fenced(replica: &RaftReplica, is_fenced: bool) -> Result<(), String> {
+    let mut status = replica.status();
+    tokio::select! {
+        _ = status.wait_for(|now| now.is_fenced == is_fenced) => Ok(()),
+        _ = replica.ended() => Err("the replica has closed".to_owned()),
     }
 }
 
+/// Whether the main group has lost the registration of a member, which only its forced recovery can cause.
+async fn is_unknown(main: &RaftReplica, group: u32, member: u64) -> Result<bool, String> {
+    let is_ahead =
+        || main.groups().borrow().get(&group).is_some_and(|placed| member > placed.registry.last_member);
+    if is_ahead() {
+        main.read().await.map_err(|cause| cause.to_string())?;
+    }
+    Ok(is_ahead())
+}
+
+/// Whether the registry and the group list the same members.
+pub(super) fn has_registered_members(registry: &ReplicaRegistry, now: &Status) -> bool {
+    registry.replicas.len() == now.members.len()
+        && registry.active().map(|(member, _)| member).eq(now.members.iter().map(|member| member.number))
+}
+
 impl GroupController {
-    /// Removes what this node's last start has left of a group. Gives the number of the member that founds it anew, if this node is to do that.
-    ///
-    /// # Errors
-    /// Why that is not certain yet.
-    pub(super) async fn begin_in_ram(
+    /// Takes the next step for a RAM group.
+    pub(super) async fn reconcile_ram_group(
         &self,
         main: &RaftReplica,
         group: u32,
         placed: &Placed,
-    ) -> Result<Option<u64>, String> {
-        let (own, was_here) = (self.peers.own().0, self.copies.has_directory(group));
-        let mut anew = None;
-        if placed.is_founded && placed.nodes.contains(&own) && self.end_earlier_member(group, placed).await? {
-            if placed.nodes.first() != Some(&own) {
-                return Err("no node has it any more, and the first one has not begun it anew yet".to_owned());
+    ) -> Result<(), String> {
+        let Some(copy) = self.copies.get(group) else {
+            return self.open_ram_replica(main, group, placed).await;
+        };
+        let (registry, member) = (&placed.registry, copy.member.membership().member);
+        let has_failed = matches!(copy.member.closed(), Some(Some(_)));
+        let Some(phase) = registry.phase(member).filter(|_| !has_failed) else {
+            return self.end(&copy).await;
+        };
+        if placed.nodes.contains(&self.peers.own().0) {
+            self.catalog.leave_group(group, false);
+        }
+        if phase == ReplicaPhase::Fencing {
+            copy.member.fence();
+            until_fenced(&copy.member, true).await?;
+            let (generation, last_entry) = (registry.generation, copy.member.last_entry());
+            if last_entry.1 == 0 {
+                // It has no rows to report.
+                return self.end(&copy).await;
             }
-            if !was_here {
-                return Err("no node can be reached that has it".to_owned());
-            }
-            // A node that starts goes through the past of the cluster. The group may have gone to nodes that were not asked.
-            let check_in_place = || match main.groups().borrow().get(&group) {
-                Some(now) if now.nodes == placed.nodes => Ok(()),
-                _ => Err("it has gone to other nodes".to_owned()),
-            };
-            main.read().await.map_err(|cause| cause.to_string())?;
-            check_in_place()?;
-            main.found_group_anew(group).await.map_err(|cause| cause.to_string())?;
-            check_in_place()?;
+            return propose(main, group, RegistryChange::Report { generation, member, last_entry })
+                .await
+                .map(drop);
+        }
+        let is_fenced = copy.member.status().borrow().is_fenced;
+        if phase == ReplicaPhase::Active && is_fenced {
+            let own = self.as_member(member, self.peers.own().0).ok_or("this node is not in the cluster")?;
             tracing::warn!(
                 group,
-                "all nodes that had these tables in RAM have ended, so the tables are empty"
+                "a group of RAM tables lost its quorum and continues from this node's replica"
             );
-            // Higher than that of any member which the group has had: one may still run on the other side of a network split.
-            anew = Some(main.applied() << 16);
-        } else if !placed.is_founded && was_here && placed.nodes.first() == Some(&own) {
-            // The last start has founded it, and ended before the others were told: none of them has joined.
-            anew = Some(main.applied() << 16);
+            copy.member.start_generation(own, registry.fenced_up_to);
+            until_fenced(&copy.member, false).await?;
         }
-        if was_here {
+        // These steps may wait for a quorum that is lost, and must not delay its recovery.
+        let mut groups = main.groups();
+        tokio::select! {
+            done = self.reconcile_members(main, &copy, placed) => done,
+            _ = groups.wait_for(|now| now.get(&group) != Some(placed)) => Ok(()),
+        }
+    }
+
+    /// A node of the cluster as a member of a group.
+    fn as_member(&self, number: u64, node: u128) -> Option<Member> {
+        let known = self.copies.members().into_iter().find(|member| member.node == node)?;
+        Some(Member { number, ..known })
+    }
+
+    /// Releases this node's earlier replica. Then registers and opens a new one, if the node is to have one.
+    async fn open_ram_replica(&self, main: &RaftReplica, group: u32, placed: &Placed) -> Result<(), String> {
+        let (own, registry) = (self.peers.own().0, &placed.registry);
+        if let Some(member) = registry.member_on(own) {
+            let release = RegistryChange::Release { generation: registry.generation, member };
+            return propose(main, group, release).await.map(drop);
+        }
+        if self.copies.has_directory(group) {
             self.remove_directory(group).await?;
         }
-        Ok(anew)
-    }
-
-    /// Lets the others know that the member which this node was before its start has ended. Gives whether no other node has the group either:
-    /// then its rows are lost.
-    ///
-    /// # Errors
-    /// Why that is not certain yet.
-    async fn end_earlier_member(&self, group: u32, placed: &Placed) -> Result<bool, String> {
-        let (own, request) = (self.peers.own(), encode(&Request::Ended { group }));
-        let mut unclear = None;
-        // One that is to have no copy any more may be the only one that has.
-        for node in self.peers.members.all().into_values().filter(|node| *node != own) {
-            if !self.peers.can_reach(node) {
-                if placed.nodes.contains(&node.0) {
-                    unclear = Some("one of the nodes that may have it cannot be reached".to_owned());
-                }
-                continue;
-            }
-            match self.peers.links().call(node, request.clone(), ANSWER_WITHIN).await {
-                Ok(reply) => match decode(&reply) {
-                    Some(Reply::Taken) => return Ok(false),
-                    Some(Reply::NoCopy) => {}
-                    Some(Reply::Later(cause) | Reply::Refused(cause)) => unclear = Some(cause),
-                    _ => unclear = Some("a node's answer makes no sense".to_owned()),
-                },
-                Err(cause) => unclear = Some(cause.to_string()),
-            }
+        if !placed.nodes.contains(&own) {
+            return Ok(());
         }
-        unclear.map_or(Ok(true), Err)
+        if registry.is_recovering() {
+            return Err("its recovery waits for nodes that may have its rows".to_owned());
+        }
+        // The founder becomes the leader. Any choice is safe; this one spreads the leaders as the placement does.
+        let founder =
+            placed.nodes.iter().find(|node| !placed.is_founded || self.peers.can_reach(NodeId(**node)));
+        if registry.replicas.is_empty() && founder != Some(&own) {
+            return Err("its first node has not founded it yet".to_owned());
+        }
+        let path = self.copies.directory(group);
+        let mut directory = blocking(move || GroupDirectory::open(&path, random_uuid)).await?;
+        if !propose(main, group, RegistryChange::Register(own)).await? {
+            return Ok(());
+        }
+        let Some(Placed { registry, is_founded, .. }) = main.groups().borrow().get(&group).cloned() else {
+            return Ok(());
+        };
+        let Some(member) = registry.member_on(own) else { return Ok(()) };
+        let members: Vec<Member> =
+            registry.active().filter_map(|(number, node)| self.as_member(number, node)).collect();
+        let (cluster, (store, clock)) = (main.membership().cluster, self.new_store());
+        let is_founder = registry.first == Some(member);
+        let prepared = if is_founder {
+            let first = self.as_member(member, own).ok_or("this node is not in the cluster")?;
+            directory.found((cluster, group), member, &[first], &store)
+        } else {
+            // The leader adds every registered replica, and sends it a snapshot.
+            directory.join(Membership { cluster, member }, &members, &store)
+        };
+        prepared.map_err(|cause| cause.to_string())?;
+        let replica: Arc<dyn Group> = self.open(group, directory, (store, clock), true).await?;
+        if is_founder && (is_founded || registry.generation > 1) {
+            tracing::warn!(group, "all replicas of a group of RAM tables were lost, so the tables are empty");
+            self.catalog.make_tables_again(group, &replica).await.map_err(|cause| cause.to_string())?;
+        }
+        Ok(())
     }
 
-    /// Lets this copy go on when so many members have ended that the rest cannot agree on anything.
-    ///
-    /// # Errors
-    /// `main` cannot agree on it.
-    pub(super) async fn outlive_others(
+    async fn reconcile_members(
         &self,
         main: &RaftReplica,
         copy: &GroupCopy,
-        now: &Status,
         placed: &Placed,
     ) -> Result<(), String> {
-        let (group, own) = (copy.links.group(), copy.member.membership().member);
-        let ended = self.copies.ended(group);
-        let left: Vec<u64> = now.voters.iter().copied().filter(|voter| !ended.contains(voter)).collect();
-        if copy.member.without_leader_ms().is_none()
-            || left.len() > now.voters.len() / 2
-            || !left.contains(&own)
-            || placed.excluded.contains(&own)
-        {
-            return Ok(());
+        let (group, registry) = (copy.links.group(), &placed.registry);
+        let last_member = copy.member.status().borrow().last_member;
+        if is_unknown(main, group, last_member).await? || self.needs_recovery(copy, registry).await? {
+            let fence = RegistryChange::Fence { generation: registry.generation, last_member };
+            return propose(main, group, fence).await.map(drop);
         }
-        let request = encode(&Request::LastEntryOf { group });
-        for other in left.into_iter().filter(|other| *other != own) {
-            let Some(node) = copy.links.numbers().node_of(other).filter(|node| self.peers.can_reach(*node))
-            else {
-                return Ok(());
-            };
-            let answer = self.peers.links().call(node, request.clone(), ANSWER_WITHIN).await;
-            let Some(Reply::LastEntry { term, number }) = answer.ok().as_deref().and_then(decode) else {
-                return Ok(());
-            };
-            if ((term, number), own) > (copy.member.last_entry(), other) {
-                // That one has more, or is the first of equals.
-                return Ok(());
+        let (own, mut status) = (copy.member.membership().member, copy.member.status());
+        while copy.member.closed().is_none() {
+            let now = status.borrow().clone();
+            if now.is_fenced {
+                break;
+            }
+            if now.leader != Some(own) {
+                return self.go_on_alone(main, copy, &now, placed).await;
+            }
+            if let Some(retired) = now.members.iter().find(|member| registry.is_retired(member.number)) {
+                match remove(copy, retired.number).await {
+                    Reply::Later(cause) | Reply::Refused(cause) => return Err(cause),
+                    _ => continue,
+                }
+            }
+            if let Some(member) = registry.replicas.keys().copied().find(|member| now.was_removed(*member)) {
+                // Its vote may be needed until a quorum has stored the removal.
+                copy.member.confirm_members().await.map_err(|cause| cause.to_string())?;
+                let release = RegistryChange::Release { generation: registry.generation, member };
+                return propose(main, group, release).await.map(drop);
+            }
+            self.note_founded(main, group, placed).await?;
+            // In ascending order, because the group refuses an ID below its highest.
+            let next = registry.active().find(|(member, _)| *member > now.last_member);
+            let Some((number, node)) = next else { return self.remove_others(copy, &now, placed).await };
+            let Some(member) = self.as_member(number, node) else { break };
+            copy.member.add_member(member, None);
+            if tokio::time::timeout(ADD_WITHIN, status.wait_for(|now| now.last_member >= number))
+                .await
+                .is_err()
+            {
+                break;
             }
         }
-        for other in now.voters.iter().filter(|other| **other != own && !placed.excluded.contains(other)) {
-            let excluded = main.exclude_member(group, *other, own).await;
-            excluded.map_err(|cause| cause.to_string())?;
-        }
-        tracing::warn!(group, "most nodes that had a group of tables in RAM have ended; this one goes on");
-        copy.member.stand_alone();
         Ok(())
+    }
+
+    /// Whether the group cannot elect a leader any more and every replica is able to report. A wrong `true` costs a transfer of the rows, but
+    /// loses none.
+    ///
+    /// # Errors
+    /// A node that may have the rows does not reply.
+    async fn needs_recovery(&self, copy: &GroupCopy, registry: &ReplicaRegistry) -> Result<bool, String> {
+        let own = ReplicaState::of(&copy.member);
+        let is_loading = own.voters.is_empty() && own.has_leader;
+        if registry.is_recovering() || is_loading || own.has_quorum(registry) {
+            return Ok(false);
+        }
+        for (member, node) in registry.active().filter(|(member, _)| *member != own.member) {
+            let Ok(state) = self.probe(NodeId(node), copy.links.group()).await else {
+                let name = self.copies.names_of(&[node]).concat();
+                return Err(format!("node {name} may have its rows and does not reply"));
+            };
+            let can_continue = match state.filter(|state| state.member == member && !state.is_fenced) {
+                Some(state) => {
+                    state.last_entry >= own.last_entry
+                        && state.voters.contains(&member)
+                        && state.has_quorum(registry)
+                }
+                // It is about to start the generation, or its node is about to release it.
+                None => registry.first == Some(member),
+            };
+            if can_continue {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }

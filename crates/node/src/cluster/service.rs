@@ -17,8 +17,8 @@ use super::eventual::{self, PartitionRequest};
 use super::group_links::{GroupCopy, MAIN};
 use super::membership::{admit, admit_to_group, remove};
 use super::peers::Peers;
+use super::probe::ReplicaState;
 use super::questions::answer_question;
-use super::ram_groups::end_member;
 
 /// How long a copy that is to go waits for what was written through it.
 pub(super) const RETIRE_WITHIN: Duration = Duration::from_secs(2);
@@ -74,10 +74,8 @@ pub(super) enum Request {
     Process(Vec<u8>),
     /// The asking node is reached at this address now.
     Here(String),
-    /// The asking node has started anew: its member of this group, whose tables are in RAM, has ended.
-    Ended { group: u32 },
-    /// What is the last entry in the log of this group?
-    LastEntryOf { group: u32 },
+    /// Asks for the state of the node's replica of a group.
+    Probe { group: u32 },
     /// The asking node is about to leave: others are to have its partitions.
     Leaving,
     /// Where do clients of Redis Cluster connect?
@@ -105,8 +103,7 @@ impl Request {
             | Self::Retire { group }
             | Self::CatchUp { group }
             | Self::IsMember { group, .. }
-            | Self::Ended { group }
-            | Self::LastEntryOf { group } => Some(*group),
+            | Self::Probe { group } => Some(*group),
             _ => None,
         }
     }
@@ -145,6 +142,8 @@ pub(super) enum Reply {
     Found(Vec<(u128, String)>),
     /// The port; `None`: they cannot.
     ClientPort(Option<u16>),
+    /// The reply to a probe.
+    Replica(ReplicaState),
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
@@ -243,7 +242,7 @@ impl Handler for Service {
                     }
                 }
                 Some(request) => match request.group().map(|group| copies.get(group)) {
-                    Some(Some(copy)) => answer_of_group(&copies, &catalog, copy, request, &from).await,
+                    Some(Some(copy)) => answer_of_group(&catalog, copy, request, &from).await,
                     Some(None) => Reply::NoCopy,
                     None => unknown(),
                 },
@@ -280,13 +279,7 @@ fn unknown() -> Reply {
 }
 
 /// Does what is asked of this node's copy of a group.
-async fn answer_of_group(
-    copies: &Copies,
-    catalog: &Catalog,
-    copy: GroupCopy,
-    request: Request,
-    from: &Peer,
-) -> Reply {
+async fn answer_of_group(catalog: &Catalog, copy: GroupCopy, request: Request, from: &Peer) -> Reply {
     match request {
         Request::JoinGroup { node, .. } => admit_to_group(&copy, node).await,
         Request::Part { part, .. } => take_part(copy, from.node, part).await,
@@ -305,11 +298,7 @@ async fn answer_of_group(
             Ok(()) => Reply::Taken,
             Err(cause) => Reply::Later(cause.to_string()),
         },
-        Request::Ended { .. } => end_member(copies, &copy, from.node).await,
-        Request::LastEntryOf { .. } => {
-            let (term, number) = copy.member.last_entry();
-            Reply::LastEntry { term, number }
-        }
+        Request::Probe { .. } => Reply::Replica(ReplicaState::of(&copy.member)),
         _ => unknown(),
     }
 }

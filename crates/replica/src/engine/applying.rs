@@ -65,6 +65,9 @@ impl Engine {
     }
 
     fn apply_member_change(&mut self, entry: &LogEntry) -> Result<(), GroupError> {
+        if entry.index <= self.fence.last_index {
+            return Ok(());
+        }
         let change = MemberChange::from_entry(&entry.context)?;
         self.machine.changed_at = entry.index;
         if self.member.is_leader() {

@@ -20,7 +20,12 @@ impl Engine {
                 if self.machine.members.values().any(|known| known.node == member.node) {
                     return Ok(());
                 }
-                member.number = self.machine.last_member + 1;
+                if !self.journal.is_in_ram() {
+                    member.number = self.machine.last_member + 1;
+                } else if member.number <= self.machine.last_member {
+                    // The registry allocates the IDs of a RAM group, and a removed member never returns.
+                    return Ok(());
+                }
                 MemberChange::Add { member, replaces }
             }
             // The last one that votes stays: without it nobody could decide anything.
@@ -70,7 +75,16 @@ impl Engine {
         let voters = self.member.voters().voters.clone();
         let (last_member, zones) = (self.machine.last_member, self.machine.zones.clone());
         let enough = if self.machine.group == 0 { FEW } else { VOTERS_MAX };
-        self.around.shared.note_status(Status { members, voters, leader, last_member, enough, zones });
+        let is_fenced = self.fence.is_closed;
+        self.around.shared.note_status(Status {
+            members,
+            voters,
+            leader,
+            last_member,
+            enough,
+            zones,
+            is_fenced,
+        });
     }
 
     /// The next change of who votes, if this member leads.

@@ -33,6 +33,7 @@ impl Engine {
         if !excluded.contains(&other)
             || excluded.contains(&own)
             || voters.is_joint()
+            || self.fence.is_closed
             || self.member.is_leader()
             || self.is_bound()
             || !self.machine.has_confirmed_members()
@@ -52,6 +53,14 @@ impl Engine {
         if self.member.is_leader() || self.is_bound() {
             return Ok(());
         }
+        self.force_single_voter()?;
+        self.member.lead_alone(self.base.own);
+        tracing::warn!("this node goes on alone; what only others had agreed on is lost");
+        Ok(())
+    }
+
+    /// Makes this member the only voter, without a log entry.
+    pub(super) fn force_single_voter(&mut self) -> Result<(), GroupError> {
         let own = self.base.own;
         if self.member.voters().is_joint() {
             self.member.apply_change(None)?;
@@ -65,8 +74,6 @@ impl Engine {
             self.member.apply_change(Some(&MemberChange::Remove(other)))?;
         }
         self.leasing.begin_again(&self.around.shared.lease, self.now_ms());
-        self.member.lead_alone(own);
-        tracing::warn!("this node goes on alone; what only others had agreed on is lost");
         Ok(())
     }
 }

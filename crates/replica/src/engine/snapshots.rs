@@ -111,6 +111,9 @@ impl Engine {
             // Its files went when another one was published, and it comes again; or it was for the member that this node was before.
             return Ok(());
         }
+        if self.fence.blocks(arrived.message.from) {
+            return Ok(());
+        }
         self.arrived = Some(arrived.snapshot);
         self.member.step(*arrived.message);
         while let Some(work) = self.member.work() {

@@ -1,0 +1,70 @@
+//! Asks another node for the state of its replica of a group. The reply decides when to act, never which rows survive.
+
+use std::time::Duration;
+
+use mnemon_cluster::NodeId;
+use mnemon_replica::{RaftReplica, ReplicaRegistry};
+use serde::{Deserialize, Serialize};
+
+use super::groups::GroupController;
+use super::service::{Reply, Request, decode, encode};
+
+const REPLY_WITHIN: Duration = Duration::from_secs(2);
+
+/// A replica's own view of its group.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ReplicaState {
+    pub(super) member: u64,
+    /// Term and index.
+    pub(super) last_entry: (u64, u64),
+    /// Empty until the replica has the rows.
+    pub(super) voters: Vec<u64>,
+    pub(super) has_leader: bool,
+    pub(super) is_fenced: bool,
+}
+
+impl ReplicaState {
+    pub(super) fn of(replica: &RaftReplica) -> Self {
+        let now = replica.status().borrow().clone();
+        Self {
+            member: replica.membership().member,
+            last_entry: replica.last_entry(),
+            voters: now.voters,
+            has_leader: now.leader.is_some() && replica.closed().is_none(),
+            is_fenced: now.is_fenced,
+        }
+    }
+
+    /// Whether a majority of the voters may still vote.
+    pub(super) fn has_quorum(&self, registry: &ReplicaRegistry) -> bool {
+        let remaining = self.voters.iter().filter(|voter| !registry.is_retired(**voter));
+        !self.is_fenced && remaining.count() > self.voters.len() / 2
+    }
+}
+
+/// Why a probe has no result.
+pub(super) enum ProbeError {
+    Unreachable,
+    /// The node is connected, but did not reply in time.
+    TimedOut,
+    /// The node is starting or stopping.
+    NotServing,
+}
+
+impl GroupController {
+    /// `None`: the node has no open replica of the group.
+    pub(super) async fn probe(&self, node: NodeId, group: u32) -> Result<Option<ReplicaState>, ProbeError> {
+        if !self.peers.can_reach(node) {
+            return Err(ProbeError::Unreachable);
+        }
+        match self.peers.links().call(node, encode(&Request::Probe { group }), REPLY_WITHIN).await {
+            Ok(reply) => match decode(&reply) {
+                Some(Reply::Replica(state)) => Ok(Some(state)),
+                Some(Reply::NoCopy) => Ok(None),
+                _ => Err(ProbeError::NotServing),
+            },
+            Err(_) if self.peers.can_reach(node) => Err(ProbeError::TimedOut),
+            Err(_) => Err(ProbeError::Unreachable),
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! A RAM replica's side of a recovery: it stops, and restarts the group alone if the [registry](crate::ReplicaRegistry) chooses it.
+
+use super::Engine;
+use crate::error::GroupError;
+use crate::members::{Member, MemberChange};
+
+/// The boundary between this replica and earlier generations of its group.
+#[derive(Default)]
+pub(super) struct Fence {
+    /// The replica is stopped: it neither votes, campaigns nor accepts entries.
+    pub(super) is_closed: bool,
+    /// The highest member ID of earlier generations.
+    last_member: u64,
+    /// Membership changes up to this index were proposed in an earlier generation and are skipped. No other replica applies these entries: new
+    /// members start from a later snapshot.
+    pub(super) last_index: u64,
+}
+
+impl Fence {
+    /// Whether messages from this member are dropped.
+    pub(super) fn blocks(&self, member: u64) -> bool {
+        self.is_closed || member <= self.last_member
+    }
+}
+
+impl Engine {
+    /// Stops this replica. Its log does not change until [`Self::start_generation`].
+    pub(super) fn close_fence(&mut self) {
+        self.fence.is_closed = true;
+        self.member.step_down();
+        self.leasing.begin_again(&self.around.shared.lease, self.now_ms());
+        *self.around.shared.last.lock() = self.member.last_entry();
+        self.tell_members();
+    }
+
+    /// Continues as the only member of the Raft configuration. No lease has to expire first: all other replicas are fenced or gone.
+    pub(super) fn start_generation(&mut self, own: Member, last_member: u64) -> Result<(), GroupError> {
+        if !self.fence.is_closed {
+            return Ok(());
+        }
+        self.fence = Fence { is_closed: false, last_member, last_index: self.member.last_index() };
+        self.machine.last_member = self.machine.last_member.max(last_member);
+        // The survivor may have applied its own removal. The other members are removed by log entries, which also end their reservations.
+        self.machine.members.entry(own.number).or_insert(own);
+        self.force_single_voter()?;
+        for learner in self.member.voters().learners.clone() {
+            self.member.apply_change(Some(&MemberChange::Remove(learner)))?;
+        }
+        self.member.lead_alone(self.base.own);
+        self.tell_members();
+        Ok(())
+    }
+}
