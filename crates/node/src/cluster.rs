@@ -27,6 +27,7 @@ mod probe;
 mod processes;
 mod questions;
 mod ram_groups;
+mod readiness;
 mod recovering;
 mod service;
 mod sightings;
@@ -107,6 +108,7 @@ async fn keep_groups(controller: GroupController, mut member: watch::Receiver<Op
         tokio::join!(
             controller.clone().keep(main.clone()),
             controller.clone().replicate_eventual(main.clone()),
+            controller.clone().track_missing_replicas(main.clone()),
             controller.balance(main)
         );
     }
@@ -232,6 +234,7 @@ impl Cluster {
             timing,
             replace_after: settings.replace_after.unwrap_or(REPLACE_AFTER),
             started: tokio::time::Instant::now(),
+            missing: watch::Sender::default(),
         };
         let tables = Arc::new(ClusterTables { controller: controller.clone() });
         let placer: Weak<dyn Placer> = Arc::downgrade(&tables) as Weak<dyn Placer>;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use redis::{RedisResult, Value};
 
-use crate::cluster::{Cluster, ask};
+use crate::cluster::{Cluster, ask, is_ready};
 use crate::operator::get;
 use crate::process::wait_until;
 
@@ -116,4 +116,29 @@ fn a_ram_table_continues_from_a_learner_that_is_ahead_of_the_last_voter() {
     cluster.cut(4, &[], false);
     cluster.restart_all(&[0, 1, 2, 3]);
     assert_eq!([0, 1, 2, 3, 4, 5].map(|at| count(&cluster, at, "t")), [1; 6]);
+}
+
+#[test]
+fn a_restarted_node_is_not_ready_until_it_has_the_rows_of_a_ram_table() {
+    let mut cluster = cluster_of("ram_ready", 3);
+    // n1 leads the cluster and n2 the table, so n3 rejoins the cluster but receives no rows.
+    create(&cluster, 1, "t", "all");
+    write(&cluster, 1, "t", 1);
+    wait_for_voters(&cluster, 1, "t", &["n1", "n2", "n3"]);
+    cluster.kill(2);
+    cluster.cut(1, &[2], false);
+    cluster.begin_again(2);
+    // Longer than a node waits for a replica that has no source.
+    cluster.node(2).hears_nothing_for(12_000);
+    let is_led_by_n2 = || {
+        let info: HashMap<String, Value> = ask(&mut cluster.client(1), &["T.INFO", "t"]).unwrap();
+        info["leader"] == Value::BulkString(b"n2".to_vec())
+    };
+    // On a busy machine n1 may have won an election and sent the rows.
+    assert!(!is_ready(cluster.node(2)) || !is_led_by_n2());
+    cluster.cut(1, &[], false);
+    wait_until(|| is_ready(cluster.node(2)));
+    (0..2).for_each(|at| cluster.kill(at));
+    cluster.restart_all(&[0, 1]);
+    assert_eq!(count(&cluster, 0, "t"), 1);
 }

@@ -33,7 +33,7 @@ use replication::{Remote, Replication, Route};
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long a node that starts waits to hear the cluster's time and where the partitions are. Without a majority it goes by what it has.
 const TIME_WITHIN: Duration = Duration::from_secs(5);
-/// How long a node that starts waits for the rows of the others.
+/// How long a starting node waits for the rows of all other nodes. The wait for the first complete copy has no limit.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(60);
 /// How long one that stops waits until the others have its last writes.
 const TELL_ALL_WITHIN: Duration = Duration::from_secs(5);
@@ -163,17 +163,16 @@ impl GroupController {
         let Some(replicas) = self.peers.eventual.get() else { return };
         let (everywhere, until) = (&replicas.everywhere, Instant::now() + CATCH_UP_WITHIN);
         let lacks_rows = || {
+            let has_copy =
+                self.peers.members.all().into_keys().any(|number| everywhere.has_loaded_from(number));
             everywhere.is_used()
                 && everywhere.incomplete().iter().any(|number| self.peers.is_connected(*number))
+                && (!has_copy || Instant::now() < until)
         };
         while !replicas.is_started.load(Ordering::SeqCst)
             || lacks_rows()
             || self.is_loading_partitions(replicas)
         {
-            if Instant::now() >= until {
-                tracing::warn!("this node serves its eventual tables before it has all rows of the others");
-                return;
-            }
             sleep(PAUSE / 4).await;
         }
     }

@@ -21,6 +21,7 @@ use super::joining::{ANSWER_WITHIN, blocking};
 use super::membership::remove;
 use super::peers::Peers;
 use super::ram_groups::has_registered_members;
+use super::readiness::MissingReplicas;
 use super::service::{RETIRE_WITHIN, Reply, Request, decode, encode};
 use crate::disc::random_uuid;
 
@@ -32,8 +33,6 @@ const LOOK_AGAIN: Duration = Duration::from_secs(5);
 const WARN_AFTER: Duration = Duration::from_secs(3);
 /// For how long nobody has led a group when its member asks whether it is still one.
 const SILENCE_MS: u64 = 3_000;
-/// How long a node that starts waits for the groups that it has copies of.
-const CATCH_UP_WITHIN: Duration = Duration::from_secs(10);
 /// How long after its start a node waits for the other one that has a table, before it goes on alone.
 const START_TOGETHER: Duration = Duration::from_secs(5);
 
@@ -48,6 +47,7 @@ pub(super) struct GroupController {
     pub(super) replace_after: Duration,
     /// When this node has started.
     pub(super) started: Instant,
+    pub(super) missing: MissingReplicas,
 }
 
 impl GroupController {
@@ -158,34 +158,6 @@ impl GroupController {
                 }
                 Ok(())
             }
-        }
-    }
-
-    /// Waits until this node has what its groups had agreed on before, as far as their nodes can be reached in time.
-    pub(super) async fn caught_up(&self, main: &RaftReplica) {
-        let placed = main.groups().borrow().clone();
-        let own = self.peers.own().0;
-        let wanted = placed.iter().filter(|(_, placed)| placed.is_founded && placed.nodes.contains(&own));
-        let groups: Vec<u32> = wanted.map(|(group, _)| *group).collect();
-        let all = async {
-            for group in &groups {
-                let copy = loop {
-                    match self.copies.get(*group) {
-                        Some(copy) => break copy,
-                        None => tokio::time::sleep(LOOK_EVERY).await,
-                    }
-                };
-                // What is not agreed on in time is waited for by those who need it.
-                drop(copy.member.read().await);
-                // Before it votes, the others may be unable to do without one of them.
-                let (mut status, number) = (copy.member.status(), copy.member.membership().member);
-                drop(status.wait_for(|now| now.is_settled(number)).await);
-            }
-        };
-        if tokio::time::timeout(CATCH_UP_WITHIN, all).await.is_err() {
-            tracing::warn!(
-                "some tables of this node are not up to date yet: too few of the nodes that have them can be reached"
-            );
         }
     }
 

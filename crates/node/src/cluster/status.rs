@@ -48,13 +48,13 @@ impl ClusterStatus {
         if let Some(Some(cause)) = member.closed() {
             return Some(format!("the cluster's tables are closed on this node: {cause}"));
         }
-        let without_ms = member.without_leader_ms()?;
-        (without_ms >= LEADERLESS_MS).then(|| {
-            format!(
+        match member.without_leader_ms() {
+            Some(without_ms @ LEADERLESS_MS..) => Some(format!(
                 "no node leads the cluster for {} s: too few of its nodes can be reached",
                 without_ms / 1_000
-            )
-        })
+            )),
+            _ => self.controller.awaited_replicas(),
+        }
     }
 
     /// The members, by their numbers.

@@ -1,0 +1,127 @@
+//! The replicas that a starting node still lacks.
+//!
+//! A node is not ready while it lacks a replica that it was to have at its start and that has a source, however long the transfer takes. Otherwise
+//! a rolling restart would stop the last node that has the rows. A replica without a source does not keep the node from serving its other tables,
+//! but counts again when a source returns. Replicas that are placed on the node later do not count.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mnemon_cluster::NodeId;
+use mnemon_replica::{Placed, RaftReplica};
+use mnemon_store::Replica as _;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::groups::GroupController;
+use super::probe::ProbeError;
+
+const CHECK_EVERY: Duration = Duration::from_millis(50);
+const PROBE_EVERY: Duration = Duration::from_secs(1);
+/// How long a group must be without a source before the node stops waiting for it. Covers connecting and an election.
+const SOURCE_WITHIN: Duration = Duration::from_secs(10);
+
+/// The groups whose replicas are missing, and whether the node waits for each.
+pub(super) type MissingReplicas = watch::Sender<BTreeMap<u32, bool>>;
+
+impl GroupController {
+    /// Waits until this node has every replica that has a source.
+    pub(super) async fn caught_up(&self, main: &RaftReplica) {
+        let own = self.peers.own().0;
+        let mut wanted = main.groups().borrow().clone();
+        wanted.retain(|_, placed| placed.is_founded && placed.nodes.contains(&own));
+        self.missing.send_replace(wanted.into_keys().map(|group| (group, true)).collect());
+        let mut missing = self.missing.subscribe();
+        tokio::select! {
+            _ = missing.wait_for(|missing| !missing.values().any(|is_awaited| *is_awaited)) => {}
+            _ = main.ended() => {}
+        }
+    }
+
+    /// Why the node is not ready, if it waits for replicas.
+    pub(super) fn awaited_replicas(&self) -> Option<String> {
+        let count = self.missing.borrow().values().filter(|is_awaited| **is_awaited).count();
+        (count > 0)
+            .then(|| format!("the node is receiving tables from other nodes; replicas missing: {count}"))
+    }
+
+    /// Tracks the replicas that [`Self::caught_up`] has listed until they are complete.
+    pub(super) async fn track_missing_replicas(self, main: Arc<RaftReplica>) {
+        let mut missing = self.missing.subscribe();
+        let groups: Vec<u32> = match missing.wait_for(|missing| !missing.is_empty()).await {
+            Ok(missing) => missing.keys().copied().collect(),
+            Err(_) => return,
+        };
+        let tasks = groups.into_iter().map(|group| self.clone().track_replica(main.clone(), group));
+        tasks.collect::<JoinSet<()>>().join_all().await;
+    }
+
+    async fn track_replica(self, main: Arc<RaftReplica>, group: u32) {
+        let (mut probed_at, mut source_at, mut was_awaited) = (Instant::now(), Instant::now(), true);
+        loop {
+            let placed = main.groups().borrow().get(&group).cloned();
+            let Some(placed) = placed.filter(|placed| placed.nodes.contains(&self.peers.own().0)) else {
+                break;
+            };
+            if self.has_finished_loading(group, &placed).await {
+                break;
+            }
+            if probed_at.elapsed() >= PROBE_EVERY {
+                // A node that is cut off from the cluster cannot see whether there is a source.
+                if main.leader().is_none() || self.has_source(group, &placed).await {
+                    source_at = Instant::now();
+                }
+                probed_at = Instant::now();
+                let is_awaited = source_at.elapsed() < SOURCE_WITHIN;
+                if std::mem::replace(&mut was_awaited, is_awaited) && !is_awaited {
+                    let tables = self.catalog.tables_of_group(group).join(", ");
+                    tracing::warn!(
+                        group,
+                        tables,
+                        "no source for these tables is available; serving without them"
+                    );
+                }
+                self.missing.send_modify(|missing| missing.extend([(group, is_awaited)]));
+            }
+            sleep(if was_awaited { CHECK_EVERY } else { PROBE_EVERY }).await;
+        }
+        self.missing.send_modify(|missing| missing.retain(|other, _| *other != group));
+    }
+
+    /// Whether the replica has all committed entries, and votes unless enough others do. A disc replica that has failed is not loaded again.
+    async fn has_finished_loading(&self, group: u32, placed: &Placed) -> bool {
+        let Some(copy) = self.copies.get(group) else { return false };
+        if copy.member.closed().is_some() {
+            return !placed.in_ram;
+        }
+        let (status, own) = (copy.member.status(), copy.member.membership().member);
+        let is_settled = || {
+            let now = status.borrow();
+            now.leader.is_some() && now.address_of(own).is_some() && now.is_settled(own)
+        };
+        // An excluded replica is about to be replaced. The status may be outdated before the read.
+        !placed.excluded.contains(&own) && is_settled() && copy.member.read().await.is_ok() && is_settled()
+    }
+
+    /// Whether the group has a leader that can send the rows, or is able to recover without help.
+    async fn has_source(&self, group: u32, placed: &Placed) -> bool {
+        let mut holders = placed.registry.replicas.values().map(|replica| NodeId(replica.node));
+        if placed.in_ram && holders.all(|node| self.peers.can_reach(node))
+            || self.copies.get(group).is_some_and(|copy| copy.member.leader().is_some())
+        {
+            return true;
+        }
+        // While the group moves, its leader may be on a node that the placement no longer names.
+        for node in self.peers.members.all().into_values() {
+            match self.probe(node, group).await {
+                Ok(Some(state)) if state.has_leader => return true,
+                // The transfer itself may fill the link.
+                Err(ProbeError::TimedOut) if placed.nodes.contains(&node.0) => return true,
+                _ => {}
+            }
+        }
+        false
+    }
+}
