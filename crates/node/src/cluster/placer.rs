@@ -38,6 +38,14 @@ impl ClusterTables {
         main.map(|main| main.member.groups().borrow().clone()).unwrap_or_default()
     }
 
+    /// The main group, once this node has its current members and groups. A starting node has none, or outdated ones.
+    async fn current_main(&self, table: &str) -> Result<GroupCopy, TableError> {
+        let loading = || TableError::Loading { table: table.to_owned(), percent: 0 };
+        let main = self.controller.copies.get(MAIN).ok_or_else(loading)?;
+        main.member.read().await?;
+        Ok(main)
+    }
+
     /// The nodes of a group that can be reached, this one left out.
     pub(super) fn reachable(&self, group: u32) -> Vec<NodeId> {
         let nodes = self.controller.nodes_of(group).unwrap_or_default();
@@ -74,6 +82,9 @@ fn chosen(
     can_reach: impl Fn(u128) -> bool,
     own: u128,
 ) -> Result<(Vec<u128>, Option<u16>), TableError> {
+    // A group without nodes is lost, or was never founded. It is not reused.
+    let with_copies =
+        |copies| placed.values().find(|placed| placed.copies == Some(copies) && !placed.nodes.is_empty());
     let names = || members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
     match placement {
         Placement::Nodes(wanted) => {
@@ -90,9 +101,7 @@ fn chosen(
         }
         Placement::Count(count) => {
             // Tables with as many copies are on the same nodes, so that one transaction can be on them.
-            if let Some(known) =
-                placed.values().find(|placed| placed.copies == Some(*count) && !placed.nodes.is_empty())
-            {
+            if let Some(known) = with_copies(*count) {
                 return Ok((known.nodes.clone(), Some(*count)));
             }
             if usize::from(*count) > members.len() {
@@ -111,8 +120,7 @@ fn chosen(
         Placement::All => {
             let mut nodes: Vec<u128> = members.iter().map(|member| member.node).collect();
             nodes.sort_by_key(|node| (*node != own, !can_reach(*node)));
-            let known = placed.values().find(|placed| placed.copies == Some(ALL_NODES));
-            Ok((known.map_or(nodes, |known| known.nodes.clone()), Some(ALL_NODES)))
+            Ok((with_copies(ALL_NODES).map_or(nodes, |known| known.nodes.clone()), Some(ALL_NODES)))
         }
         _ => Err(TableError::BadSchema("a table of one node has no group".to_owned())),
     }
@@ -145,20 +153,17 @@ async fn settled(controller: &GroupController, group: u32, nodes: &[u128]) -> Re
 
 impl Placer for ClusterTables {
     fn group(&self, table: &str, placement: &Placement, in_ram: bool) -> Placing<GroupPlace> {
-        let (controller, mut placed) = (self.controller.clone(), self.placed());
-        placed.retain(|_, placed| placed.in_ram == in_ram);
-        let own = controller.peers.own().0;
-        let can_reach = |node| controller.peers.can_reach(NodeId(node));
-        let chosen = chosen(placement, &self.members(), &placed, can_reach, own);
-        let table = table.to_owned();
+        let this = Self { controller: self.controller.clone() };
+        let (table, placement) = (table.to_owned(), placement.clone());
         Box::pin(async move {
-            let Some(main) = controller.copies.get(MAIN) else {
-                return Err(TableError::Loading { table, percent: 0 });
-            };
-            let (nodes, copies) = chosen?;
+            let (main, controller) = (this.current_main(&table).await?, &this.controller);
+            let (mut placed, own) = (this.placed(), controller.peers.own().0);
+            placed.retain(|_, placed| placed.in_ram == in_ram);
+            let can_reach = |node| controller.peers.can_reach(NodeId(node));
+            let (nodes, copies) = chosen(&placement, &this.members(), &placed, can_reach, own)?;
             let number = main.member.make_group(nodes.clone(), copies, in_ram).await?;
             if nodes.contains(&own) {
-                let copy = settled(&controller, number, &nodes).await?;
+                let copy = settled(controller, number, &nodes).await?;
                 return Ok(GroupPlace { number, here: Some(copy.member) });
             }
             // Its first node may be away. Then the table cannot be made.
@@ -202,24 +207,23 @@ impl Placer for ClusterTables {
     }
 
     fn move_group(&self, group: u32, table: &str, placement: &Placement) -> Placing<bool> {
-        let (controller, mut others) = (self.controller.clone(), self.placed());
-        let now = others.remove(&group);
-        others.retain(|_, placed| now.as_ref().is_some_and(|now| placed.in_ram == now.in_ram));
-        let own = controller.peers.own().0;
-        let can_reach = |node| controller.peers.can_reach(NodeId(node));
-        let chosen = chosen(placement, &self.members(), &others, can_reach, own);
-        let table = table.to_owned();
+        let this = Self { controller: self.controller.clone() };
+        let (table, placement) = (table.to_owned(), placement.clone());
         Box::pin(async move {
-            let (nodes, copies) = chosen?;
-            let Some((main, now)) = controller.copies.get(MAIN).zip(now) else {
+            let (main, controller) = (this.current_main(&table).await?, &this.controller);
+            let (mut others, own) = (this.placed(), controller.peers.own().0);
+            let Some(now) = others.remove(&group) else {
                 return Err(TableError::Loading { table, percent: 0 });
             };
+            others.retain(|_, placed| placed.in_ram == now.in_ram);
+            let can_reach = |node| controller.peers.can_reach(NodeId(node));
+            let (nodes, copies) = chosen(&placement, &this.members(), &others, can_reach, own)?;
             // A node that has the rows already needs not get them.
             let stays = |node: &u128| now.nodes.contains(node);
             let (mut kept, new): (Vec<u128>, Vec<u128>) = nodes.into_iter().partition(stays);
             kept.extend(new);
             match main.member.place_group(group, kept.clone(), copies).await {
-                Ok(_) if kept.contains(&own) => settled(&controller, group, &kept).await.map(|_| true),
+                Ok(_) if kept.contains(&own) => settled(controller, group, &kept).await.map(|_| true),
                 Ok(_) => Ok(true),
                 Err(StoreError::Exists(_)) => Ok(false),
                 Err(cause) => Err(cause.into()),
@@ -291,8 +295,6 @@ impl Placer for ClusterTables {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     #[test]
@@ -311,14 +313,7 @@ mod tests {
         assert_eq!(choose("2", &placed, 30), Ok((vec![30, 10], Some(2))), "this node and one that answers");
         placed.insert(
             1,
-            Placed {
-                nodes: vec![30, 10],
-                copies: Some(2),
-                is_founded: true,
-                excluded: BTreeSet::new(),
-                in_ram: false,
-                ..Placed::default()
-            },
+            Placed { nodes: vec![30, 10], copies: Some(2), is_founded: true, ..Placed::default() },
         );
         assert_eq!(choose("2", &placed, 40), Ok((vec![30, 10], Some(2))));
         assert_eq!(choose("3", &placed, 10), Ok((vec![10, 40, 30], Some(3))), "those that have few first");
@@ -327,5 +322,12 @@ mod tests {
         let refused = |placement| choose(placement, &placed, 10).unwrap_err().to_string();
         assert!(refused("5").contains("the cluster has 4"));
         assert!(refused("n4,n9").contains("no node \"n9\"; its nodes are n1, n2, n3, n4"));
+    }
+
+    #[test]
+    fn a_group_without_nodes_is_not_reused() {
+        let members = [Member { number: 1, node: 10, name: "n1".to_owned(), address: String::new() }];
+        let placed = BTreeMap::from([(1, Placed { copies: Some(ALL_NODES), ..Placed::default() })]);
+        assert_eq!(chosen(&Placement::All, &members, &placed, |_| true, 10), Ok((vec![10], Some(ALL_NODES))));
     }
 }
