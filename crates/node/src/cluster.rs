@@ -23,9 +23,11 @@ mod names;
 mod neighbours;
 mod peers;
 mod placer;
+mod probe;
 mod processes;
 mod questions;
 mod ram_groups;
+mod readiness;
 mod recovering;
 mod service;
 mod sightings;
@@ -107,6 +109,7 @@ async fn keep_groups(controller: GroupController, mut member: watch::Receiver<Op
             controller.clone().keep(main.clone()),
             controller.clone().replicate_eventual(main.clone()),
             clean_up(controller.catalog.clone()),
+            controller.clone().track_missing_replicas(main.clone()),
             controller.balance(main)
         );
     }
@@ -240,6 +243,7 @@ impl Cluster {
             timing,
             replace_after: settings.replace_after.unwrap_or(REPLACE_AFTER),
             started: tokio::time::Instant::now(),
+            missing: watch::Sender::default(),
         };
         let tables = Arc::new(ClusterTables { controller: controller.clone() });
         let placer: Weak<dyn Placer> = Arc::downgrade(&tables) as Weak<dyn Placer>;
