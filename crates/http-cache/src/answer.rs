@@ -1,4 +1,4 @@
-//! An answer, and where it is from.
+//! A response and its source.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -12,51 +12,54 @@ use crate::freshness::{Request, stale_head, time_at};
 use crate::policies::Policies;
 use crate::store::Kept;
 
-/// Where an answer is from.
+/// The source of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Source {
-    /// The origin has sent it now.
+    /// Fetched from the origin for this request.
     Origin,
-    /// It was kept, and is fresh.
+    /// Served from the cache while fresh.
     Cache,
-    /// It was kept, and the origin says that it is still so.
+    /// Served from the cache after the origin confirmed that it is unchanged.
     Revalidated,
-    /// It was kept and is no longer fresh. It is asked for anew meanwhile, or the origin has failed: [`Answer::failure`] says how.
+    /// Served from the cache although stale. Either it is being revalidated in the background, or the origin
+    /// failed and [`Answer::failure`] returns the error.
     Stale,
 }
 
 impl Source {
-    /// Whether no body had to be sent.
+    /// Returns `true` if the body came from the cache instead of the origin.
     #[must_use]
     pub fn is_cached(self) -> bool {
         self != Self::Origin
     }
 }
 
-/// An answer with a status of 2xx.
+/// A response with a 2xx status.
 #[derive(Clone, Debug)]
 pub struct Answer {
-    /// Its key, if it was kept: behind a line break stands for which headers it is.
+    /// The store key, if the response came from the cache. The request headers that identify a variant follow
+    /// a line break.
     pub(crate) url: String,
     pub(crate) status: u16,
     pub(crate) headers: Headers,
     pub(crate) body: Bytes,
     pub(crate) source: Source,
     pub(crate) age: Duration,
-    /// How many drops there were when its origin was asked.
+    /// The invalidation count at the time the request was sent to the origin.
     pub(crate) asked_at: u64,
     pub(crate) failure: Option<Arc<FetchError>>,
 }
 
-/// The headers of an answer. Those of a kept one are made when they are asked for, because that takes longer than finding it.
+/// Response headers. For a cached response they are built lazily, because building them takes longer than the
+/// lookup.
 #[derive(Clone, Debug)]
 pub(crate) struct Headers {
     made: OnceLock<Box<HeaderMap>>,
     kept: Option<Described>,
 }
 
-/// What the headers of a kept answer are made of.
+/// The data needed to build the headers of a cached response.
 #[derive(Clone, Debug)]
 struct Described {
     policy: Bytes,
@@ -84,13 +87,13 @@ impl Described {
     }
 }
 
-/// The address in a key.
+/// Extracts the URL from a store key.
 fn address(key: &str) -> &str {
     key.split_once(['\n', '#']).map_or(key, |(address, _)| address)
 }
 
 impl Answer {
-    /// A kept answer to a request with these headers, as it is now.
+    /// Builds the response to a request with the headers `asked` from a cache entry, as of `now_ms`.
     pub(crate) fn kept(
         found: Found,
         policies: &Arc<Policies>,
@@ -106,19 +109,19 @@ impl Answer {
         Self { url, status, headers, body, source, age, asked_at: u64::MAX, failure: None }
     }
 
-    /// The address that has answered, after all redirects, without a user name or password.
+    /// The final URL after all redirects, without a user name or password.
     #[must_use]
     pub fn url(&self) -> &str {
         address(&self.url)
     }
 
-    /// The status.
+    /// The HTTP status code.
     #[must_use]
     pub fn status(&self) -> u16 {
         self.status
     }
 
-    /// The headers of the origin, and `age` if it was kept.
+    /// The origin's response headers, plus `age` if the response came from the cache.
     #[must_use]
     pub fn headers(&self) -> &HeaderMap {
         self.headers.made.get_or_init(|| {
@@ -127,43 +130,43 @@ impl Answer {
         })
     }
 
-    /// The body, unpacked if it was compressed.
+    /// The body, decompressed if necessary.
     #[must_use]
     pub fn body(&self) -> &[u8] {
         &self.body
     }
 
-    /// The same to be shared: copies of this are one body.
+    /// The body as a shared buffer. Cloning it does not copy the data.
     #[must_use]
     pub fn bytes(&self) -> Bytes {
         self.body.clone()
     }
 
-    /// The same, without a copy if nothing else has it.
+    /// Consumes the response and returns its body. Avoids a copy if the buffer is not shared.
     #[must_use]
     pub fn into_body(self) -> Vec<u8> {
         self.body.into()
     }
 
-    /// Where the answer is from.
+    /// The source of the response.
     #[must_use]
     pub fn source(&self) -> Source {
         self.source
     }
 
-    /// How long ago the origin has made it, as far as that is known.
+    /// The estimated time since the origin generated the response.
     #[must_use]
     pub fn age(&self) -> Duration {
         self.age
     }
 
-    /// Why the origin has not answered, if this old answer stands in for its own.
+    /// The origin's error, if this stale response was served because the origin failed.
     #[must_use]
     pub fn failure(&self) -> Option<&FetchError> {
         self.failure.as_deref()
     }
 
-    /// Where the origin sends who asks for this.
+    /// The redirect target, if this response is a redirect.
     pub(crate) fn redirect(&self) -> Option<&str> {
         let leads_on = matches!(self.status, 301 | 302 | 303 | 307 | 308);
         if leads_on { self.headers().get("location")?.to_str().ok() } else { None }

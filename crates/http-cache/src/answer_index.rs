@@ -1,4 +1,4 @@
-//! What is kept of addresses: an answer for each of their variants, found by its request, and dropped by address or tag.
+//! Cache entries: one response per variant of a URL, looked up by request and invalidated by URL or tag.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -15,17 +15,17 @@ use crate::policies::{Policies, lines};
 use crate::store::{AnswerStore, Kept, failed};
 use crate::terms::{Terms, VERSION, tags, unique, varies};
 
-/// The answers of one cache.
+/// The stored responses of one cache.
 pub(crate) struct AnswerIndex {
     pub(crate) store: Arc<dyn AnswerStore>,
     pub(crate) drops: Drops,
     pub(crate) marks: Marks,
     pub(crate) policies: Arc<Policies>,
-    /// How long what is no longer fresh is kept, to be asked for anew by its `ETag` or date.
+    /// How long a stale response is retained so that it can be revalidated by its `ETag` or date.
     pub(crate) kept_stale: Duration,
 }
 
-/// Something that is kept.
+/// A cache entry with its decoded terms.
 #[derive(Clone)]
 pub(crate) struct Found {
     pub(crate) kept: Kept,
@@ -33,33 +33,33 @@ pub(crate) struct Found {
 }
 
 impl Found {
-    /// `None`: another version has written it.
+    /// Returns `None` if the entry was written in another format version.
     fn new(kept: Kept) -> Option<Self> {
         let terms: Terms = serde_json::from_slice(lines(&kept.policy)?.0).ok()?;
         (terms.version == VERSION).then_some(Self { kept, terms })
     }
 
-    /// How old the answer is at this time.
+    /// The age of the response at `now_ms`.
     pub(crate) fn age(&self, now_ms: u64) -> Duration {
         Duration::from_millis(now_ms.saturating_sub(self.terms.at_ms).saturating_add(self.terms.age_ms))
     }
 }
 
-/// Something to be kept.
+/// A response to be stored.
 pub(crate) struct Fresh<'a> {
     pub(crate) url: &'a str,
     pub(crate) request: &'a Request,
     pub(crate) head: &'a Head,
-    /// When it may be used; `None`: it is a failure.
+    /// The caching policy, or `None` for a failure response.
     pub(crate) policy: Option<CachePolicy>,
     pub(crate) body: Bytes,
     pub(crate) fresh_for: Duration,
     pub(crate) now: SystemTime,
-    /// How many drops there were when it was asked for.
+    /// The invalidation count at the time the request was sent.
     pub(crate) asked_at: u64,
 }
 
-/// Two lines, as [`lines`] reads them.
+/// Serialises the terms and the policy as the two lines that [`lines`] reads.
 fn text(terms: &Terms, policy: Option<&CachePolicy>) -> serde_json::Result<Bytes> {
     let mut text = serde_json::to_vec(terms)?;
     text.push(b'\n');
@@ -69,13 +69,13 @@ fn text(terms: &Terms, policy: Option<&CachePolicy>) -> serde_json::Result<Bytes
     Ok(text.into())
 }
 
-/// The name of a tag among the addresses that were dropped. It is none itself.
+/// The name of a tag in the invalidation log. It cannot collide with a URL.
 pub(crate) fn tag_key(tag: &str) -> String {
     format!("tag:{tag}")
 }
 
 impl AnswerIndex {
-    /// What is kept for a request with these headers.
+    /// Looks up the entry for a request with these headers.
     pub(crate) async fn find(&self, url: &str, headers: &HeaderMap) -> Result<Option<Found>, FetchError> {
         let Some(mut found) = self.read(url).await? else { return Ok(None) };
         if !found.terms.select(headers) {
@@ -98,7 +98,7 @@ impl AnswerIndex {
         Ok(self.store.read(key).await?.and_then(Found::new))
     }
 
-    /// Keeps an answer, unless it was dropped since it was asked for; whether it did.
+    /// Stores a response unless it was invalidated after the request was sent. Returns whether it was stored.
     pub(crate) async fn keep(&self, fresh: Fresh<'_>) -> Result<bool, FetchError> {
         let Fresh { url, request, head, policy, body, fresh_for, now, asked_at } = fresh;
         let varies = varies(&head.headers, request.headers());
@@ -135,21 +135,21 @@ impl AnswerIndex {
         };
         self.store.write(&kept, kept_for).await?;
         if is_dropped() {
-            // The drop may have come before the answer was there.
+            // The invalidation may have reached the store before the write did.
             self.store.remove(&kept.url).await?;
             return Ok(false);
         }
         Ok(true)
     }
 
-    /// Drops all variants of an address.
+    /// Invalidates all variants of a URL.
     pub(crate) async fn remove(&self, url: &str) -> Result<(), FetchError> {
-        // In this order: what is asked for from here on may be kept.
+        // Record the invalidation first. Responses to requests sent after this point may be stored.
         self.drops.add(Some(url));
         self.store.remove(url).await
     }
 
-    /// Drops all answers with a tag.
+    /// Invalidates all responses with a tag.
     pub(crate) async fn remove_tag(&self, tag: &str) -> Result<(), FetchError> {
         self.drops.add(Some(&tag_key(tag)));
         let [even, odd] = mark_keys(tag);

@@ -1,4 +1,4 @@
-//! Settings of a cache.
+//! Cache configuration.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::terms::unique;
 
 const MIB: u64 = 1 << 20;
 
-/// Settings of an [`HttpCache`].
+/// Configures an [`HttpCache`].
 #[derive(Clone, Debug)]
 #[must_use = "a builder does nothing until it opens a cache"]
 pub struct Builder {
@@ -56,71 +56,76 @@ impl Default for Builder {
 }
 
 impl Builder {
-    /// Where answers are kept; in a table of this node by default.
+    /// Sets where responses are stored. The default is a local table on this node.
     pub fn store(mut self, store: StoreKind) -> Self {
         self.store = store;
         self
     }
 
-    /// The name of their table. By default each store has its own, as [`StoreKind::table`] says.
+    /// Sets the table name. By default each kind of store uses a separate table; see [`StoreKind::table`].
     pub fn table(mut self, name: impl Into<String>) -> Self {
         self.table = Some(name.into());
         self
     }
 
-    /// Most bytes that all answers take, 256 MiB by default. Counts when the table is made.
+    /// Sets the maximum total size of the stored responses. The default is 256 MiB. Applies only when the
+    /// table is created.
     pub fn max_bytes(mut self, bytes: u64) -> Self {
         self.max_bytes = bytes.max(1);
         self
     }
 
-    /// How long an answer may take with all redirects and retries, 30 seconds by default.
+    /// Sets the time limit for a request, including all redirects and retries. The default is 30 seconds.
     pub fn deadline(mut self, within: Duration) -> Self {
         self.limits.within = within;
         self
     }
 
-    /// The longest body, 16 MiB by default, counted after it was unpacked.
+    /// Sets the maximum size of a body after decompression. The default is 16 MiB.
     pub fn max_body(mut self, bytes: usize) -> Self {
         self.limits.max_body = bytes;
         self
     }
 
-    /// Most requests to one host at a time, 16 by default.
+    /// Sets the maximum number of concurrent requests per host. The default is 16.
     pub fn requests_a_host(mut self, requests: usize) -> Self {
         self.limits.a_host = requests.max(1);
         self
     }
 
-    /// How often a request is made again after a connection has failed, 2 by default.
+    /// Sets how many times a request is retried after a connection failure. The default is 2.
     pub fn retries(mut self, retries: u32) -> Self {
         self.limits.retries = retries;
         self
     }
 
-    /// For how long an answer that is no longer fresh is given while it is asked for anew, if the origin says nothing of
-    /// `stale-while-revalidate`. Not at all by default.
+    /// Sets how long a stale response is served while it is revalidated in the background. Applies if the
+    /// origin sends no `stale-while-revalidate` directive. Disabled by default.
     pub fn stale_while_revalidate(mut self, time: Duration) -> Self {
         self.grace.while_revalidating = time;
         self
     }
 
-    /// For how long an answer that is no longer fresh is given when the origin fails, if that says nothing of `stale-if-error`. Not at all by default.
+    /// Sets how long a stale response is served when the origin fails. Applies if the origin sends no
+    /// `stale-if-error` directive. Disabled by default.
     pub fn stale_if_error(mut self, time: Duration) -> Self {
         self.grace.if_error = time;
         self
     }
 
-    /// Keeps a status other than 2xx for so long as well, so that an origin in trouble is asked less. Not kept by default, and never over an
-    /// answer that is given when the origin fails.
+    /// Also caches non-2xx statuses for `time` (negative caching), to reduce the load on a failing origin.
+    /// Disabled by default. A failure never replaces a response that can be served when the origin fails.
     pub fn keep_failures(mut self, time: Duration) -> Self {
         self.failures = Some(time);
         self
     }
 
-    /// Asks only these hosts, each a name or an IP address: for programs in which others say what is fetched. Redirects are held to it, and so
-    /// is what is kept. The address of a `public` one must belong to the public internet; a `private` one may be anywhere, also on this machine.
-    /// Proxies that the environment names are not used then.
+    /// Restricts the cache to these hosts, each given as a name or an IP address. Use this if the URLs come
+    /// from untrusted input.
+    ///
+    /// The restriction also applies to redirects and to cached responses. A `public` host must have an
+    /// address on the public internet. A `private` host may have any address, including one on this machine.
+    /// Proxy settings in the environment are ignored.
     pub fn only_hosts(
         mut self,
         public: impl IntoIterator<Item = impl Into<String>>,
@@ -131,14 +136,14 @@ impl Builder {
         self
     }
 
-    /// Sends these headers with every request, as `Accept-Language` or `Authorization`. An answer to `Authorization` is kept only if the origin
-    /// allows it. See [`HttpCache::get_with`].
+    /// Sends these headers, such as `Accept-Language` or `Authorization`, with every request. A response to a
+    /// request with `Authorization` is cached only if the origin allows it. See [`HttpCache::get_with`].
     pub fn headers(mut self, headers: HeaderMap) -> Self {
         self.headers = headers;
         self
     }
 
-    /// By which the age of answers is reckoned, in the place of this machine's clock: for tests.
+    /// Replaces the system clock that is used to compute the age of responses. Intended for tests.
     pub fn clock(mut self, clock: impl Clock) -> Self {
         self.time = Time(Arc::new(clock));
         self
@@ -147,16 +152,17 @@ impl Builder {
     /// Opens the cache on this node.
     ///
     /// # Errors
-    /// `Store` when the table cannot be made or has another shape; `BadUrl` for a host that is none; `BadHeader`.
+    /// `Store` if the table cannot be created or has a different schema, `BadUrl` for an invalid host, and
+    /// `BadHeader` for a header that the cache sets itself.
     pub async fn open(self, node: &Node) -> Result<HttpCache, FetchError> {
         let store = self.open_store(node).await?;
         self.over(store)
     }
 
-    /// Opens the store alone, for a program that puts its own before it.
+    /// Opens only the store, so that the application can wrap it in a custom store.
     ///
     /// # Errors
-    /// `Store` when the table cannot be made or has another shape.
+    /// `Store` if the table cannot be created or has a different schema.
     pub async fn open_store(&self, node: &Node) -> Result<Arc<dyn AnswerStore>, FetchError> {
         let (kind, max_bytes) = (self.store, self.max_bytes);
         if kind == StoreKind::Process {
@@ -170,10 +176,11 @@ impl Builder {
         Ok(Arc::new(table))
     }
 
-    /// Opens the cache over a store of your own. Must be called inside a tokio runtime.
+    /// Opens the cache on a custom store. Must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// `Store` when the HTTP client cannot start; `BadUrl` for a host that is none; `BadHeader`.
+    /// `Store` if the HTTP client cannot start, `BadUrl` for an invalid host, and `BadHeader` for a header
+    /// that the cache sets itself.
     pub fn over(self, store: Arc<dyn AnswerStore>) -> Result<HttpCache, FetchError> {
         let Self { limits, grace, failures, kept_stale, hosts, headers, time, .. } = self;
         check(&headers)?;

@@ -1,4 +1,4 @@
-//! The cache: what may be used of what is kept, and asking for the rest.
+//! The cache: serves stored responses where allowed and fetches the rest.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,18 +18,18 @@ use crate::origin::{Deadline, Limits, Origins};
 use crate::request::{Asked, leave_host, merged, parse, redacted, store_key};
 use crate::terms::tags;
 
-/// How often an origin may send from one address to the next.
+/// The maximum number of redirects per request.
 const REDIRECTS_MAX: usize = 10;
 
-/// What is kept for a request, or why that is not known.
+/// The result of a cache lookup.
 type Looked = Result<Option<Found>, FetchError>;
 
-/// Whether a status is that of an answer, and neither a failure nor a redirect.
+/// Whether a status indicates success, rather than a failure or a redirect.
 fn is_final(status: u16) -> bool {
     (200..300).contains(&status)
 }
 
-/// A cache of the answers of HTTP services. Cheap to clone; all clones are one.
+/// A cache of HTTP responses. Cloning is cheap, and all clones share the same cache.
 #[derive(Clone)]
 pub struct HttpCache(pub(crate) Arc<Inner>);
 
@@ -39,43 +39,45 @@ pub(crate) struct Inner {
     pub(crate) flights: Flights,
     pub(crate) limits: Limits,
     pub(crate) grace: Grace,
-    /// How long failures are kept.
+    /// How long failure responses are cached.
     pub(crate) failures: Option<Duration>,
-    /// What every request says.
+    /// Headers sent with every request.
     pub(crate) headers: HeaderMap,
     pub(crate) time: Time,
-    /// By what other caches know this one.
+    /// Identifies this cache to other caches that share the store.
     pub(crate) name: String,
 }
 
 impl HttpCache {
-    /// Settings for a new one.
+    /// Returns a builder with the default settings.
     pub fn builder() -> Builder {
         Builder::default()
     }
 
-    /// Opens one with its defaults: in a table of this node, in memory.
+    /// Opens a cache with the default settings, which store responses in a local in-memory table.
     ///
     /// # Errors
-    /// As [`Builder::open`].
+    /// See [`Builder::open`].
     pub async fn open(node: &Node) -> Result<Self, FetchError> {
         Self::builder().open(node).await
     }
 
-    /// The answer to `GET`, kept or from the origin, after all redirects. When the caller goes away the request goes on, for others who wait
-    /// and for the next.
+    /// Returns the response to a `GET` request, from the cache or the origin, and follows redirects. If the
+    /// caller cancels, the request continues for the benefit of other waiting callers and of later ones.
     ///
     /// # Errors
-    /// [`FetchError`]; `Status` for every status but 2xx.
+    /// Returns a [`FetchError`]. Any status other than 2xx is reported as `Status`.
     pub async fn get(&self, url: &str) -> Result<Answer, FetchError> {
         self.get_with(url, &HeaderMap::new()).await
     }
 
-    /// The same for a request with headers, over those of the cache. An answer that varies by one of them is kept for each of its values.
-    /// `Authorization` and `Cookie` are not sent on to another host.
+    /// Sends a `GET` request with extra headers, which override the cache's default headers. A response that
+    /// varies by one of them is cached once per value. `Authorization` and `Cookie` are not forwarded on a
+    /// redirect to another host.
     ///
     /// # Errors
-    /// As [`get`](Self::get); `BadHeader` for those that the cache itself sets, as `Accept-Encoding` and `Range`.
+    /// The same as [`get`](Self::get), plus `BadHeader` for a header that the cache sets itself, such as
+    /// `Accept-Encoding` or `Range`.
     pub async fn get_with(&self, url: &str, headers: &HeaderMap) -> Result<Answer, FetchError> {
         let within = self.0.limits.within;
         self.get_until(url, headers, Deadline { at: Instant::now() + within, within }).await
@@ -102,7 +104,7 @@ impl HttpCache {
                 other => found = Some(other),
             }
         }
-        // All else takes much more memory, which a hit does without.
+        // The slow path has a much larger future. Boxing it keeps the future small for a hit.
         Box::pin(self.follow_redirects(url, headers, until, found)).await
     }
 
@@ -115,7 +117,7 @@ impl HttpCache {
                 || parse(url).is_ok_and(|url| self.0.origins.check(&url).is_ok()))
     }
 
-    /// `found`: what is kept under the address as it is written, if that was looked up.
+    /// `found` is the result of looking up the URL as written, if that lookup was done.
     async fn follow_redirects(
         &self,
         url: &str,
@@ -147,21 +149,23 @@ impl HttpCache {
         Err(FetchError::TooManyRedirects { url: redacted(&parse(url)?), limit: REDIRECTS_MAX })
     }
 
-    /// Waits until the requests that are under way have ended, each within its deadline. Call it before a program ends: an answer that was
-    /// given under `stale-while-revalidate` is refreshed in the background.
+    /// Waits for the requests in flight to finish, each within its deadline. Call this before the program
+    /// exits, because a response served under `stale-while-revalidate` is refreshed in the background.
     pub async fn finish_requests(&self) {
         self.0.flights.finish().await;
     }
 
-    /// Drops what is kept of an address, all variants of it. An answer that is on its way is given to those who wait for it and not kept.
+    /// Invalidates all cached variants of a URL. A response that is in flight is returned to the callers
+    /// already waiting for it, but is not stored.
     ///
     /// # Errors
-    /// `BadUrl`, `Store`.
+    /// `BadUrl` or `Store`.
     pub async fn forget(&self, url: &str) -> Result<(), FetchError> {
         self.0.answer_index.remove(&store_key(&parse(url)?)).await
     }
 
-    /// Drops all answers with a tag: a name that their origin has given them in the header `Cache-Tag` or `Surrogate-Key`.
+    /// Invalidates all responses with a tag. The origin assigns tags in the `Cache-Tag` or `Surrogate-Key`
+    /// header.
     ///
     /// # Errors
     /// `Store`.
@@ -169,7 +173,7 @@ impl HttpCache {
         self.0.answer_index.remove_tag(tag).await
     }
 
-    /// Drops everything.
+    /// Invalidates all cached responses.
     ///
     /// # Errors
     /// `Store`.
@@ -217,7 +221,7 @@ impl HttpCache {
             && stale_for < grace.while_revalidating
         {
             let (this, key) = (self.clone(), asked.key.clone());
-            // Who asks next finds the new one.
+            // Revalidate in the background, so that later callers get the new response.
             drop(self.0.flights.begin(&key, || async move { this.ask(&asked, Some(stale), until).await }));
             return Ok(old.clone());
         }
@@ -233,7 +237,7 @@ impl HttpCache {
         Ok(old)
     }
 
-    /// Has the origin asked, once for all who wait for the same.
+    /// Fetches from the origin. Concurrent identical requests are coalesced into one.
     async fn load(&self, asked: Asked, stale: Option<Stale>, until: Deadline) -> Result<Answer, FetchError> {
         let (drops, mut stale) = (&self.0.answer_index.drops, stale);
         let called_at = drops.count();
@@ -243,7 +247,8 @@ impl HttpCache {
             let loaded = tokio::time::timeout_at(until.at, self.0.flights.join(&asked.key, load)).await;
             let late = || FetchError::TimedOut { url: redacted(&asked.url), within: until.within };
             let answer = loaded.unwrap_or_else(|_| Err(late()))?;
-            // A request that was under way when this caller came may have been answered before something was dropped.
+            // If this caller joined a request that was already in flight, the response may predate an
+            // invalidation.
             if answer.asked_at >= called_at {
                 return Ok(answer);
             }
@@ -255,19 +260,19 @@ impl HttpCache {
         }
     }
 
-    /// How long ago an answer was fresh.
+    /// How long the entry has been stale.
     pub(crate) fn stale_for(&self, found: &Found) -> Duration {
         Duration::from_millis(self.0.time.now_ms().saturating_sub(found.kept.fresh_until_ms))
     }
 }
 
-/// Something that is kept and has to be asked for anew.
+/// A cache entry that needs revalidation.
 pub(crate) struct Stale {
     pub(crate) found: Found,
     pub(crate) headers: HeaderMap,
-    /// It is an answer to the same request.
+    /// The entry matches the current request.
     pub(crate) matches: bool,
-    /// It is given if the origin fails.
+    /// The entry is served if the origin fails.
     pub(crate) stands_in: bool,
 }
 

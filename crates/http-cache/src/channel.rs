@@ -1,4 +1,4 @@
-//! Channels of other services that say what has changed, so that a cache follows the database behind its origins.
+//! Invalidation channels, through which a cache follows changes in the database behind its origins.
 
 #[cfg(feature = "postgres")]
 mod postgres;
@@ -17,21 +17,21 @@ use crate::cache::HttpCache;
 use crate::error::FetchError;
 use crate::message::{Named, read};
 
-/// After how much silence is asked whether the other side is still there.
+/// The idle time after which the server is pinged.
 const QUIET_FOR: Duration = Duration::from_secs(10);
-/// How long it may take to connect, and to answer that.
+/// The timeout for connecting and for a ping.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-/// Before it is connected to again; each time twice as long, up to the second.
+/// The initial and the maximum reconnection delay. The delay doubles after each attempt.
 const AGAIN_AFTER: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(5)];
-/// Names that are dropped at a time.
+/// The batch size for invalidations.
 const AT_ONCE: usize = 256;
 
-/// A channel whose messages [name what to drop](HttpCache::forget_named).
+/// A channel whose messages [name the entries to invalidate](HttpCache::forget_named).
 #[derive(Clone)]
 pub struct Channel {
     server: Server,
     name: String,
-    /// The address without its password.
+    /// The URL without its password.
     shown: String,
 }
 
@@ -43,7 +43,7 @@ enum Server {
     Postgres(Box<tokio_postgres::Config>),
 }
 
-/// A connection that has subscribed.
+/// A subscribed connection.
 enum Messages {
     #[cfg(feature = "redis")]
     Redis(redis::Messages),
@@ -52,11 +52,14 @@ enum Messages {
 }
 
 impl Channel {
-    /// A channel of Redis (`redis://`, with TLS `rediss://`), to which messages are sent by `PUBLISH`, or of Postgres (`postgres://`, with TLS
-    /// `?sslmode=require`), by `NOTIFY`.
+    /// Describes a Redis or Postgres channel.
+    ///
+    /// For Redis, use `redis://` (`rediss://` for TLS) and send messages with `PUBLISH`. For Postgres, use
+    /// `postgres://` (add `?sslmode=require` for TLS) and send messages with `NOTIFY`.
     ///
     /// # Errors
-    /// `BadUrl` for another address, or one whose client this crate was built without (features `redis` and `postgres`).
+    /// `BadUrl` for any other URL, or if this crate was built without the matching feature (`redis` or
+    /// `postgres`).
     pub fn new(url: &str, name: &str) -> Result<Self, FetchError> {
         let shown = without_secrets(url);
         let bad = |cause: String| FetchError::BadUrl { url: shown.clone(), cause };
@@ -87,7 +90,7 @@ impl Channel {
 }
 
 impl Messages {
-    /// `None`: the connection has ended.
+    /// Returns `None` when the connection is closed.
     async fn next(&mut self) -> Option<String> {
         match self {
             #[cfg(feature = "redis")]
@@ -97,7 +100,7 @@ impl Messages {
         }
     }
 
-    /// Asks whether the other side is still there.
+    /// Checks that the server is still reachable.
     async fn ping(&mut self) -> Result<(), String> {
         match self {
             #[cfg(feature = "redis")]
@@ -108,16 +111,16 @@ impl Messages {
     }
 }
 
-/// What may be shown of an address.
+/// Removes the password and the query from a URL so that it can be displayed.
 fn without_secrets(url: &str) -> String {
     let Ok(mut url) = Url::parse(url) else { return "the channel".to_owned() };
-    // An address without a host has no password either.
+    // This fails only for a URL without a host, which cannot have a password.
     let _ = url.set_password(None);
     url.set_query(None);
     url.to_string()
 }
 
-/// A cache follows a channel until this is dropped.
+/// A subscription handle. The cache follows the channel until the handle is dropped.
 #[must_use = "a cache follows a channel until this is dropped"]
 pub struct Following {
     task: JoinHandle<()>,
@@ -125,9 +128,10 @@ pub struct Following {
 }
 
 impl Following {
-    /// Waits until the channel is heard and what was kept before is dropped. Returns at once while that is so.
+    /// Waits until the subscription is active and the earlier entries have been invalidated. Returns
+    /// immediately if that is already the case.
     pub async fn connected(&mut self) {
-        // The other end lives as long as the task, which ends with this.
+        // The sender lives as long as the task, which runs until `self` is dropped.
         let _ = self.is_connected.wait_for(|is_connected| *is_connected).await;
     }
 }
@@ -139,8 +143,11 @@ impl Drop for Following {
 }
 
 impl HttpCache {
-    /// Drops from now on what the messages of a channel name. A lost connection is made again. What was kept before a connection was made is
-    /// dropped then, because messages may have been missed; so is what an earlier run has kept.
+    /// Subscribes to a channel and invalidates the entries that its messages name. Reconnects if the
+    /// connection is lost.
+    ///
+    /// The whole cache is invalidated each time a connection is established, because messages may have been
+    /// missed. This includes entries stored by an earlier run of the program.
     ///
     /// Must be called inside a tokio runtime.
     pub fn follow(&self, channel: Channel) -> Following {
@@ -162,7 +169,7 @@ impl HttpCache {
         Following { task, is_connected }
     }
 
-    /// Follows a channel as long as its connection lasts.
+    /// Processes a channel's messages until the connection fails.
     async fn hear(
         &self,
         channel: &Channel,
@@ -177,7 +184,7 @@ impl HttpCache {
             match timeout(QUIET_FOR, messages.next()).await {
                 Ok(Some(message)) => {
                     let mut named: HashSet<Named> = read(&message).into_iter().collect();
-                    // Those that have come already are dropped together.
+                    // Batch the messages that have already arrived.
                     while named.len() < AT_ONCE
                         && let Ok(Some(message)) = timeout(Duration::ZERO, messages.next()).await
                     {
@@ -202,7 +209,7 @@ impl HttpCache {
                 Err(cause @ FetchError::BadUrl { .. }) => {
                     tracing::warn!(%cause, "a message names something to drop that is none");
                 }
-                // It is made good with the next connection.
+                // Reconnecting clears the cache, which covers the failed invalidation.
                 dropped => dropped.map_err(|cause| cause.to_string())?,
             }
         }

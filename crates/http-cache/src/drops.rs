@@ -1,31 +1,32 @@
-//! What was dropped lately, so that an answer that was asked for before is neither kept nor given to callers who come after.
+//! A log of recent invalidations. A response that was requested before an invalidation must not be stored, or
+//! returned to callers that arrive after it.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
-/// Names that are remembered. Beyond, all answers that are under way count as dropped.
+/// The maximum number of names in the log. On overflow, all responses in flight count as invalidated.
 const NAMES_MAX: usize = 10_000;
 
-/// Drops, in their order.
+/// Invalidations, numbered in sequence.
 #[derive(Default)]
 pub(crate) struct Drops(Mutex<Log>);
 
 #[derive(Default)]
 struct Log {
     count: u64,
-    /// The last drop of everything.
+    /// The sequence number of the last invalidation of the whole cache.
     all: u64,
-    /// The last drop of each name.
+    /// The sequence number of the last invalidation of each name.
     names: HashMap<String, u64>,
 }
 
 impl Drops {
-    /// How many there were.
+    /// The number of invalidations so far.
     pub(crate) fn count(&self) -> u64 {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).count
     }
 
-    /// Notes the drop of an address or a tag; `None`: of everything.
+    /// Records the invalidation of a URL or a tag, or of the whole cache if `name` is `None`.
     pub(crate) fn add(&self, name: Option<&str>) {
         let mut log = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         log.count += 1;
@@ -41,7 +42,7 @@ impl Drops {
         }
     }
 
-    /// Whether one of these was dropped after so many drops.
+    /// Whether any of `names` was invalidated after sequence number `count`.
     pub(crate) fn have_since<'n>(&self, count: u64, mut names: impl Iterator<Item = &'n str>) -> bool {
         let log = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         log.all > count

@@ -1,92 +1,92 @@
-//! Why there is no answer.
+//! The error type of the cache.
 
 use std::time::Duration;
 
-/// Why an address could not be fetched. Nothing of it was kept, unless the status is kept
-/// ([`Builder::keep_failures`](crate::Builder::keep_failures)).
+/// An error from fetching a URL. Nothing is cached after an error, except for the status if
+/// [`Builder::keep_failures`](crate::Builder::keep_failures) is set.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FetchError {
-    /// This is no address that can be fetched.
+    /// The URL is invalid or unsupported.
     #[error("{url:?} is no address to fetch: {cause}")]
     BadUrl {
-        /// What was given.
+        /// The URL as given.
         url: String,
-        /// Why.
+        /// The reason.
         cause: String,
     },
-    /// This header is not the caller's to set.
+    /// The caller set a header that is reserved for the cache.
     #[error("the header {name} is set by the cache")]
     BadHeader {
-        /// Its name.
+        /// The header name.
         name: String,
     },
-    /// The cache may not ask this host ([`Builder::only_hosts`](crate::Builder::only_hosts)).
+    /// The host is not allowed by [`Builder::only_hosts`](crate::Builder::only_hosts).
     #[error("{url} may not be fetched: {cause}")]
     Forbidden {
-        /// What was asked for, or what that has led to.
+        /// The requested URL, or the target of a redirect.
         url: String,
-        /// Why.
+        /// The reason.
         cause: String,
     },
-    /// The origin has answered with another status than 2xx.
+    /// The origin responded with a status other than 2xx.
     #[error("{url} answers {status}")]
     Status {
-        /// What was asked for.
+        /// The requested URL.
         url: String,
-        /// The status.
+        /// The HTTP status code.
         status: u16,
     },
     /// The origin cannot be reached.
     #[error("{url} cannot be reached: {cause}")]
     Unreachable {
-        /// What was asked for.
+        /// The requested URL.
         url: String,
-        /// Why.
+        /// The reason.
         cause: String,
     },
-    /// The answer has ended before its end, or is no HTTP.
+    /// The response is truncated or is not valid HTTP.
     #[error("the answer of {url} is broken: {cause}")]
     Broken {
-        /// What was asked for.
+        /// The requested URL.
         url: String,
-        /// Why.
+        /// The reason.
         cause: String,
     },
-    /// The answer was not there in time.
+    /// The response did not arrive before the deadline.
     #[error("{url} has not answered within {within:?}")]
     TimedOut {
-        /// What was asked for.
+        /// The requested URL.
         url: String,
-        /// The time it had.
+        /// The time limit.
         within: Duration,
     },
-    /// The answer is longer than allowed, after it was unpacked if it was compressed.
+    /// The body exceeds the size limit after decompression.
     #[error("the answer of {url} has more than {limit} bytes")]
     TooLarge {
-        /// What was asked for.
+        /// The requested URL.
         url: String,
-        /// The most.
+        /// The limit in bytes.
         limit: usize,
     },
-    /// The origin sends from one address to the next without end.
+    /// The origin redirected too many times.
     #[error("{url} leads on more than {limit} times")]
     TooManyRedirects {
-        /// What was asked for.
+        /// The requested URL.
         url: String,
-        /// The most.
+        /// The maximum number of redirects.
         limit: usize,
     },
-    /// Answers cannot be kept where they are to be.
+    /// The response store failed.
     #[error("the store of answers fails: {0}")]
     Store(String),
-    /// The program stops.
+    /// The program is shutting down.
     #[error("the program stops")]
     Stopped,
 }
 
 impl FetchError {
-    /// Whether the origin has failed, so that an old answer is better than none.
+    /// Whether the origin failed, in which case a stale response may be served instead.
     pub(crate) fn is_of_origin(&self) -> bool {
         match self {
             Self::Status { status, .. } => *status >= 500,

@@ -1,4 +1,4 @@
-//! One request for an address at a time, however many wait for it.
+//! Request coalescing (single flight): one request per URL at a time, shared by all callers.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -11,12 +11,13 @@ use crate::error::FetchError;
 
 type Outcome = Result<Answer, FetchError>;
 
-/// Requests that are under way, by address.
+/// The requests in flight, by URL.
 #[derive(Clone, Default)]
 pub(crate) struct Flights(Arc<Mutex<HashMap<String, watch::Receiver<Option<Outcome>>>>>);
 
 impl Flights {
-    /// The outcome of the request that is under way for an address, or of this one, which is begun. It goes on when its callers go away.
+    /// Returns the result of the request in flight for a URL, starting one with `load` if there is none. The
+    /// request continues if its callers cancel.
     pub(crate) async fn join<F>(&self, url: &str, load: impl FnOnce() -> F) -> Outcome
     where
         F: Future<Output = Outcome> + Send + 'static,
@@ -28,7 +29,7 @@ impl Flights {
         }
     }
 
-    /// Waits for the requests that are under way now.
+    /// Waits for the requests that are currently in flight.
     pub(crate) async fn finish(&self) {
         let under_way: Vec<_> =
             self.0.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect();
@@ -37,7 +38,7 @@ impl Flights {
         }
     }
 
-    /// Begins a request unless one is under way.
+    /// Starts a request unless one is already in flight.
     pub(crate) fn begin<F>(&self, url: &str, load: impl FnOnce() -> F) -> watch::Receiver<Option<Outcome>>
     where
         F: Future<Output = Outcome> + Send + 'static,
@@ -51,7 +52,7 @@ impl Flights {
         let (load, landing) = (load(), Landing { flights: self.clone(), url: url.to_owned() });
         tokio::spawn(async move {
             let loaded = load.await;
-            // Who asks from here on finds what was kept.
+            // From here on, new callers find the response in the store.
             drop(landing);
             tell.send_replace(Some(loaded));
         });
@@ -59,7 +60,7 @@ impl Flights {
     }
 }
 
-/// Ends a flight, also when its task panics.
+/// A guard that unregisters a flight, even if its task panics.
 struct Landing {
     flights: Flights,
     url: String,

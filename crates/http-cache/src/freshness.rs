@@ -1,4 +1,4 @@
-//! How long an answer may be used, by its headers.
+//! Freshness: how long a response may be used, according to its headers.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,18 +10,19 @@ use reqwest::header::{HeaderMap, HeaderValue};
 
 use crate::answer_index::Found;
 
-/// A request as the policy sees it.
+/// A request in the form that the cache policy takes.
 pub(crate) type Request = http::Request<()>;
-/// The head of an answer.
+/// The status and headers of a response.
 pub(crate) type Head = http::response::Parts;
 
-/// What an origin says beyond is cut.
+/// The upper bound on the freshness lifetime that an origin can set.
 pub(crate) const LONGEST_FRESH: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 /// Fields that describe the stored body, which a 304 does not update (RFC 9111, section 3.2).
 const BODY_FIELDS: [&str; 4] = ["content-encoding", "content-length", "content-range", "transfer-encoding"];
 
-/// Clocks of several nodes differ by less. What came later than that from now is of a clock that was set back.
+/// The assumed maximum clock skew between nodes. An entry dated further in the future means that a clock was
+/// set back.
 const CLOCKS_DIFFER_MS: u64 = 10_000;
 
 pub(crate) fn to_ms(time: Duration) -> u64 {
@@ -52,7 +53,7 @@ impl fmt::Debug for Time {
     }
 }
 
-/// For how long an answer may be used after it was fresh.
+/// How long a response may be served after it becomes stale.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Grace {
     pub(crate) while_revalidating: Duration,
@@ -60,7 +61,7 @@ pub(crate) struct Grace {
 }
 
 impl Grace {
-    /// As the origin says, else as given.
+    /// Reads the periods from `Cache-Control`, falling back to `default`.
     pub(crate) fn of(headers: &HeaderMap, default: Self) -> Self {
         let mut grace = default;
         let lines = headers.get_all("cache-control").iter().filter_map(|line| line.to_str().ok());
@@ -78,29 +79,30 @@ impl Grace {
     }
 }
 
-/// Whether something that is kept may be used at once for a request with these headers, as its policy would say as well.
+/// Whether an entry can be served without revalidation for a request with these headers. This fast path
+/// agrees with the entry's policy.
 pub(crate) fn is_fresh(found: &Found, headers: &HeaderMap, now_ms: u64) -> bool {
     now_ms < found.kept.fresh_until_ms
         && !is_of_later(found, now_ms)
         && (headers.is_empty() || !headers.contains_key("cache-control") && !headers.contains_key("pragma"))
 }
 
-/// How old it is cannot be known then, so the origin says whether it is still so.
+/// Whether the entry is dated in the future. Its age is then unknown, so it must be revalidated.
 fn is_of_later(found: &Found, now_ms: u64) -> bool {
     found.terms.at_ms > now_ms.saturating_add(CLOCKS_DIFFER_MS)
 }
 
-/// Whether and how something that is kept may be used.
+/// Whether an entry can be served as it is or needs revalidation.
 pub(crate) enum Usable {
     Fresh,
-    /// To be asked for anew, with these headers.
+    /// The entry must be revalidated with these request headers.
     Stale {
         headers: HeaderMap,
         matches: bool,
     },
 }
 
-/// Whether an answer may be used for a request that it was selected for, by its policy.
+/// Evaluates an entry's policy for the request that selected it.
 pub(crate) fn usable(policy: &CachePolicy, found: &Found, request: &Request, now_ms: u64) -> Usable {
     let asked = is_of_later(found, now_ms).then(|| with_cache_control(request, "no-cache"));
     match policy.before_request(asked.as_ref().unwrap_or(request), time_at(now_ms)) {
@@ -109,7 +111,7 @@ pub(crate) fn usable(policy: &CachePolicy, found: &Found, request: &Request, now
     }
 }
 
-/// The head of an answer that is no longer fresh; `None`: it must not be used any more.
+/// Returns the head of a stale response, or `None` if the response must not be served stale.
 pub(crate) fn stale_head(policy: &CachePolicy, request: &Request, now: SystemTime) -> Option<Head> {
     match policy.before_request(&with_cache_control(request, "max-stale"), now) {
         BeforeRequest::Fresh(head) => Some(with_all_cookies(head, policy)),
@@ -138,7 +140,7 @@ fn with_cache_control(request: &Request, directive: &'static str) -> Request {
     request
 }
 
-/// Many origins do not repeat in a 304 of what they speak. It is what was asked for.
+/// Adds the request's validators to a 304 that has none. Many origins omit them.
 pub(crate) fn name_unchanged(head: &mut Head, asked: &HeaderMap) {
     let is_named = head.headers.contains_key("etag") || head.headers.contains_key("last-modified");
     if head.status != http::StatusCode::NOT_MODIFIED || is_named {
@@ -151,7 +153,8 @@ pub(crate) fn name_unchanged(head: &mut Head, asked: &HeaderMap) {
     }
 }
 
-/// What the policy makes of a new answer; `true`: the origin says that the old body is still so.
+/// Computes the policy and the head for a new response. The flag is `true` if the origin confirmed that the
+/// stored body is still valid.
 pub(crate) fn renewed(
     old: Option<&CachePolicy>,
     request: &Request,

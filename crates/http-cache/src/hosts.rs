@@ -1,4 +1,4 @@
-//! Which hosts may be asked, and at which addresses: for programs that fetch what others name.
+//! The host allowlist, which prevents server-side request forgery when URLs come from untrusted input.
 
 use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -10,21 +10,21 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use crate::error::FetchError;
 use crate::request::redacted;
 
-/// Hosts that may be asked.
+/// The allowed hosts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hosts {
-    /// Only at addresses of the public internet.
+    /// Allowed only at public internet addresses.
     public: HashSet<String>,
-    /// Wherever they are.
+    /// Allowed at any address.
     private: HashSet<String>,
 }
 
-/// Every address that a name has is one that may not be asked.
+/// The error for a name that resolves only to forbidden addresses.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("its address is one of this machine or of a private network")]
 pub(crate) struct Private;
 
-/// A name or address as it stands in addresses that are fetched.
+/// Normalises a host name or IP address to the form that it has in a parsed URL.
 fn host_of(name: &str) -> Result<String, FetchError> {
     let bad = || FetchError::BadUrl {
         url: name.to_owned(),
@@ -41,13 +41,14 @@ fn host_of(name: &str) -> Result<String, FetchError> {
 
 impl Hosts {
     /// # Errors
-    /// `BadUrl` for what is no host.
+    /// `BadUrl` for an invalid host.
     pub(crate) fn new(public: &[String], private: &[String]) -> Result<Self, FetchError> {
         let read = |names: &[String]| names.iter().map(|name| host_of(name)).collect::<Result<_, _>>();
         Ok(Self { public: read(public)?, private: read(private)? })
     }
 
-    /// Whether this may be asked, as far as the address says. Names are resolved, and their addresses judged, when a connection is made.
+    /// Checks the URL's host against the allowlist. Names are resolved, and their addresses checked, at
+    /// connection time.
     pub(crate) fn check(&self, url: &Url) -> Result<(), FetchError> {
         let host = url.host_str().unwrap_or_default();
         let forbidden = |cause: &str| FetchError::Forbidden { url: redacted(url), cause: cause.to_owned() };
@@ -64,7 +65,7 @@ impl Hosts {
     }
 }
 
-/// Gives a connection the very addresses that were judged.
+/// A DNS resolver that filters addresses, so that a connection uses exactly the addresses that were checked.
 pub(crate) struct Resolver(pub(crate) Arc<Hosts>);
 
 impl Resolve for Resolver {
@@ -82,8 +83,8 @@ impl Resolve for Resolver {
     }
 }
 
-/// Whether an address belongs to the public internet, as IANA's registries of special addresses say. One that carries an IPv4 address is
-/// judged by that.
+/// Whether an address belongs to the public internet, according to IANA's special-purpose address registries.
+/// For an address that embeds an IPv4 address, the embedded address decides.
 fn is_public(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => is_public_v4(address),
@@ -115,11 +116,11 @@ fn is_public_v6(address: Ipv6Addr) -> bool {
         return is_public_v4(carried);
     }
     match address.segments() {
-        // Networks without IPv4 reach it by these.
+        // NAT64: IPv6-only networks reach IPv4 hosts through this prefix.
         [0x64, 0xff9b, 0, 0, 0, 0, high, low] => {
             is_public_v4(Ipv4Addr::from(u32::from(high) << 16 | u32::from(low)))
         }
-        // Tunnels, which may lead to any IPv4 address, documentation and tests.
+        // Tunnels (which can lead to any IPv4 address), and ranges for documentation and testing.
         [0x2001, 0..=0x1ff | 0xdb8, ..] | [0x2002, ..] | [0x3fff, 0..=0xfff, ..] => false,
         [first, ..] => (0x2000..0x4000).contains(&first),
     }

@@ -1,4 +1,5 @@
-//! Answers of HTTP services, kept in the table you name and used as [RFC 9111](https://www.rfc-editor.org/rfc/rfc9111) allows.
+//! An HTTP client cache that stores responses in a table of your choice and follows [RFC
+//! 9111](https://www.rfc-editor.org/rfc/rfc9111).
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -14,11 +15,13 @@
 //! # Ok(()) }
 //! ```
 //!
-//! - An answer is used again while it is fresh, and asked for anew with its `ETag` or date after that.
-//! - However many callers want an address that is not there, it is asked for once.
-//! - `stale-while-revalidate` and `stale-if-error` are followed, and can be given for origins that do not say them.
-//! - Where answers are kept is a [setting](StoreKind): the same program runs over each.
-//! - [Lists](HttpCache::get_all) of addresses are fetched one by one, all at once, or a few at a time.
+//! - A response is reused while it is fresh. After that it is revalidated by its `ETag` or date.
+//! - Concurrent cache misses for the same URL are coalesced into one request.
+//! - `stale-while-revalidate` and `stale-if-error` are supported, and you can set defaults for origins that
+//!   do not send them.
+//! - The store is a [setting](StoreKind), so the same program runs on any of them.
+//! - [Lists](HttpCache::get_all) of URLs can be fetched sequentially, all at once, or with bounded
+//!   concurrency.
 
 mod answer;
 mod answer_index;

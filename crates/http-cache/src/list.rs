@@ -1,4 +1,4 @@
-//! Lists of addresses: in which order they are asked for, and their answers given.
+//! Fetching a list of URLs: concurrency and the order of the results.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -21,13 +21,13 @@ use crate::origin::Deadline;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Strategy {
-    /// One after the other.
+    /// Sequentially.
     OneByOne,
-    /// All at once, under one deadline: that of the cache, for the whole list.
+    /// All at once. The cache's deadline applies to the list as a whole.
     Together,
-    /// So many at a time; answers in the order of the list.
+    /// At most this many at a time. Results are returned in list order.
     InOrder(usize),
-    /// So many at a time; each answer as soon as it is there.
+    /// At most this many at a time. Results are returned in completion order.
     AsTheyCome(usize),
 }
 
@@ -41,38 +41,40 @@ impl Strategy {
     }
 }
 
-/// One address of a list, and what came of it.
+/// The result for one URL of a list.
 #[derive(Clone, Debug)]
 pub struct Fetched {
-    /// The address as it was given.
+    /// The URL as given.
     pub url: String,
-    /// Its answer, or why there is none.
+    /// The response or the error.
     pub answer: Result<Answer, FetchError>,
-    /// How long it took from when it was asked for.
+    /// The time from the start of this request to its completion.
     pub took: Duration,
 }
 
-/// An address that is being asked for, by its place in the list.
+/// A request in flight, which yields its index in the list and its result.
 type Asked = Pin<Box<dyn Future<Output = (usize, Fetched)> + Send>>;
 
-/// The answers to a list, one for each address. What is under way when this is dropped goes on, and is kept.
+/// The results for a list, one per URL. If this is dropped, the requests in flight continue and their
+/// responses are cached.
 pub struct Answers {
     cache: HttpCache,
     strategy: Strategy,
-    /// One deadline for all, if there is one.
+    /// The deadline for the whole list, if any.
     until: Option<Deadline>,
     waiting: VecDeque<(usize, String)>,
-    /// Polled here: a request has a task of its own.
+    /// Polled inline, because each request to an origin already runs in a separate task.
     asked: FuturesUnordered<Asked>,
-    /// Answers that are there, in the order in which they are given. `None`: one that the next ones wait for.
+    /// Completed results in delivery order. `None` is a pending result that later ones must wait for.
     ready: VecDeque<Option<Fetched>>,
-    /// How many were given.
+    /// The number of results delivered so far.
     next: usize,
     count: usize,
 }
 
 impl HttpCache {
-    /// Fetches a list of addresses. Await [`Answers::next`] for one answer after the other, or [`Answers::all`].
+    /// Fetches a list of URLs. Use [`Answers::next`] to receive the results one at a time, or
+    /// [`Answers::all`] to collect them.
     ///
     /// ```no_run
     /// # async fn example(cache: mnemon_http_cache::HttpCache) {
@@ -99,13 +101,13 @@ impl HttpCache {
 }
 
 impl Answers {
-    /// How many answers are still to come.
+    /// The number of results not yet returned.
     #[must_use]
     pub fn left(&self) -> usize {
         self.count - self.next
     }
 
-    /// The next answer with its address; `None`: there are no more.
+    /// Returns the next result with its URL, or `None` at the end of the list.
     pub async fn next(&mut self) -> Option<Fetched> {
         loop {
             if let Some(ready @ Some(_)) = self.ready.front_mut().map(Option::take) {
@@ -113,13 +115,13 @@ impl Answers {
                 self.next += 1;
                 return ready;
             }
-            // Answers whose turn has not come count, so that a slow one does not let the others pile up.
+            // Buffered results count against the limit, so they cannot pile up behind a slow request.
             while self.count - self.waiting.len() - self.next < self.strategy.at_once() {
-                // A list of which all is kept would else let no other task run.
+                // Without this, a fully cached list would starve other tasks.
                 consume_budget().await;
                 let Some((place, url)) = self.waiting.pop_front() else { break };
                 let mut asked = self.ask(place, url);
-                // What is kept is there at once, and needs no waker of its own.
+                // A cache hit completes on the first poll and needs no separate waker.
                 match poll_fn(|context| Poll::Ready(asked.as_mut().poll(context))).await {
                     Poll::Ready((place, fetched)) => self.put(place, fetched),
                     Poll::Pending => self.asked.push(asked),
@@ -142,7 +144,7 @@ impl Answers {
         })
     }
 
-    /// Keeps an answer until it is given.
+    /// Buffers a result until it is delivered.
     fn put(&mut self, place: usize, fetched: Fetched) {
         let place = if matches!(self.strategy, Strategy::AsTheyCome(_)) {
             self.ready.len()
@@ -155,7 +157,7 @@ impl Answers {
         self.ready[place] = Some(fetched);
     }
 
-    /// All answers that are still to come.
+    /// Collects all remaining results.
     pub async fn all(mut self) -> Vec<Fetched> {
         let mut all = Vec::with_capacity(self.left());
         while let Some(answer) = self.next().await {
@@ -164,7 +166,7 @@ impl Answers {
         all
     }
 
-    /// How long the whole list may take, if it has one deadline.
+    /// The time limit for the whole list, if it has a single deadline.
     #[must_use]
     pub fn within(&self) -> Option<Duration> {
         self.until.map(|until| until.within)

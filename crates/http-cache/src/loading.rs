@@ -1,4 +1,5 @@
-//! Asking an origin: by one cache of all that share a store, and keeping what it answers.
+//! Fetching from an origin and storing the response. Of the caches that share a store, only one sends the
+//! request.
 
 use std::time::Duration;
 
@@ -15,13 +16,13 @@ use crate::request::{Asked, redacted};
 use crate::store::{CLAIM_TIME, Claim};
 use crate::terms::varies_by_all;
 
-/// A store that takes longer to say who asks has no majority of its nodes.
+/// The timeout for a claim. A store that takes longer is assumed to have lost its quorum.
 const CLAIM_WITHIN: Duration = Duration::from_secs(3);
-/// How often is looked whether another cache has its answer: at first, and at most.
+/// The initial and the maximum interval for polling whether another cache has stored the response.
 const LOOK_EVERY: [Duration; 2] = [Duration::from_millis(2), Duration::from_millis(20)];
 
 impl HttpCache {
-    /// The answer of the origin, asked by this cache or by another one that shares the store.
+    /// Returns the origin's response, fetched by this cache or by another cache that shares the store.
     pub(crate) async fn ask(
         &self,
         asked: &Asked,
@@ -33,7 +34,7 @@ impl HttpCache {
             let Some(claim) = self.claim(&asked.key).await else {
                 return Ok(self.ask_origin(asked, stale, until).await?.0);
             };
-            // Also for a cache that is alone: a request may have ended between this caller's miss and now.
+            // Needed even for an unshared store: another request may have completed since this caller's miss.
             if let Some(answer) = self.answer_of_another(asked, stale.as_ref(), pause > LOOK_EVERY[0]).await {
                 if claim == Claim::Own {
                     self.release(&asked.key, true).await;
@@ -68,12 +69,13 @@ impl HttpCache {
         Ok(answered?.0)
     }
 
-    /// Who asks; `None`: the store fails, so everyone does.
+    /// Tries to claim the request. Returns `None` if the store fails, in which case every cache fetches
+    /// independently.
     async fn claim(&self, request: &str) -> Option<Claim> {
         match timeout(CLAIM_WITHIN, self.0.answer_index.store.claim(request, &self.0.name)).await {
             Ok(Ok(claim)) => Some(claim),
             Ok(Err(cause)) => {
-                // Behind the address stand the headers, with what is secret in them.
+                // Log only the first line. The headers that follow the URL may be sensitive.
                 tracing::debug!(url = request.lines().next(), %cause, "other nodes may ask for the same");
                 None
             }
@@ -89,7 +91,7 @@ impl HttpCache {
         }
     }
 
-    /// What another request has kept since this caller looked, if it has.
+    /// Returns the response that another request has stored since this caller's lookup, if any.
     async fn answer_of_another(
         &self,
         asked: &Asked,
@@ -107,16 +109,17 @@ impl HttpCache {
             return (self.stale_for(&found) == Duration::ZERO).then_some(Err(failed));
         };
         let now_ms = self.0.time.now_ms();
-        // Else it may be an old answer that this caller could not read before.
+        // This may be a stale entry that the caller's earlier lookup failed to read.
         if stale.is_none() && !has_waited && !is_fresh(&found, headers, now_ms) {
             return None;
         }
-        // Not everything may be given to others than those who asked for it.
+        // Some responses may be served only to the caller that requested them.
         stale_head(&policy, &asked.request, time_at(now_ms))?;
         Some(Ok(Answer::kept(found, policies, headers, Source::Cache, now_ms)))
     }
 
-    /// The answer of the origin, and whether others who wait for it find it in the store.
+    /// Fetches from the origin. The flag is `true` if other waiting caches can read the response from the
+    /// store.
     async fn ask_origin(
         &self,
         asked: &Asked,
@@ -135,7 +138,7 @@ impl HttpCache {
         let mut now = self.0.time.now();
         let mut found = renewed(policy.as_deref(), request, &head, now);
         if head.status == StatusCode::NOT_MODIFIED && !found.2 {
-            // It speaks of something that is not kept.
+            // The 304 does not match the stored entry. Repeat the request unconditionally.
             (head, body) = self.0.origins.get(url, request.headers(), until).await?;
             now = self.0.time.now();
             found = renewed(None, request, &head, now);
@@ -154,7 +157,7 @@ impl HttpCache {
         };
         let age = policy.age(now);
         let is_for_others = stale_head(&policy, request, now).is_some();
-        // The policy counts it as fresh where `*` is not all that `Vary` says.
+        // The policy treats the response as fresh if `Vary` lists `*` together with other names.
         let fits_others = !varies_by_all(&head.headers);
         let fresh_for =
             if fits_others { policy.time_to_live(now).min(LONGEST_FRESH) } else { Duration::ZERO };

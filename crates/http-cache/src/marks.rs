@@ -1,7 +1,8 @@
-//! The marks of tags. An answer is valid while the store has the marks that it was kept with.
+//! Tag marks (version tokens). A response is valid while the store still holds the marks that it was stored
+//! with.
 //!
-//! A mark that replaces another one drops that one's answers. So one caller at a time makes a mark: within a cache by a lock, and
-//! among caches by a claim, where the store has claims.
+//! Replacing a mark invalidates the responses that refer to it, so only one caller at a time may create a
+//! mark. A lock ensures this within a cache. Between caches a claim does, if the store supports claims.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
@@ -14,21 +15,23 @@ use crate::error::FetchError;
 use crate::store::{AnswerStore, CLAIM_TIME, Claim, Kept};
 use crate::terms::unique;
 
-/// Tags share so many locks.
+/// The number of lock stripes shared by all tags.
 const LOCKS: usize = 32;
-/// How often a cache tries to get the claim that another one has.
+/// The retry interval for a claim that another cache holds.
 const RETRY_AFTER: Duration = Duration::from_millis(5);
 
-/// For how long new answers get the same mark of a tag. It lives as long again, so that each answer has it for that time at least.
+/// How long new responses receive the same mark for a tag. The mark lives for one more period, so it outlasts
+/// the storing of each response by at least this long.
 const MARK_PERIOD_MS: u64 = 4 * 24 * 3_600 * 1_000;
 
-/// Where the marks of a tag are. New answers get that of one period, while those of the period before have the other. A mark is never written
-/// a second time, to live longer: that could bring one back that was dropped meanwhile, with all its answers.
+/// The two keys of a tag's marks. Responses of the current period use one, and responses of the previous
+/// period use the other. A mark is never rewritten to extend its life, because that could resurrect a
+/// concurrently invalidated mark and all its responses.
 pub(crate) fn mark_keys(tag: &str) -> [String; 2] {
     [format!("tag:0:{tag}"), format!("tag:1:{tag}")]
 }
 
-/// Makes the marks for one cache.
+/// Creates the marks for one cache.
 #[derive(Default)]
 pub(crate) struct Marks {
     locks: [Mutex<()>; LOCKS],
@@ -36,7 +39,7 @@ pub(crate) struct Marks {
 }
 
 impl Marks {
-    /// The key of a tag's mark, and the mark that new answers get. The first of them in a period makes it.
+    /// Returns the key and the value of the tag's current mark. The first call in a period creates the mark.
     pub(crate) async fn of(
         &self,
         store: &dyn AnswerStore,
@@ -48,7 +51,7 @@ impl Marks {
         if let Some(mark) = read(store, &key, now_ms).await? {
             return Ok((key, mark));
         }
-        // Waits are bounded: going on alone costs some misses at worst.
+        // Waits are bounded. Continuing without the lock or the claim costs a few misses at worst.
         let lock = &self.locks[(self.hasher.hash_one(tag) % LOCKS as u64) as usize];
         let _locked = timeout(CLAIM_TIME, lock.lock()).await;
         if let Some(mark) = read(store, &key, now_ms).await? {
@@ -64,7 +67,7 @@ impl Marks {
     }
 }
 
-/// Waits until no other cache makes this mark; whether there is a claim to release.
+/// Waits until no other cache is creating this mark. Returns whether the caller must release a claim.
 async fn claim(store: &dyn AnswerStore, key: &str) -> bool {
     let name = unique();
     loop {

@@ -1,10 +1,10 @@
-//! Messages that name what to drop, as channels carry them.
+//! Invalidation messages, as received from channels.
 
 use crate::cache::HttpCache;
 use crate::error::FetchError;
 use crate::terms::split;
 
-/// What a message names.
+/// The target of an invalidation.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Named {
     Everything,
@@ -12,7 +12,8 @@ pub(crate) enum Named {
     Tag(String),
 }
 
-/// Addresses and tags stand between white space, tags also between commas. A message without a name says that something has changed, and not what.
+/// Parses a message. URLs and tags are separated by whitespace, and tags also by commas. A message without
+/// any name reports an unspecified change and invalidates everything.
 pub(crate) fn read(message: &str) -> Vec<Named> {
     let mut named = Vec::new();
     for word in message.split_whitespace() {
@@ -30,11 +31,12 @@ pub(crate) fn read(message: &str) -> Vec<Named> {
 }
 
 impl HttpCache {
-    /// Drops what a message names: addresses and tags between spaces, `*` or nothing for everything. For messages that come another way than by a
-    /// [`Channel`](crate::Channel).
+    /// Invalidates the URLs and tags in a space-separated message. `*` or an empty message invalidates
+    /// everything. Use this for messages that do not arrive through a [`Channel`](crate::Channel).
     ///
     /// # Errors
-    /// `BadUrl` for an address that is none, after all else was dropped; `Store`.
+    /// `Store`, or `BadUrl` for an invalid URL. `BadUrl` is returned after all other names have been
+    /// invalidated.
     pub async fn forget_named(&self, message: &str) -> Result<(), FetchError> {
         let mut bad = None;
         for named in read(message) {

@@ -1,4 +1,4 @@
-//! Asking origins: one request within its limits.
+//! Sends one request to an origin and enforces its limits.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -19,12 +19,12 @@ use crate::request::redacted;
 use crate::tls::tls;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
-/// Before a request is made again; each time twice as long, and as much again at random.
+/// The initial retry delay. It doubles after each attempt, and up to 100% random jitter is added.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// Hosts whose requests are counted; those without any are forgotten beyond.
+/// The number of tracked hosts above which idle hosts are evicted.
 const HOSTS_MAX: usize = 1_024;
 
-/// What a request may take.
+/// The limits of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub(crate) within: Duration,
@@ -33,19 +33,19 @@ pub(crate) struct Limits {
     pub(crate) a_host: usize,
 }
 
-/// Until when an answer has to be there, and how long that was at the beginning.
+/// The deadline of a request, and the timeout from which it was computed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Deadline {
     pub(crate) at: Instant,
     pub(crate) within: Duration,
 }
 
-/// All origins.
+/// The HTTP client for all origins.
 pub(crate) struct Origins {
     client: Client,
     limits: Limits,
     hosts: Mutex<HashMap<String, Arc<Semaphore>>>,
-    /// Those that may be asked; `None`: all.
+    /// The host allowlist. `None` allows all hosts.
     allowed: Option<Arc<Hosts>>,
 }
 
@@ -65,17 +65,17 @@ impl Origins {
         Ok(Self { client, limits, hosts: Mutex::default(), allowed })
     }
 
-    /// Whether there are hosts that may not be asked.
+    /// Whether a host allowlist is set.
     pub(crate) fn are_restricted(&self) -> bool {
         self.allowed.is_some()
     }
 
-    /// Whether this may be asked.
+    /// Checks the URL against the allowlist.
     pub(crate) fn check(&self, url: &Url) -> Result<(), FetchError> {
         self.allowed.as_ref().map_or(Ok(()), |allowed| allowed.check(url))
     }
 
-    /// Has `GET` answered, and again if the connection fails.
+    /// Sends a `GET` request and retries on connection failures.
     pub(crate) async fn get(
         &self,
         url: &Url,
@@ -92,7 +92,7 @@ impl Origins {
                 Err(FetchError::Unreachable { .. } | FetchError::Broken { .. })
                     if left > 0 && Instant::now() + 2 * wait < until.at =>
                 {
-                    // Many who have failed at one moment must not come back at one moment.
+                    // Jitter keeps clients that failed together from retrying together.
                     let share = RandomState::new().hash_one(left) % 1_000;
                     sleep(wait + wait * u32::try_from(share).unwrap_or(0) / 1_000).await;
                     wait *= 2;
@@ -125,7 +125,7 @@ impl Origins {
         bound_age(&mut head.headers);
         let mut body = Vec::new();
         while let Some(piece) = response.chunk().await.map_err(broken)? {
-            // What was announced says nothing about what a compressed body unpacks to.
+            // `Content-Length` does not bound the decompressed size.
             if body.len() + piece.len() > self.limits.max_body {
                 return Err(FetchError::TooLarge { url: redacted(url), limit: self.limits.max_body });
             }
@@ -134,7 +134,7 @@ impl Origins {
         Ok((head, body.into()))
     }
 
-    /// So many requests to one host at a time.
+    /// Returns the semaphore that limits concurrent requests to the URL's host.
     fn turns_of(&self, url: &Url) -> Arc<Semaphore> {
         let host =
             format!("{}:{}", url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or(0));
@@ -146,7 +146,7 @@ impl Origins {
     }
 }
 
-/// Nobody can add to an age that is too large. RFC 9111 has a cache read it as 2^31.
+/// Caps `Age` at 2^31, as RFC 9111 specifies, so that adding to it cannot overflow.
 fn bound_age(headers: &mut HeaderMap) {
     let age = headers.get("age").and_then(|age| age.to_str().ok()).map(str::trim);
     let is_number = |age: &&str| !age.is_empty() && age.bytes().all(|sign| sign.is_ascii_digit());
@@ -155,7 +155,7 @@ fn bound_age(headers: &mut HeaderMap) {
     }
 }
 
-/// What is behind an error, which itself says only that a request has failed.
+/// Returns the root cause of an error. The outer error says only that the request failed.
 fn first_cause<'e>(error: &'e (dyn std::error::Error + 'static)) -> &'e (dyn std::error::Error + 'static) {
     let mut last = error;
     while let Some(cause) = last.source() {

@@ -1,4 +1,5 @@
-//! The policies of RFC 9111 that were decoded lately. A hit needs none: only what is stale, and the headers of what is kept.
+//! A cache of recently decoded RFC 9111 policies. A fresh hit needs no policy; only stale entries and the
+//! headers of cached responses do.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -7,15 +8,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use http_cache_semantics::CachePolicy;
 
-/// Policies that are remembered.
+/// The maximum number of cached policies.
 const DECODED_MAX: usize = 2_000;
 
-/// By the key of an answer, with the text that they were decoded from.
+/// Decoded policies by store key, each with the text that it was decoded from.
 #[derive(Default)]
 pub(crate) struct Policies(Mutex<HashMap<String, (Bytes, Arc<CachePolicy>)>>);
 
 impl Policies {
-    /// The policy of something that is kept; `None`: it is a failure, or of another version.
+    /// Returns an entry's policy, or `None` for a cached failure or an entry of another format version.
     pub(crate) fn of(&self, key: &str, policy: &Bytes) -> Option<Arc<CachePolicy>> {
         let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((text, decoded)) = lock().get(key)
@@ -29,7 +30,7 @@ impl Policies {
         if all.len() >= DECODED_MAX {
             all.clear();
         }
-        // The text may be a part of what holds the body as well.
+        // Copy the text, because it may be a slice of the buffer that also holds the body.
         all.insert(key.to_owned(), (Bytes::copy_from_slice(policy), Arc::clone(&decoded)));
         Some(decoded)
     }
@@ -41,7 +42,7 @@ impl fmt::Debug for Policies {
     }
 }
 
-/// The terms of an answer and its policy, which is empty for a failure, each as JSON.
+/// Splits the text into two JSON lines: the terms, and the policy (empty for a failure).
 pub(crate) fn lines(text: &[u8]) -> Option<(&[u8], &[u8])> {
     let end = text.iter().position(|byte| *byte == b'\n')?;
     Some((&text[..end], &text[end + 1..]))

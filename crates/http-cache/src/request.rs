@@ -1,4 +1,4 @@
-//! Requests: addresses and headers, as they are asked for and told apart.
+//! Request URLs and headers, and the keys derived from them.
 
 use reqwest::Url;
 use reqwest::header::{HeaderMap, HeaderValue};
@@ -9,7 +9,8 @@ use crate::fields::normalise;
 use crate::freshness::Request;
 use crate::terms::named;
 
-/// What the cache or the connection says. `Range` and conditions would have parts answered, or nothing.
+/// Headers reserved for the cache or the connection. `Range` and conditional headers would produce partial or
+/// empty responses.
 const NOT_THE_CALLERS: [&str; 15] = [
     "accept-encoding",
     "connection",
@@ -28,7 +29,7 @@ const NOT_THE_CALLERS: [&str; 15] = [
     "upgrade",
 ];
 
-/// What proves to one host who asks.
+/// Headers that carry credentials for one host.
 const SECRETS: [&str; 3] = ["authorization", "cookie", "proxy-authorization"];
 
 /// A request.
@@ -38,12 +39,13 @@ pub(crate) struct Asked {
     pub(crate) url: Url,
     /// The [`store_key`] of the URL.
     pub(crate) store_key: String,
-    /// What it has in common with all that are the same.
+    /// The coalescing key, which is equal for identical requests.
     pub(crate) key: String,
     pub(crate) request: Request,
 }
 
-/// What tells a header's value from others. Other nodes see it, and who may read the table of requests: of a secret it is the digest.
+/// Returns a header value in the form used in keys. Secrets are replaced by a digest, because keys are
+/// visible to other nodes and to any reader of the requests table.
 pub(crate) fn distinguishing(name: &str, value: &HeaderValue) -> String {
     if SECRETS.contains(&name) {
         return digest(value.as_bytes());
@@ -107,18 +109,18 @@ pub(crate) fn parse(url: &str) -> Result<Url, FetchError> {
     if !matches!(parsed.scheme(), "http" | "https") {
         return Err(bad("only http and https are fetched".to_owned()));
     }
-    // It is no part of what is asked for.
+    // The fragment is not part of the request.
     parsed.set_fragment(None);
     Ok(parsed)
 }
 
-/// Whether the cache or the connection says this header, and never the caller.
+/// Whether a header is reserved for the cache or the connection.
 pub(crate) fn is_of_cache(header: &str) -> bool {
     NOT_THE_CALLERS.contains(&header)
 }
 
 /// # Errors
-/// `BadHeader` for what is not the caller's to say.
+/// `BadHeader` for a reserved header.
 pub(crate) fn check(headers: &HeaderMap) -> Result<(), FetchError> {
     match headers.keys().find(|name| is_of_cache(name.as_str())) {
         Some(name) => Err(FetchError::BadHeader { name: name.to_string() }),
@@ -126,10 +128,10 @@ pub(crate) fn check(headers: &HeaderMap) -> Result<(), FetchError> {
     }
 }
 
-/// The headers of a request: its own, and what all requests say beside.
+/// Merges a request's headers over the cache's default headers.
 ///
 /// # Errors
-/// As [`check`].
+/// See [`check`].
 pub(crate) fn merged(of_all: &HeaderMap, own: &HeaderMap) -> Result<HeaderMap, FetchError> {
     let mut merged = of_all.clone();
     if !own.is_empty() {
@@ -138,14 +140,14 @@ pub(crate) fn merged(of_all: &HeaderMap, own: &HeaderMap) -> Result<HeaderMap, F
         merged.extend(own.clone());
     }
     normalise(&mut merged);
-    // The client says it by itself.
+    // The HTTP client sends this value by default.
     if merged.get("accept").is_some_and(|accept| accept == "*/*") {
         merged.remove("accept");
     }
     Ok(merged)
 }
 
-/// Keeps what is meant for one host from the next.
+/// Removes credentials from the headers on a redirect to a different origin.
 pub(crate) fn leave_host(from: &Url, to: &Url, headers: &mut HeaderMap) {
     if from.origin() != to.origin() {
         SECRETS.iter().for_each(|name| drop(headers.remove(*name)));

@@ -1,4 +1,4 @@
-//! Where answers are kept: in a server's state, in tables, or wherever else.
+//! Response stores: a server process, tables, or a custom implementation.
 
 mod process;
 mod shared;
@@ -19,30 +19,31 @@ pub(crate) use process::ProcessStore;
 pub(crate) use shared::SharedStore;
 pub(crate) use table::{open_table, placed};
 
-/// Where answers are kept.
+/// Where responses are stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StoreKind {
-    /// In the state of a server of this program.
+    /// In the state of a server process inside this program.
     Process,
-    /// In a table of this node, in memory.
+    /// In a local in-memory table.
     #[default]
     Local,
-    /// In a table of this node that is there again after a restart. The node needs a data directory.
+    /// In a local table that survives a restart. The node needs a data directory.
     Disc,
-    /// In a table that all nodes of the cluster have in memory and agree on.
+    /// In a strongly consistent in-memory table that is replicated to all nodes.
     Replicated,
-    /// The same, on disc as well: also there after all nodes have been restarted.
+    /// In a replicated table that is also stored on disk, so it survives a restart of all nodes.
     ReplicatedDisc,
-    /// In a table that all nodes have in memory and write by themselves, whatever the network does.
+    /// In an eventually consistent in-memory table on all nodes. Each node accepts writes even during a
+    /// network partition.
     Eventual,
-    /// In a table whose partitions are spread over the nodes of the cluster, each in the memory of one of them. So it may be larger than the
-    /// memory of a machine, and a node that fails takes its part along.
+    /// In a partitioned in-memory table with one copy of each partition. The cache can exceed the memory of
+    /// one machine, but a node's partitions are lost when it fails.
     Partitioned,
 }
 
 impl StoreKind {
-    /// All of them.
+    /// All store kinds.
     pub const ALL: [Self; 7] = [
         Self::Process,
         Self::Local,
@@ -53,7 +54,7 @@ impl StoreKind {
         Self::Partitioned,
     ];
 
-    /// How it is written.
+    /// The name of this kind in text form.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -67,19 +68,20 @@ impl StoreKind {
         }
     }
 
-    /// The table that has its answers, unless another one is named.
+    /// The default table name for this kind.
     #[must_use]
     pub fn table(self) -> String {
         format!("http_cache_{}", self.name().replace('-', "_"))
     }
 
-    /// Whether the nodes of a cluster have one store together, and agree on which of them asks an origin.
+    /// Whether the nodes of a cluster share one store and agree on which node sends each request to the
+    /// origin.
     #[must_use]
     pub fn is_shared(self) -> bool {
         matches!(self, Self::Replicated | Self::ReplicatedDisc | Self::Partitioned)
     }
 
-    /// Whether the node has to be in a cluster, which may have one node only.
+    /// Whether the node must belong to a cluster. A single-node cluster is enough.
     #[must_use]
     pub fn needs_cluster(self) -> bool {
         !matches!(self, Self::Process | Self::Local | Self::Disc)
@@ -96,7 +98,7 @@ impl FromStr for StoreKind {
     type Err = FetchError;
 
     /// # Errors
-    /// `Store` for any other word than those that `Display` writes; it lists them.
+    /// `Store` for a name that `Display` does not produce. The message lists the valid names.
     fn from_str(text: &str) -> Result<Self, FetchError> {
         Self::ALL.into_iter().find(|kind| kind.name() == text).ok_or_else(|| {
             let names = Self::ALL.map(Self::name).join(", ");
@@ -105,63 +107,66 @@ impl FromStr for StoreKind {
     }
 }
 
-/// What is kept of an answer.
+/// A stored response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
-    /// The address. With a line break behind it other variants of the same address, and behind `tag:` what tags are known by.
-    /// Credentials are removed from the address, and `#` and a digest are appended instead.
+    /// The store key, normally the URL. Further variants of a URL append a line break and their headers, and
+    /// tag marks start with `tag:`. Credentials are removed from the URL, and `#` and a digest are appended
+    /// instead.
     pub url: String,
-    /// When and for whom it may be used: text.
+    /// Text that describes when, and for which requests, the response may be used.
     #[serde(with = "text")]
     pub policy: Bytes,
-    /// The answer's status.
+    /// The HTTP status code.
     pub status: u16,
-    /// Until when it is fresh, in milliseconds since the epoch.
+    /// The time at which the response becomes stale, in milliseconds since the epoch.
     pub fresh_until_ms: u64,
     /// The body.
     pub body: Bytes,
 }
 
-/// What a store answers later.
+/// The future returned by a store operation.
 pub type StoreFuture<'s, T> = Pin<Box<dyn Future<Output = Result<T, FetchError>> + Send + 's>>;
 
-/// A place for answers. Implement it to keep them elsewhere.
+/// Storage for responses. Implement this trait to provide a custom store.
 pub trait AnswerStore: Send + Sync + 'static {
-    /// What is kept of an address.
+    /// Returns the entry for a URL, if any.
     fn read<'s>(&'s self, url: &'s str) -> StoreFuture<'s, Option<Kept>>;
 
-    /// Keeps an answer for so long, in the place of what was kept of its address.
+    /// Stores a response for `ttl`, replacing any entry for the same URL.
     fn write<'s>(&'s self, kept: &'s Kept, ttl: Duration) -> StoreFuture<'s, ()>;
 
-    /// Forgets what is kept of an address.
+    /// Removes the entry for a URL.
     fn remove<'s>(&'s self, url: &'s str) -> StoreFuture<'s, ()>;
 
-    /// Forgets everything.
+    /// Removes all entries.
     fn clear(&self) -> StoreFuture<'_, ()>;
 
-    /// Whether this cache is to make a request, where several programs share the store. A claim lasts for [`CLAIM_TIME`] and is
-    /// prolonged by another one. For a store that one program has, which need not implement it, it is always [`Claim::Alone`].
+    /// Decides whether this cache should send a request, when several programs share the store. A claim lasts
+    /// for [`CLAIM_TIME`] and is renewed by calling this method again. The default implementation always
+    /// returns [`Claim::Alone`], which is correct for a store used by a single program.
     fn claim<'s>(&'s self, _request: &'s str, _cache: &'s str) -> StoreFuture<'s, Claim> {
         Box::pin(async { Ok(Claim::Alone) })
     }
 
-    /// Ends a claim. If the answer `is_kept`, the others take it from the store. Else they are each [`Claim::Alone`] for a while.
+    /// Releases a claim. If `is_kept` is `true`, the other caches read the response from the store. Otherwise
+    /// they each receive [`Claim::Alone`] for a while.
     fn release<'s>(&'s self, _request: &'s str, _is_kept: bool) -> StoreFuture<'s, ()> {
         Box::pin(async { Ok(()) })
     }
 }
 
-/// How long a request belongs to a cache that says nothing more.
+/// How long a claim lasts unless it is renewed.
 pub const CLAIM_TIME: Duration = Duration::from_secs(3);
 
-/// Who makes a request.
+/// Which cache sends a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// The one who asks, and nothing is shared.
+    /// The calling cache sends it, without coordinating with other caches.
     Alone,
-    /// The one who asks, for all.
+    /// The calling cache sends it on behalf of all caches.
     Own,
-    /// Another one.
+    /// Another cache is sending it.
     Other,
 }
 

@@ -1,4 +1,4 @@
-//! The terms on which an answer is kept: how old it is, for which requests it may be used, and the tags it can be dropped by.
+//! The terms of a cached response: its age, the requests that it matches, and the tags that invalidate it.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -11,25 +11,27 @@ use crate::request::{distinguishing, is_of_cache};
 /// variants and tags may be wrong.
 pub(crate) const VERSION: u8 = 1;
 
-/// The first line of [`Kept::policy`](crate::Kept::policy), as JSON. A hit is decided by it and needs no other line. Most answers have the
-/// first two fields only.
+/// The first line of [`Kept::policy`](crate::Kept::policy), as JSON. This line alone decides a hit. Most
+/// responses have only the first two fields.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Terms {
     /// Entries of any other version than [`VERSION`] are treated as missing.
     #[serde(default)]
     pub(crate) version: u8,
-    /// When the answer came, in milliseconds since the epoch.
+    /// When the response was received, in milliseconds since the epoch.
     pub(crate) at_ms: u64,
-    /// How old it was then, in milliseconds.
+    /// The age of the response on receipt, in milliseconds.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) age_ms: u64,
     /// The headers of its request that `Vary` names, sorted, with their values. Secret values are digests.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) varies: Vec<(String, String)>,
-    /// What the variants of an address have in common with the first. They count no more when that is gone.
+    /// An ID that the variants of a URL share with the first variant. Removing the first variant invalidates
+    /// the rest.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) family: String,
-    /// For each of its tags the key of a mark, and the mark that was there. When the tag is dropped another one is there afterwards, or none.
+    /// For each tag, the key of its mark and the mark's value when the response was stored. After the tag is
+    /// invalidated, the mark is missing or has a different value.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) tags: Vec<(String, String)>,
 }
@@ -40,24 +42,25 @@ fn is_zero(number: &u64) -> bool {
 }
 
 impl Terms {
-    /// Whether the answer is for a request with these headers.
+    /// Whether the response matches a request with these headers.
     pub(crate) fn select(&self, headers: &HeaderMap) -> bool {
         self.varies.iter().all(|(name, value)| value_of(headers, name) == *value)
     }
 
-    /// Whether answers of both vary by the same headers.
+    /// Whether this response varies by the same header names as `varies`.
     pub(crate) fn vary_by(&self, varies: &[(String, String)]) -> bool {
         self.varies.iter().map(|(name, _)| name).eq(varies.iter().map(|(name, _)| name))
     }
 
-    /// Under which name the variant for a request with these headers is kept. No address has the line breaks.
+    /// The store key of the variant for a request with these headers. It contains line breaks, so it cannot
+    /// collide with a URL.
     pub(crate) fn variant(&self, url: &str, headers: &HeaderMap) -> String {
         let values = self.varies.iter().map(|(name, _)| (name.as_str(), value_of(headers, name)));
         named(url, values)
     }
 }
 
-/// An address with headers.
+/// Builds a key from a URL and headers.
 pub(crate) fn named<'n>(url: &str, headers: impl Iterator<Item = (&'n str, String)>) -> String {
     headers.fold(url.to_owned(), |name, (header, value)| format!("{name}\n{header}: {value}"))
 }
@@ -67,12 +70,12 @@ fn value_of(headers: &HeaderMap, name: &str) -> String {
     values.collect::<Vec<_>>().join(", ")
 }
 
-/// The headers of a request by which answers like this vary.
+/// Returns the request headers that the response's `Vary` names.
 pub(crate) fn varies(answer: &HeaderMap, asked: &HeaderMap) -> Vec<(String, String)> {
     let lines = answer.get_all("vary").iter().filter_map(|line| line.to_str().ok());
     let names = lines.flat_map(|line| line.split(',')).map(|name| name.trim().to_ascii_lowercase());
-    // An answer that varies by everything fits no other request, which its policy knows. What the cache says by itself, as
-    // `Accept-Encoding`, is the same in all requests.
+    // `Vary: *` matches no other request, which the policy handles. Headers set by the cache, such as
+    // `Accept-Encoding`, are the same in all requests.
     let is_of_caller = |name: &String| !name.is_empty() && name != "*" && !is_of_cache(name);
     let mut names: Vec<String> = names.filter(is_of_caller).collect();
     names.sort();
@@ -84,13 +87,14 @@ pub(crate) fn varies(answer: &HeaderMap, asked: &HeaderMap) -> Vec<(String, Stri
     names.into_iter().map(with_value).collect()
 }
 
-/// Whether an answer fits no other request: `*` may stand among names, or in a line of its own.
+/// Whether `Vary` contains `*`, either among other names or on a separate line. Such a response matches no
+/// other request.
 pub(crate) fn varies_by_all(answer: &HeaderMap) -> bool {
     let lines = answer.get_all("vary").iter().filter_map(|line| line.to_str().ok());
     lines.flat_map(|line| line.split(',')).any(|name| name.trim() == "*")
 }
 
-/// The tags of an answer: in `Cache-Tag` between commas, in `Surrogate-Key` between spaces.
+/// The tags of a response, from `Cache-Tag` (comma-separated) and `Surrogate-Key` (space-separated).
 pub(crate) fn tags(answer: &HeaderMap) -> Vec<String> {
     let lines = answer.get_all("cache-tag").iter().chain(answer.get_all("surrogate-key"));
     let mut tags: Vec<String> =
@@ -100,12 +104,12 @@ pub(crate) fn tags(answer: &HeaderMap) -> Vec<String> {
     tags
 }
 
-/// Names between commas and white space.
+/// Splits a line at commas and whitespace.
 pub(crate) fn split(line: &str) -> impl Iterator<Item = &str> {
     line.split(|sign: char| sign == ',' || sign.is_whitespace()).filter(|name| !name.is_empty())
 }
 
-/// A text that no other one equals.
+/// Returns a random unique ID.
 pub(crate) fn unique() -> String {
     format!("{:016x}", RandomState::new().hash_one(()))
 }

@@ -1,4 +1,4 @@
-//! TLS to origins and to channels: with the certificates that this machine trusts.
+//! TLS configuration for origins and channels, using the system's trusted certificates.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
 
 pub(crate) fn tls() -> Result<ClientConfig, String> {
     let mut roots = RootCertStore::empty();
-    // A machine without certificates can still fetch from addresses without TLS.
+    // A machine without root certificates can still fetch plain HTTP URLs.
     for certificate in rustls_native_certs::load_native_certs().certs {
         let _ = roots.add(certificate);
     }

@@ -1,4 +1,4 @@
-//! Channels of Postgres.
+//! Postgres `LISTEN`/`NOTIFY` channels.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -16,14 +16,15 @@ use tokio_rustls::{TlsConnector, client};
 
 use crate::tls::tls;
 
-/// What an address says.
+/// Parses a connection URL.
 pub(super) fn settings(url: &str) -> Result<Config, String> {
-    // A certificate is always checked, so these are one.
+    // The certificate is always verified, so these modes are equivalent.
     let url =
         url.replace("sslmode=verify-full", "sslmode=require").replace("sslmode=verify-ca", "sslmode=require");
     let mut settings: Config = url.parse().map_err(|cause| describe(&cause))?;
     if settings.get_ssl_mode() == SslMode::Prefer {
-        // What is encrypted only if the other side likes protects from nobody, and fails where a certificate is of the server's own making.
+        // Opportunistic TLS gives no protection against an attacker, and would fail on self-signed
+        // certificates.
         settings.ssl_mode(SslMode::Disable);
     }
     if settings.get_application_name().is_none() {
@@ -32,7 +33,7 @@ pub(super) fn settings(url: &str) -> Result<Config, String> {
     Ok(settings)
 }
 
-/// What a server says stands behind an error, which itself says only that there was one.
+/// Formats an error with its source. The error alone omits the server's message.
 fn describe(error: &tokio_postgres::Error) -> String {
     match std::error::Error::source(error) {
         Some(cause) => format!("{error}: {cause}"),
@@ -40,7 +41,7 @@ fn describe(error: &tokio_postgres::Error) -> String {
     }
 }
 
-/// What comes through a channel.
+/// The messages received on a channel.
 pub(super) struct Messages {
     client: Client,
     payloads: mpsc::UnboundedReceiver<String>,
@@ -53,7 +54,7 @@ impl Messages {
         let (client, mut connection) =
             settings.connect(Tls(TlsConnector::from(Arc::new(config)))).await.map_err(failed)?;
         let (tell, payloads) = mpsc::unbounded_channel();
-        // Ends with the client, or with the connection.
+        // The task exits when the client is dropped or the connection closes.
         tokio::spawn(async move {
             while let Some(Ok(message)) = poll_fn(|context| connection.poll_message(context)).await {
                 if let AsyncMessage::Notification(notification) = message
@@ -77,7 +78,7 @@ impl Messages {
     }
 }
 
-/// TLS as the client of Postgres wants it.
+/// Adapts the TLS connector to the traits of the Postgres client.
 #[derive(Clone)]
 struct Tls(TlsConnector);
 
@@ -91,7 +92,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> MakeTlsConnect<S> for T
     type Error = tokio_rustls::rustls::pki_types::InvalidDnsNameError;
 
     fn make_tls_connect(&mut self, domain: &str) -> Result<Handshake, Self::Error> {
-        // A socket of this machine has no name.
+        // A Unix socket has no host name.
         let domain = if domain.is_empty() { "localhost" } else { domain };
         Ok(Handshake(self.0.clone(), ServerName::try_from(domain.to_owned())?))
     }

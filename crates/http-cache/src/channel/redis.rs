@@ -1,4 +1,4 @@
-//! Channels of Redis.
+//! Redis pub/sub channels.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 
 use crate::tls::tls;
 
-/// Where a Redis is.
+/// The address of a Redis server.
 #[derive(Clone)]
 pub(super) struct Address {
     info: ConnectionInfo,
@@ -20,14 +20,14 @@ pub(super) struct Address {
 
 impl Address {
     pub(super) fn read(url: &str) -> Result<Self, String> {
-        // The client is built without TLS: this crate has its own.
+        // The Redis client is built without TLS support, because this crate sets up TLS itself.
         let plain = url.replacen("rediss://", "redis://", 1).replacen("valkeys://", "valkey://", 1);
         let info = plain.as_str().into_connection_info().map_err(|cause| cause.to_string())?;
         Ok(Self { info, has_tls: plain != url })
     }
 }
 
-/// What comes through a channel.
+/// The messages received on a channel.
 pub(super) struct Messages {
     sink: PubSubSink,
     stream: PubSubStream,

@@ -1,7 +1,7 @@
-//! Responses in the state of a server of this program.
+//! A store that holds responses in the state of a server process.
 //!
-//! The server alone changes its state. Readers look into it without a message, as those of a protected ETS table do, so a hit waits for
-//! no mailbox. What must stay true: when the server ends, its responses are gone, and every call is an error.
+//! Only the server modifies the state. Readers access it directly, as with a protected ETS table, so a hit
+//! never waits for a mailbox. Invariant: once the server exits, its responses are gone and every call fails.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -14,15 +14,15 @@ use crate::error::FetchError;
 use crate::freshness::Time;
 use crate::store::{AnswerStore, Kept, StoreFuture, failed};
 
-/// Bytes of a response beside its texts and its body.
+/// The size of an entry in bytes, excluding its text fields and body.
 const OVERHEAD: usize = 200;
 
-/// What the server keeps.
+/// The stored responses.
 #[derive(Default)]
 struct Responses {
-    /// Each with the time of its end.
+    /// Each entry with its expiry time.
     by_url: HashMap<Arc<str>, (Kept, u64)>,
-    /// What ends first goes first when there is no room.
+    /// The eviction order: when the store is full, the entry that expires first is evicted.
     by_end: BTreeSet<(u64, Arc<str>)>,
     bytes: u64,
 }
@@ -53,7 +53,7 @@ fn size_of(kept: &Kept) -> u64 {
     (kept.body.len() + kept.policy.len() + 2 * kept.url.len() + OVERHEAD) as u64
 }
 
-/// The responses as readers see them; `None`: the server has ended.
+/// The responses shared with readers, or `None` after the server has exited.
 type Shown = Arc<RwLock<Option<Responses>>>;
 
 /// The server's state.
@@ -67,12 +67,12 @@ impl State {
 
 impl Drop for State {
     fn drop(&mut self) {
-        // Freed when readers may look again.
+        // Free the responses after the lock is released.
         let _ended = self.0.write().unwrap_or_else(PoisonError::into_inner).take();
     }
 }
 
-/// A server that keeps responses.
+/// A store backed by a server process.
 pub(crate) struct ProcessStore {
     system: System,
     server: Agent<State>,
@@ -89,7 +89,7 @@ impl ProcessStore {
         Ok(Self { system: node.system().clone(), server, shown, max_bytes, clock })
     }
 
-    /// Has the server change its state, and free what that gives outside of the lock.
+    /// Runs `change` in the server and drops its result outside the lock.
     fn change<R: 'static>(
         &self,
         change: impl FnOnce(&mut Responses) -> R + Send + 'static,

@@ -1,4 +1,4 @@
-//! Answers that the nodes of a cluster have together, and who of them asks an origin.
+//! A store shared by the nodes of a cluster, with claims that decide which node fetches from the origin.
 
 use std::time::Duration;
 
@@ -8,24 +8,25 @@ use serde::{Deserialize, Serialize};
 use crate::error::FetchError;
 use crate::store::{AnswerStore, CLAIM_TIME, Claim, Kept, StoreFuture, StoreKind, failed, placed};
 
-/// A request that is under way, or was until just now.
+/// A claim on a request that is in flight or has just completed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Claimed {
     request: String,
-    /// The cache that makes it. Empty: its answer was not kept, and each one asks for itself.
+    /// The cache that sends the request. Empty if the response was not stored, so each cache must fetch it
+    /// separately.
     cache: String,
 }
 
-/// Two tables of the cluster.
+/// Two cluster tables: responses and claims.
 pub(crate) struct SharedStore {
     answers: Table<Kept>,
     claims: Table<Claimed>,
 }
 
 impl SharedStore {
-    /// Opens the second table, which the first node to ask for it makes.
+    /// Opens the claims table. The first node to open it creates it.
     pub(crate) async fn open(node: &Node, answers: Table<Kept>, kind: StoreKind) -> Result<Self, FetchError> {
-        // Nobody waits for a request after all nodes have been restarted.
+        // Claims need not survive a restart of all nodes.
         let kind = if kind == StoreKind::ReplicatedDisc { StoreKind::Replicated } else { kind };
         let claims = node.open_or_create::<Claimed>(format!("{}_requests", answers.name()));
         let claims = placed(claims.ttl(CLAIM_TIME), kind).await.map_err(failed)?;

@@ -1,4 +1,4 @@
-//! Responses in a table: how it is made for each store, and read without a copy of the body.
+//! Table-backed stores: the table options for each kind, and zero-copy reads of the body.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use mnemon::{Consistency, Durability, Node, Object, Placement, Table, TableBuild
 use crate::error::FetchError;
 use crate::store::{AnswerStore, Kept, StoreFuture, StoreKind, failed};
 
-/// How long a response on disc may be in memory alone.
+/// How long a response in a disk table may remain unsynced.
 const SYNC_EVERY: Durability = Durability::Interval(1_000);
 /// Enough for a dozen nodes.
 const PARTITIONS: u32 = 64;
 
-/// A table where a store of this kind has its own.
+/// Applies the storage and placement options of a store kind.
 pub(crate) fn placed<T>(table: TableBuilder<T>, kind: StoreKind) -> TableBuilder<T> {
     match kind {
         StoreKind::Disc => table.disc(SYNC_EVERY),
@@ -26,7 +26,7 @@ pub(crate) fn placed<T>(table: TableBuilder<T>, kind: StoreKind) -> TableBuilder
     }
 }
 
-/// Opens the table, which the first node to ask for it makes.
+/// Opens the table. The first node to open it creates it.
 pub(crate) async fn open_table(
     node: &Node,
     name: &str,
@@ -36,7 +36,7 @@ pub(crate) async fn open_table(
     placed(node.open_or_create::<Kept>(name).max_bytes(max_bytes), kind).await.map_err(failed)
 }
 
-/// The bytes of a record, as long as anything refers to them.
+/// Keeps the bytes of a record alive while any slice refers to them.
 struct Owner(Object);
 
 impl AsRef<[u8]> for Owner {
@@ -45,7 +45,8 @@ impl AsRef<[u8]> for Owner {
     }
 }
 
-/// A record whose texts and body stay where they are. `None` when its attributes are not those of [`Kept`], in their order.
+/// Decodes a record without copying its policy or body. Returns `None` unless its attributes are the fields
+/// of [`Kept`] in declaration order.
 fn in_place(object: Object) -> Option<Kept> {
     let record = object.record();
     let start = record.as_bytes().as_ptr().addr();
@@ -70,7 +71,7 @@ impl AnswerStore for Table<Kept> {
             };
             match in_place(object) {
                 Some(kept) => Ok(Some(kept)),
-                // Its attributes are in another order.
+                // The attributes are in a different order.
                 None => Table::read(self, url).await.map_err(failed),
             }
         })

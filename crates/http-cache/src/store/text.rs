@@ -1,4 +1,4 @@
-//! Text that is shared instead of copied, written by serde as text.
+//! Serialises a shared `Bytes` buffer as a string.
 
 use bytes::Bytes;
 use serde::{Deserialize as _, Deserializer, Serializer, ser::Error as _};

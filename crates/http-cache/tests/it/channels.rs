@@ -1,4 +1,4 @@
-//! Caches that follow a Redis or a Postgres.
+//! Invalidation through Redis and Postgres channels.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use crate::cache;
 use crate::origin::Origin;
 use crate::peers::{Postgres, Redis};
 
-/// What is kept of the two addresses with tags.
+/// The cached responses of two tagged URLs.
 struct Answers {
     cache: HttpCache,
     news: String,
@@ -23,7 +23,7 @@ impl Answers {
         answers
     }
 
-    /// Waits until these are dropped, and asks for them again. The others stay.
+    /// Waits until the selected URLs are invalidated and fetches them again. The others must remain cached.
     async fn are_dropped(&self, [news, weather]: [bool; 2]) {
         let deadline = tokio::time::Instant::now() + Duration::from_secs(30);
         for (url, is_dropped) in [(&self.news, news), (&self.weather, weather)] {
@@ -43,7 +43,7 @@ async fn a_cache_drops_what_is_published_in_redis_and_everything_after_a_lost_co
     cache.get(&origin.url("/news")).await.unwrap();
     let mut following = cache.follow(Channel::new(&redis.url(), "changes").unwrap());
     following.connected().await;
-    // What was kept before is dropped: nobody knows what was said then.
+    // Earlier entries are invalidated, because messages may have been missed before the subscription.
     let answers = Answers::of(&cache, &origin).await;
     assert_eq!(redis.publish("changes", "news"), 1);
     answers.are_dropped([true, false]).await;
@@ -86,7 +86,7 @@ async fn a_cache_follows_the_tables_of_a_postgres() {
     answers.are_dropped([true, false]).await;
     postgres.run("DELETE FROM pages WHERE name = 'news'").await;
     answers.are_dropped([true, false]).await;
-    // A connection that is lost.
+    // Simulate a lost connection.
     postgres
         .run("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'mnemon'")
         .await;

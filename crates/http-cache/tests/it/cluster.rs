@@ -1,4 +1,4 @@
-//! Nodes that share their answers.
+//! Nodes that share a response store.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -54,7 +54,7 @@ async fn ask_together(caches: &[HttpCache]) {
     }
     assert_eq!(origin.hits(), 1);
 
-    // What may not be kept cannot be shared: each node asks for itself.
+    // An uncacheable response cannot be shared, so each node fetches it.
     for cache in caches {
         assert_eq!(cache.get(&origin.url("/never")).await.unwrap().source(), Source::Origin);
     }

@@ -1,4 +1,4 @@
-//! Origins that fail, and callers that go away.
+//! Failing origins and cancelled callers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,7 +23,7 @@ async fn broken_answers_are_errors_that_say_what_was_wrong() {
         let failed = cache.get(&origin.url(path)).await.unwrap_err();
         assert_eq!(failed, FetchError::TooLarge { url: origin.url(path), limit: 1 << 20 });
     }
-    // What comes behind the announced end is no part of it, nor of the next answer.
+    // Bytes after `Content-Length` belong to neither this response nor the next.
     for _ in 0..2 {
         assert_eq!(cache.get(&origin.url("/long")).await.unwrap().body(), b"ok");
     }
@@ -51,7 +51,7 @@ async fn hosts_that_may_not_be_asked_are_not_however_an_address_leads_there() {
     assert_eq!(private.get(&by_name).await.unwrap().body(), b"{}");
     let led = private.get(&by_name.replace("/fresh", "/elsewhere")).await.unwrap_err();
     assert!(matches!(&led, FetchError::Forbidden { url, .. } if url.contains("127.0.0.2")), "{led}");
-    // What another cache has kept in the same table is not given either.
+    // A response that another cache stored in the same table is forbidden too.
     HttpCache::open(&node).await.unwrap().get(&origin.url("/fresh")).await.unwrap();
     assert!(matches!(private.get(&origin.url("/fresh")).await, Err(FetchError::Forbidden { .. })));
 }
@@ -175,7 +175,7 @@ async fn a_clock_that_goes_back_keeps_no_answer_longer() {
     let (cache, _node) = cache(HttpCache::builder().clock(clock.clone())).await;
     let url = origin.url("/fresh");
     assert_eq!(cache.get(&url).await.unwrap().source(), Source::Origin);
-    // Other nodes' clocks differ by as much.
+    // This is within the tolerated clock skew between nodes.
     clock.set(noon_ms - 5_000);
     assert_eq!(cache.get(&url).await.unwrap().source(), Source::Cache);
     clock.set(noon_ms - 3_600_000);

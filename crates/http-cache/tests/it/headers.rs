@@ -1,4 +1,4 @@
-//! Header fields count however they are spelled, and whichever response carries them.
+//! Header fields take effect regardless of their spelling and of which response carries them.
 
 use mnemon_http_cache::{Answer, HttpCache, Kept, Source};
 

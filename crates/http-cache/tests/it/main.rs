@@ -1,4 +1,4 @@
-//! The cache against a real server: what is used again, and what goes wrong.
+//! Tests the cache against a real server: reuse of responses and failure handling.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 

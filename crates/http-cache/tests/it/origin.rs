@@ -1,4 +1,4 @@
-//! A server that answers as it is asked to, also wrongly.
+//! A test origin that sends the response a test asks for, including malformed ones.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use tokio::sync::Notify;
 /// A server on a loopback address.
 pub(crate) struct Origin {
     address: SocketAddr,
-    /// Requests that were made.
+    /// The number of requests received.
     pub(crate) hits: Arc<AtomicUsize>,
-    /// Most that were answered at one time.
+    /// The peak number of concurrent requests.
     pub(crate) most: Arc<AtomicUsize>,
-    /// From here on it answers with errors.
+    /// While set, the server responds with errors.
     pub(crate) is_down: Arc<AtomicBool>,
-    /// Lets answers go on that wait for it.
+    /// Releases the responses that are blocked on it.
     pub(crate) go_on: Arc<Notify>,
 }
 
@@ -73,7 +73,7 @@ impl Origin {
     }
 }
 
-/// One request a connection.
+/// Serves one request per connection.
 async fn serve(mut socket: TcpStream, shared: Shared) {
     let mut request = Vec::new();
     while !request.ends_with(b"\r\n\r\n") {
@@ -91,7 +91,7 @@ async fn serve(mut socket: TcpStream, shared: Shared) {
     let request = request.to_ascii_lowercase();
     let answer =
         shared.script.map_or_else(|| answer(&path, &request, hit, &shared), |script| script(&request));
-    // Others have the chance to come meanwhile.
+    // Yield so that other requests can overlap with this one.
     tokio::task::yield_now().await;
     shared.now.fetch_sub(1, Ordering::SeqCst);
     if socket.write_all(&answer).await.is_err() {
@@ -196,7 +196,7 @@ fn answer(path: &str, request: &str, hit: usize, shared: &Shared) -> Vec<u8> {
     }
 }
 
-/// What a request says in a header.
+/// Returns the value of a request header.
 pub(crate) fn said<'r>(request: &'r str, header: &str) -> &'r str {
     let value = request.lines().find_map(|line| line.strip_prefix(header)?.strip_prefix(": "));
     value.unwrap_or("nothing")
@@ -206,7 +206,7 @@ pub(crate) fn said<'r>(request: &'r str, header: &str) -> &'r str {
 fn bomb() -> Vec<u8> {
     let mut packed = flate2::Compress::new(flate2::Compression::best(), false);
     let mut piece = Vec::with_capacity(1 << 16);
-    // After a full flush nothing refers to what was before, so the piece may be repeated.
+    // After a full flush nothing refers to earlier data, so the block can be repeated.
     packed.compress_vec(&vec![0; 1 << 20], &mut piece, flate2::FlushCompress::Full).unwrap();
     assert_eq!(packed.total_in(), 1 << 20);
     let head = b"\x1f\x8b\x08\0\0\0\0\0\0\xff";

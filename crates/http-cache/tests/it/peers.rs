@@ -1,4 +1,5 @@
-//! A Redis and a Postgres of a test's own. `None`, and a word, where they are not installed; a failure if `MNEMON_REQUIRE_PEERS` is set.
+//! Private Redis and Postgres servers for a test. If one is not installed, its constructor prints a notice
+//! and returns `None`, or fails if `MNEMON_REQUIRE_PEERS` is set.
 
 use std::net::TcpListener;
 use std::os::unix::fs::chown;
@@ -7,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// Whose processes Postgres runs in, which refuses root.
+/// The user that Postgres runs as, because it refuses to run as root.
 const NOBODY: u32 = 65_534;
 
 fn is_missing(what: &str) {
@@ -23,7 +24,7 @@ fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-/// A process that ends with the test.
+/// A child process that is killed when the test ends.
 struct Process(Child);
 
 impl Drop for Process {
@@ -60,7 +61,7 @@ impl Redis {
         format!("redis://127.0.0.1:{}", self.port)
     }
 
-    /// How many have heard it.
+    /// Publishes a message and returns the number of subscribers that received it.
     pub(crate) fn publish(&self, channel: &str, message: &str) -> usize {
         let client = redis::Client::open(self.url()).unwrap();
         let mut connection = client.get_connection().unwrap();
@@ -74,7 +75,7 @@ pub(crate) struct Postgres {
     process: Option<Process>,
 }
 
-/// Debian has them in a directory of the version.
+/// Finds a Postgres program. Debian installs them in a versioned directory.
 fn program(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
@@ -82,10 +83,10 @@ fn program(name: &str) -> Option<PathBuf> {
     std::env::split_paths(&path).chain(versions).map(|place| place.join(name)).find(|file| file.is_file())
 }
 
-/// The same program as a user that is not root.
+/// Builds a command that runs the program as a non-root user.
 fn unprivileged(program: &Path, place: &Path) -> Command {
     let mut command = Command::new(program);
-    // The user may not read the directory of the tests.
+    // That user may be unable to read the test directory.
     command.current_dir(place).stdout(Stdio::null()).stderr(Stdio::null());
     if std::fs::metadata("/proc/self").is_ok_and(|own| std::os::unix::fs::MetadataExt::uid(&own) == 0) {
         command.uid(NOBODY).gid(NOBODY);
@@ -145,7 +146,7 @@ impl Postgres {
 impl Drop for Postgres {
     fn drop(&mut self) {
         if let Some(process) = &self.process {
-            // Its own processes end with it only if it is told to stop.
+            // Postgres stops its child processes only if it receives a shutdown signal.
             let id = process.0.id().to_string();
             drop(Command::new("kill").args(["-QUIT", &id]).status());
         }

@@ -1,4 +1,4 @@
-//! The same program over each store.
+//! Runs the same program on every kind of store.
 
 use std::path::PathBuf;
 
@@ -7,7 +7,7 @@ use mnemon_http_cache::{HeaderMap, HttpCache, Source, StoreKind, Strategy};
 
 use crate::origin::Origin;
 
-/// A cluster of one node, which can have each store.
+/// A single-node cluster, which supports every kind of store.
 async fn node(place: &str) -> Node {
     let data = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(place);
     let node = Node::builder().name("n1").data(data).secret("of this test");
@@ -86,7 +86,7 @@ async fn a_kept_body_is_shared_by_those_who_read_it() {
         let bodies = [cache.get(&origin.url("/fresh")).await, cache.get(&origin.url("/fresh")).await];
         let [one, other] = bodies.map(|answer| answer.unwrap().bytes());
         assert_eq!((one.as_ptr(), &one[..]), (other.as_ptr(), &b"{}"[..]), "{kind}");
-        // A caller that has the body keeps it.
+        // A body that a caller holds stays valid after invalidation.
         cache.forget_all().await.unwrap();
         assert_eq!(&one[..], b"{}", "{kind}");
     }

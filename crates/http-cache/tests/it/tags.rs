@@ -1,4 +1,4 @@
-//! How long tags are known, and that nothing comes back that was dropped by one.
+//! The lifetime of tag marks. A response invalidated by tag must never reappear.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -13,11 +13,11 @@ use crate::origin::Origin;
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// Notes how long each key is to live.
+/// A store that records the TTL of each key.
 struct Noting {
     answers: Table<Kept>,
     written: Arc<Mutex<Vec<(String, Duration)>>>,
-    /// The next read is answered as if it had been made before the last write.
+    /// Makes the next read behave as if it had happened before the last write.
     is_late: AtomicBool,
 }
 

@@ -1,4 +1,4 @@
-//! Answers that differ by the headers of their requests, and what is dropped while it is on its way.
+//! Responses that vary by request headers, and invalidation of responses in flight.
 
 use mnemon_http_cache::{FetchError, HeaderMap, HttpCache, Source};
 
