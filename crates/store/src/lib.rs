@@ -7,7 +7,7 @@
 //!   consistent with the rows.
 //! - Applying a commit is deterministic: the same commits produce the same rows on every replica and after
 //!   every crash.
-//! - A scan holds a lock for at most one page, and growth moves one segment of at most 224 rows at a time.
+//! - A scan holds a lock for at most one page, and growth moves one segment of at most 201 rows at a time.
 //!
 //! This crate has no knowledge of the network, protocols or table names. Its only schema information is
 //! kinds, bounds and indexed attributes.
