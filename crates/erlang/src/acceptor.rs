@@ -1,4 +1,4 @@
-//! The process that accepts Erlang nodes and gives each a process of its own.
+//! The process that accepts connections from Erlang nodes and starts one process per node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -14,25 +14,25 @@ use tokio::time::timeout;
 use crate::connections::Connections;
 use crate::handshake;
 
-/// The name under which the supervisor of the connected nodes runs.
+/// The registered name of the supervisor of the connected nodes.
 pub(crate) const PEERS: &str = "erlang.peers";
-/// How long to wait when the process has no more file descriptors, or a part is just being started again.
+/// The retry delay when file descriptors are exhausted or a component is restarting.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// How long the handshake may take, as Erlang has it.
+/// The handshake timeout, the same as in Erlang.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(7);
 /// How long a connection may take to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(1);
 
-/// What accepting needs.
+/// The state of the acceptor.
 pub(crate) struct Acceptor {
-    /// Stays open while the process that accepts is started again: who connects meanwhile waits.
+    /// Stays open while the acceptor process restarts, so new connections wait in the backlog.
     pub(crate) listener: std::net::TcpListener,
     pub(crate) connections: Arc<Connections>,
-    /// Nodes that have connected so far.
+    /// The number of connections accepted so far.
     pub(crate) admitted: AtomicU64,
 }
 
-/// How the acceptor stands among the server's children.
+/// The acceptor's child specification.
 pub(crate) fn child(acceptor: Arc<Acceptor>) -> ChildSpec {
     ChildSpec::new("door", move |me| {
         let acceptor = acceptor.clone();
@@ -62,9 +62,9 @@ async fn accept(acceptor: Arc<Acceptor>, me: Context) -> ExitReason {
     }
 }
 
-/// Starts a process for the node, or closes the connection when there are as many as may be.
+/// Starts a process for the node, or closes the connection if the node limit is reached.
 async fn admit(acceptor: &Arc<Acceptor>, stream: TcpStream, system: &System) {
-    // Answers are sent in whole batches, so waiting for more to send only costs time.
+    // Replies are already batched, so Nagle's algorithm would only add latency.
     drop(stream.set_nodelay(true));
     let socket = Mutex::new(Some(stream));
     let (number, own) = (acceptor.admitted.fetch_add(1, Relaxed) + 1, acceptor.clone());

@@ -1,4 +1,4 @@
-//! Answers as encoded terms: `ok`, `{ok, Value}`, `{error, {Reason, Text}}`.
+//! Replies as encoded terms: `ok`, `{ok, Value}`, `{error, {Reason, Text}}`.
 
 use mnemon_etf::encode_bare;
 use mnemon_store::{OpError, StoreError};
@@ -7,11 +7,11 @@ use mnemon_term::{Term, TermRef};
 
 use crate::encoding;
 
-/// The answer to a request, as an encoded term.
+/// The reply to a request, as an encoded term.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Answer(Vec<u8>);
 
-/// Why a request was refused: an atom to branch on, and a text for people.
+/// An error reply: an atom for programs to match on, and a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ErrorReply {
     pub(crate) reason: &'static str,
@@ -23,7 +23,7 @@ impl ErrorReply {
         Self { reason, text: text.into() }
     }
 
-    /// A request that makes no sense.
+    /// A malformed request.
     pub(crate) fn request(text: impl Into<String>) -> Self {
         Self::new("bad_request", text)
     }
@@ -48,14 +48,14 @@ impl Answer {
         Self(encoded)
     }
 
-    /// `{ok, Value}` of a value that is encoded.
+    /// `{ok, Value}` for an already encoded value.
     pub(crate) fn encoded(value: &[u8]) -> Self {
         let mut encoded = ok_with(2);
         encoded.extend(value);
         Self(encoded)
     }
 
-    /// `{ok, Value, Token}` of a value that is encoded.
+    /// `{ok, Value, Token}` for an already encoded value.
     pub(crate) fn with_token(value: &[u8], token: &[u8]) -> Self {
         let mut encoded = ok_with(3);
         encoded.extend(value);
@@ -63,14 +63,14 @@ impl Answer {
         Self(encoded)
     }
 
-    /// An answer that has no `ok` around it.
+    /// A reply that is not wrapped in `{ok, _}`.
     pub(crate) fn bare(value: &Term) -> Self {
         let mut encoded = Vec::new();
         encoding::term(value, &mut encoded);
         Self(encoded)
     }
 
-    /// What a function of the program has made, which may be deeper than any term that is read.
+    /// Encodes the result of an application function, which may be nested more deeply than any decoded term.
     ///
     /// # Errors
     /// `TooDeep`, `TooLarge`.
@@ -80,7 +80,7 @@ impl Answer {
         Ok(Self(encoded))
     }
 
-    /// An answer that is encoded already.
+    /// Wraps an already encoded reply.
     pub(crate) fn of_encoded(answer: Vec<u8>) -> Self {
         Self(answer)
     }
@@ -115,7 +115,7 @@ fn ok_with(arity: usize) -> Vec<u8> {
     encoded
 }
 
-/// Encodes a list whose elements are written one by one, and refuses it when it takes more than `max_bytes`.
+/// Encodes a list element by element. Fails if it exceeds `max_bytes`.
 pub(crate) fn list<T>(
     elements: &[T],
     max_bytes: usize,
@@ -139,7 +139,7 @@ pub(crate) fn too_large(max_bytes: usize) -> ErrorReply {
     ErrorReply::new("too_large", text)
 }
 
-/// A record as Mnesia has it: a tuple of the table's name and the attributes.
+/// Encodes a record in Mnesia's form: a tuple of the table name and the attributes.
 pub(crate) fn record(table: &str, object: &Object, out: &mut Vec<u8>) -> Result<(), ErrorReply> {
     let record = object.record();
     encoding::tuple(1 + record.arity(), out);
@@ -156,7 +156,7 @@ impl From<TableError> for ErrorReply {
     }
 }
 
-/// The atom by which programs tell errors apart.
+/// The atom that identifies an error to programs.
 fn reason(error: &TableError) -> &'static str {
     match error {
         TableError::NoTable(_) => "no_table",

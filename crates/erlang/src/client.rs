@@ -1,7 +1,7 @@
-//! A program that asks an Erlang node: a hidden node with one process, which calls functions and gets messages.
+//! A client for an Erlang node: a hidden node with one process, which calls functions and receives messages.
 //!
-//! What must stay true: whatever comes is read at once, as the other node stops processes whose messages are not taken. An
-//! answer is handed over after all messages that came before it.
+//! Invariants: incoming data is read immediately, because the remote node suspends processes whose messages
+//! are not consumed. A reply is delivered after all messages that preceded it.
 
 use std::collections::HashMap;
 use std::io;
@@ -27,17 +27,17 @@ use crate::outbox::{Outbox, Outgoing, outbox};
 use crate::signal::{self, Signal};
 use crate::{dialling, encoding};
 
-/// The longest message that is taken.
+/// The maximum size of an incoming message.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
-/// As Erlang's `net_ticktime` with what it adds.
+/// Erlang's `net_ticktime` plus its margin.
 const SILENCE: Duration = Duration::from_secs(75);
 const IDLE: Duration = Duration::from_secs(15);
 const WRITE_WITHIN: Duration = Duration::from_secs(60);
 
-/// Who waits for answers, by the numbers of their requests; or why nobody does any more.
+/// The pending callers by request number, or the reason why the connection closed.
 type Waiting = Result<HashMap<i64, oneshot::Sender<Encoded>>, String>;
 
-/// A connection with an Erlang node. It ends when this is dropped.
+/// A connection to an Erlang node. Dropping the client closes it.
 #[derive(Debug)]
 pub struct Client {
     process: Encoded,
@@ -48,11 +48,12 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects with a node, as a hidden node of the name `own`, which no other node may have. `on_message` gets the messages to this client's
-    /// process, in their order; it is dropped when the connection has ended. Inside a tokio runtime only, which must go on running.
+    /// Connects to `node` as a hidden node named `own`, which must be a unique name. `on_message` receives
+    /// the messages sent to this client's process, in order, and is dropped when the connection closes. Must
+    /// be called inside a tokio runtime that keeps running.
     ///
     /// # Errors
-    /// `Unreachable`, also when the node has another cookie; `NoRandomness`.
+    /// `Unreachable` (which includes a cookie mismatch) or `NoRandomness`.
     pub async fn connect(
         own: NodeName,
         cookie: Cookie,
@@ -72,22 +73,22 @@ impl Client {
         Ok(Self { process, outbox, waiting, asked: AtomicI64::new(0), connection })
     }
 
-    /// The process that gets the messages.
+    /// The pid of the process that receives the messages.
     #[must_use]
     pub fn process(&self) -> &Encoded {
         &self.process
     }
 
-    /// Why the connection has ended, if it has.
+    /// The reason why the connection closed, or `None` if it is open.
     #[must_use]
     pub fn end(&self) -> Option<String> {
         self.waiting.lock().as_ref().err().cloned()
     }
 
-    /// Calls a function on the node, as `rpc:call` does.
+    /// Calls a function on the node, like `rpc:call`.
     ///
     /// # Errors
-    /// `Failed` with what the function was ended by; `Disconnected`; `TooLate`.
+    /// `Failed` with the function's exit reason, `Disconnected`, or `TooLate`.
     pub async fn call(
         &self,
         module: &str,
@@ -98,7 +99,7 @@ impl Client {
         let name = format!("{module}:{function}");
         let (module, function) = (Encoded::atom(module), Encoded::atom(function));
         let arguments = Encoded::list(arguments);
-        // The last one is who gets what the function prints.
+        // The last element is the group leader, which receives the function's output.
         let request = [Encoded::atom("call"), module, function, arguments, Encoded::atom("user")];
         let answer = self.request("rex", &name, Encoded::tuple(request), within).await?;
         match answer.elements().as_deref() {
@@ -109,10 +110,10 @@ impl Client {
         }
     }
 
-    /// Asks the process that is registered under this name, as `gen_server:call` does.
+    /// Calls the process registered under `name`, like `gen_server:call`.
     ///
     /// # Errors
-    /// `Disconnected`; `TooLate`, also when there is no such process.
+    /// `Disconnected` or `TooLate`. A call to a nonexistent process also fails with `TooLate`.
     pub async fn ask(&self, name: &str, request: Encoded, within: Duration) -> Result<Encoded, ErlangError> {
         self.request(name, name, request, within).await
     }
@@ -156,7 +157,7 @@ impl Drop for Client {
     }
 }
 
-/// Takes what the node sends.
+/// Handles incoming frames.
 struct Inbox<F> {
     outbox: Outbox,
     waiting: Arc<Mutex<Waiting>>,
@@ -172,7 +173,7 @@ impl<F: FnMut(Encoded)> Inbox<F> {
         };
         let cause =
             ended.err().map_or_else(|| "the node has closed it".to_owned(), |cause| cause.to_string());
-        // Callers that wait hear of it by that.
+        // Dropping the senders notifies the waiting callers.
         *self.waiting.lock() = Err(cause);
     }
 
@@ -205,7 +206,7 @@ impl<F: FnMut(Encoded)> Inbox<F> {
                     return Err(io::Error::other(cause));
                 }
             }
-            // Who monitors the process hears of its end by that of the connection.
+            // Monitors of this process fire when the connection closes.
             _ => {}
         }
         Ok(())
@@ -221,7 +222,7 @@ impl<F: FnMut(Encoded)> Inbox<F> {
             Some((number, begin)) => {
                 let waiting = self.waiting.lock().as_mut().ok().and_then(|waiting| waiting.remove(&number));
                 if let Some(waiting) = waiting {
-                    // It may have given up by now.
+                    // The caller may have timed out already.
                     drop(waiting.send(Encoded::new(message.get(begin..).unwrap_or_default().to_vec())));
                 }
             }

@@ -1,6 +1,7 @@
-//! The connections of this node by the names of the nodes at their other ends.
+//! The open connections, by the name of the remote node.
 //!
-//! A node has one. When it connects again, it has given up the one of before, whether or not that is known here yet.
+//! Each node has at most one connection. A node that reconnects has abandoned its previous connection, even
+//! if this side has not noticed yet.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,19 +15,19 @@ use tokio::sync::{oneshot, watch};
 use crate::peer::{self, Patience};
 use crate::service::Service;
 
-/// What all connections have in common.
+/// State shared by all connections.
 pub(crate) struct Connections {
     service: Arc<Service>,
     patience: Patience,
     open: Mutex<HashMap<String, Connection>>,
     opened: AtomicU64,
-    /// Tells of connections that come and go.
+    /// Signals that a connection was opened or closed.
     changes: watch::Sender<u64>,
 }
 
 struct Connection {
     number: u64,
-    /// Dropped when the next one comes.
+    /// Dropped when a new connection replaces this one.
     _replaced: oneshot::Sender<()>,
 }
 
@@ -40,7 +41,7 @@ impl Connections {
         &self.service
     }
 
-    /// Serves a node whose handshake is done, until its connection ends.
+    /// Serves a node after the handshake, until its connection closes.
     pub(crate) async fn serve(&self, node: &str, stream: TcpStream) -> ExitReason {
         let number = self.opened.fetch_add(1, Relaxed);
         let (_replaced, replaced) = oneshot::channel();
@@ -57,13 +58,13 @@ impl Connections {
     pub(crate) async fn without(&self, node: &str) {
         let mut changes = self.changes.subscribe();
         while self.open.lock().contains_key(node) {
-            // The sender lives as long as this.
+            // The sender lives as long as `self`.
             drop(changes.changed().await);
         }
     }
 }
 
-/// Forgets the connection when it ends, however it does.
+/// A guard that unregisters the connection, however it ends.
 struct Open<'c> {
     connections: &'c Connections,
     node: &'c str,

@@ -1,4 +1,4 @@
-//! The cookie by which Erlang nodes know each other, and the proof that one has it.
+//! The cookie that authenticates Erlang nodes, and its challenge-response digest.
 
 use std::fmt;
 use std::fs::File;
@@ -9,18 +9,18 @@ use md5::{Digest, Md5};
 
 use crate::error::ErlangError;
 
-/// The longest cookie: an atom holds no more.
+/// The maximum length of a cookie, which must fit in an atom.
 const MAX_BYTES: usize = 255;
 
-/// The secret that the nodes share. It is not shown when it is printed.
+/// The shared secret of the nodes. Its `Debug` output hides the value.
 #[derive(Clone)]
 pub struct Cookie(String);
 
 impl Cookie {
-    /// A cookie of this text; white space at its end does not count, as in Erlang.
+    /// Creates a cookie. Trailing whitespace is ignored, as in Erlang.
     ///
     /// # Errors
-    /// `Cookie` when nothing is left, when there are more than 255 characters, and for characters that are not printable ASCII.
+    /// `Cookie` if the trimmed text is empty, is longer than 255 characters, or is not printable ASCII.
     pub fn new(text: &str) -> Result<Self, ErlangError> {
         let text = text.trim_end_matches(['\n', '\r', ' ']);
         if text.is_empty() {
@@ -35,10 +35,11 @@ impl Cookie {
         Ok(Self(text.to_owned()))
     }
 
-    /// The cookie in a file, such as `~/.erlang.cookie`.
+    /// Reads the cookie from a file such as `~/.erlang.cookie`.
     ///
     /// # Errors
-    /// `CookieExposed` when others than the owner may read or write the file; `CookieFile`; as [`Cookie::new`].
+    /// `CookieExposed` if users other than the owner can read or write the file, `CookieFile`, or an error of
+    /// [`Cookie::new`].
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, ErlangError> {
         let path = path.as_ref();
         let failed = |cause| ErlangError::CookieFile { path: path.to_owned(), cause };
@@ -51,17 +52,17 @@ impl Cookie {
             return Err(ErlangError::CookieExposed(path.to_owned()));
         }
         let mut text = String::new();
-        // What is longer is refused, and need not be read.
+        // Longer content would be rejected, so there is no need to read it.
         file.take(2 * MAX_BYTES as u64).read_to_string(&mut text).map_err(failed)?;
         Self::new(&text)
     }
 
-    /// The proof for a number that the other side has thought of.
+    /// Computes the MD5 digest for the peer's challenge.
     pub(crate) fn prove(&self, challenge: u32) -> [u8; 16] {
         Md5::new().chain_update(&self.0).chain_update(challenge.to_string()).finalize().into()
     }
 
-    /// Whether this is the proof for a number. Takes the same time wherever it is wrong.
+    /// Checks the digest for a challenge in constant time.
     pub(crate) fn accepts(&self, challenge: u32, proof: &[u8; 16]) -> bool {
         let right = self.prove(challenge);
         right.iter().zip(proof).fold(0, |difference, (one, other)| difference | (one ^ other)) == 0

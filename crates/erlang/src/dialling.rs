@@ -1,4 +1,5 @@
-//! The processes that connect this node with others by itself, so that these hear when it comes and goes without asking for it.
+//! Processes that connect to other nodes proactively, so that those nodes see this one go up and down without
+//! having to contact it.
 
 use std::io;
 use std::sync::Arc;
@@ -13,12 +14,12 @@ use crate::handshake::Identity;
 use crate::node_name::NodeName;
 use crate::{epmd, handshake};
 
-/// Between attempts.
+/// The delay between attempts.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// How long an attempt may take, as Erlang has it.
+/// The timeout of one attempt, the same as in Erlang.
 pub(crate) const WITHIN: Duration = Duration::from_secs(7);
 
-/// A node to be connected with.
+/// A node to connect to.
 #[derive(Clone)]
 pub(crate) struct Dialling {
     pub(crate) node: NodeName,
@@ -27,7 +28,7 @@ pub(crate) struct Dialling {
     pub(crate) connections: Arc<Connections>,
 }
 
-/// How the process stands among the server's children.
+/// The child specification of the process.
 pub(crate) fn child(dialling: Dialling) -> ChildSpec {
     let id = format!("dialling {}", dialling.node);
     let child = ChildSpec::process(id, "erlang::Dialling", move |_| keep(dialling.clone()));
@@ -36,10 +37,10 @@ pub(crate) fn child(dialling: Dialling) -> ChildSpec {
 
 async fn keep(dialling: Dialling) -> ExitReason {
     let Dialling { node, connections, .. } = &dialling;
-    // Told once, until it has been connected.
+    // Log a failure only once, until the next successful connection.
     let mut is_told = false;
     loop {
-        // The node may have connected itself.
+        // The remote node may already have connected to this one.
         connections.without(node.as_str()).await;
         match timeout(WITHIN, connect(&connections.service().identity, node, dialling.epmd_port))
             .await
@@ -59,7 +60,7 @@ async fn keep(dialling: Dialling) -> ExitReason {
     }
 }
 
-/// A connection whose handshake is done.
+/// Connects to a node and completes the handshake.
 pub(crate) async fn connect(me: &Identity, node: &NodeName, epmd_port: u16) -> io::Result<TcpStream> {
     let mut epmd = TcpStream::connect((node.host(), epmd_port)).await?;
     let port = epmd::port_of(&mut epmd, node.short()).await?;

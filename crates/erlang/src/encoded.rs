@@ -1,4 +1,4 @@
-//! Terms as the bytes that they are between nodes: also those that Mnemon has no type for, such as processes.
+//! Terms in their wire encoding, including terms that Mnemon has no type for, such as pids.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use mnemon_term::Term;
 
 use crate::encoding;
 
-/// An encoded term, without the byte that tells the version. What another node has sent goes back to it as it came.
+/// An encoded term without the version byte. A term received from another node is sent back unchanged.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Encoded(Vec<u8>);
 
@@ -16,7 +16,7 @@ impl Encoded {
         Self(bytes)
     }
 
-    /// An atom, of which Erlang takes at most 255 characters.
+    /// An atom. Erlang accepts at most 255 characters.
     #[must_use]
     pub fn atom(name: &str) -> Self {
         let mut bytes = Vec::with_capacity(2 + name.len());
@@ -45,25 +45,25 @@ impl Encoded {
         Self(bytes)
     }
 
-    /// The bytes.
+    /// The encoded bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// The term; `None` when Mnemon has no type for it, or for a part of it.
+    /// Decodes the term. Returns `None` if Mnemon has no type for it or for any part of it.
     #[must_use]
     pub fn term(&self) -> Option<Term> {
         Reader::new(&self.0, Limits::default()).term().ok()
     }
 
-    /// Whether it is the atom of this name.
+    /// Whether the term is the atom `name`.
     #[must_use]
     pub fn is_atom(&self, name: &str) -> bool {
         self.term().is_some_and(|term| term.view().as_atom() == Some(name))
     }
 
-    /// The elements of a tuple; `None` of any other term.
+    /// The elements of a tuple, or `None` for any other term.
     #[must_use]
     pub fn elements(&self) -> Option<Vec<Self>> {
         let mut reader = Reader::new(&self.0, Limits::default());
@@ -81,7 +81,7 @@ impl From<Term> for Encoded {
 }
 
 impl fmt::Debug for Encoded {
-    /// The term, or its length when Mnemon has no type for it.
+    /// Prints the term, or its length if Mnemon has no type for it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.term() {
             Some(term) => write!(f, "{term:?}"),

@@ -1,5 +1,4 @@
-//! The parts of encoded terms that this crate puts together itself, as Mnemon has no type for them: identifiers, and what holds
-//! such.
+//! Low-level encoding of the terms that Mnemon has no type for: identifiers, and containers that hold them.
 
 use mnemon_etf::encode_bare;
 use mnemon_term::TermRef;
@@ -11,10 +10,10 @@ const LARGE_TUPLE: u8 = 105;
 const NIL: u8 = 106;
 const LIST: u8 = 108;
 const MAP: u8 = 116;
-/// Stands before each message between connected nodes that have agreed on no cache of atoms.
+/// The prefix of every message between nodes that do not use an atom cache.
 pub(crate) const PASS_THROUGH: u8 = 112;
 
-/// The head of a tuple; its elements follow.
+/// Writes a tuple header. The elements must follow.
 pub(crate) fn tuple(arity: usize, out: &mut Vec<u8>) {
     match u8::try_from(arity) {
         Ok(arity) => out.extend([SMALL_TUPLE, arity]),
@@ -22,43 +21,43 @@ pub(crate) fn tuple(arity: usize, out: &mut Vec<u8>) {
     }
 }
 
-/// The head of a list; its elements follow, then [`end_of_list`], which alone is the empty one.
+/// Writes a list header. The elements must follow, then [`end_of_list`], which alone encodes the empty list.
 pub(crate) fn list(length: usize, out: &mut Vec<u8>) {
     if length > 0 {
         head(LIST, length, out);
     }
 }
 
-/// The end of a list.
+/// Terminates a list.
 pub(crate) fn end_of_list(out: &mut Vec<u8>) {
     out.push(NIL);
 }
 
-/// The head of a map; its keys and values follow in turn.
+/// Writes a map header. Keys and values must follow alternately.
 pub(crate) fn map(size: usize, out: &mut Vec<u8>) {
     head(MAP, size, out);
 }
 
 fn head(tag: u8, length: usize, out: &mut Vec<u8>) {
     out.push(tag);
-    // Memory does not hold more.
+    // A larger container would not fit in memory.
     out.extend(u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes());
 }
 
-/// An atom, which has at most 255 characters.
+/// Writes an atom of at most 255 characters.
 pub(crate) fn atom(name: &str, out: &mut Vec<u8>) {
     term(TermRef::Atom(name), out);
 }
 
-/// A term that is not nested deeper than any that Mnemon has read.
+/// Writes a term that is within Mnemon's nesting limit for decoded terms.
 pub(crate) fn term<'t>(term: impl Into<TermRef<'t>>, out: &mut Vec<u8>) {
     if encode_bare(term, out).is_err() {
-        // A value that was made by hand, and is deeper than records can hold.
+        // The value was built in code and is nested more deeply than a record allows.
         atom("nil", out);
     }
 }
 
-/// A process of this node.
+/// Encodes the pid of a process on this node.
 pub(crate) fn pid(node: &str, number: u32, creation: u32) -> Vec<u8> {
     let mut pid = vec![NEW_PID];
     atom(node, &mut pid);
@@ -68,7 +67,7 @@ pub(crate) fn pid(node: &str, number: u32, creation: u32) -> Vec<u8> {
     pid
 }
 
-/// A frame of a control message whose elements are encoded, and the message that goes with it.
+/// Builds a frame from the encoded elements of a control message and an optional payload.
 pub(crate) fn frame(control: &[&[u8]], message: Option<&[&[u8]]>) -> Vec<u8> {
     let parts = control.iter().chain(message.into_iter().flatten());
     let mut frame = Vec::with_capacity(16 + parts.map(|part| part.len()).sum::<usize>());

@@ -1,4 +1,4 @@
-//! What Erlang's behaviours put around a request: who asks, and how it knows the answer.
+//! The envelope that OTP behaviours put around a request: the caller, and the tag that identifies the reply.
 
 use mnemon_etf::{Limits, Reader};
 
@@ -8,18 +8,19 @@ use crate::signal::{self, Raw};
 /// The head of an improper list of one element and a tail, as `[alias | Ref]` is.
 const PAIR: &[u8] = &[108, 0, 0, 0, 1];
 
-/// A request, and what is known of who has sent it.
+/// The kind of a request, and its sender if known.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Envelope {
-    /// `gen_server:call`: the caller waits. The request begins at this place of the message.
+    /// `gen_server:call`, where the caller waits for a reply. The number is the request's offset in the
+    /// message.
     Call(Caller, usize),
-    /// `gen_server:cast`: nobody waits.
+    /// `gen_server:cast`, which has no reply.
     Cast(usize),
-    /// Another message.
+    /// Any other message.
     Other,
 }
 
-/// Who waits for an answer.
+/// A process that waits for a reply.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Caller {
     process: Box<[u8]>,
@@ -27,7 +28,8 @@ pub(crate) struct Caller {
 }
 
 impl Envelope {
-    /// Opens an envelope as far as it is there: of a message beyond the limit the beginning tells who has sent it.
+    /// Parses the envelope. Only the start of the message is needed, so the sender of a truncated oversized
+    /// message can still be identified.
     pub(crate) fn open(message: &[u8], limits: Limits) -> Self {
         Self::try_open(message, limits).unwrap_or(Self::Other)
     }
@@ -48,7 +50,8 @@ impl Envelope {
 }
 
 impl Caller {
-    /// The frame that takes an answer to the caller. Through its alias, where it has one: then an answer that comes too late vanishes.
+    /// Builds the reply frame. It is sent to the caller's alias if there is one, so that a late reply is
+    /// discarded.
     pub(crate) fn answer(&self, own: Raw<'_>, answer: &[u8]) -> Vec<u8> {
         let mut head = Vec::with_capacity(2);
         encoding::tuple(2, &mut head);

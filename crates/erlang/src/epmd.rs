@@ -1,4 +1,5 @@
-//! EPMD, the daemon that knows at which port each Erlang node of a machine listens: telling it of this one, and asking for others.
+//! A client for EPMD, the daemon that maps the Erlang nodes of a machine to their ports. Registers this node
+//! and looks up others.
 
 use std::io;
 
@@ -6,22 +7,23 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// Registers a node.
 const ALIVE_REQUEST: u8 = 120;
-/// The answers, of older daemons and of newer ones.
+/// The replies of older and newer daemons, respectively.
 const ALIVE_ANSWER: u8 = 121;
 const ALIVE_LONG_ANSWER: u8 = 118;
 /// Asks for the port of a node.
 const PORT_REQUEST: u8 = 122;
 const PORT_ANSWER: u8 = 119;
-/// A node that others do not tell of.
+/// The node type of a hidden node, which other nodes do not advertise.
 const HIDDEN: u8 = 72;
 const TCP: u8 = 0;
-/// The version of the distribution protocol since OTP 23, as the highest and as the lowest that is spoken.
+/// The distribution protocol version since OTP 23. Sent as both the highest and the lowest supported version.
 const VERSION: u16 = 6;
 
-/// Registers the node under the part of its name before the `@`. It stays registered until the connection is closed.
+/// Registers the node under the part of its name before the `@`. It stays registered until the connection is
+/// closed.
 ///
 /// # Errors
-/// What the connection says; `AddrInUse` when another node has the name.
+/// I/O errors, or `AddrInUse` if another node has the name.
 pub(crate) async fn register<S>(stream: &mut S, name: &str, port: u16) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -33,12 +35,12 @@ where
     request.extend(VERSION.to_be_bytes());
     request.extend(u16::try_from(name.len()).map_err(io::Error::other)?.to_be_bytes());
     request.extend(name.as_bytes());
-    // Nothing beyond.
+    // The `Extra` field is empty.
     request.extend([0, 0]);
     let length = u16::try_from(request.len()).map_err(io::Error::other)?;
     stream.write_all(&[&length.to_be_bytes(), &*request].concat()).await?;
     stream.flush().await?;
-    // The number that it gives the node follows; the node has one of its own.
+    // The creation number assigned by EPMD follows. It is ignored, because the node generates its own.
     let rest = match stream.read_u8().await? {
         ALIVE_ANSWER => 2,
         ALIVE_LONG_ANSWER => 4,
@@ -54,10 +56,10 @@ where
     }
 }
 
-/// The port of the node that is registered under this name.
+/// Looks up the port of the node registered under `name`.
 ///
 /// # Errors
-/// What the connection says; `NotFound` when there is none.
+/// I/O errors, or `NotFound` if there is no such node.
 pub(crate) async fn port_of<S>(stream: &mut S, name: &str) -> io::Result<u16>
 where
     S: AsyncRead + AsyncWrite + Unpin,

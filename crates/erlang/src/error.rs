@@ -1,20 +1,20 @@
-//! What can go wrong with the server itself. What a caller does wrong is answered to it.
+//! Errors of the server itself. Errors in a request are returned to the caller as replies.
 
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Why the server did not start, or a setting of it cannot be.
+/// A startup failure, an invalid setting, or a failed call to another node.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ErlangError {
-    /// A text that is no name of an Erlang node.
+    /// The text is not a valid Erlang node name.
     #[error("{name:?} is no name of an Erlang node: {cause}; write NAME@HOST, for example mnemon@127.0.0.1")]
     NodeName {
         /// The text.
         name: String,
-        /// What is wrong with it.
+        /// The reason why it is invalid.
         cause: &'static str,
     },
     /// The cookie file cannot be read.
@@ -22,51 +22,51 @@ pub enum ErlangError {
     CookieFile {
         /// The file.
         path: PathBuf,
-        /// What the operating system said.
+        /// The operating system's error.
         cause: io::Error,
     },
-    /// Others than its owner may read or write the cookie file.
+    /// Users other than the owner can read or write the cookie file.
     #[error("the cookie file {path} must be accessible by its owner only; run `chmod 600 {path}`", path = .0.display())]
     CookieExposed(PathBuf),
-    /// A cookie that Erlang does not take either.
+    /// The cookie is invalid. Erlang would reject it too.
     #[error("the cookie cannot be used: {0}")]
     Cookie(&'static str),
-    /// The address cannot be listened on.
+    /// Binding the listen address failed.
     #[error("Erlang nodes cannot be served at {address}: {cause}; choose another address")]
     Bind {
-        /// The address that was asked for.
+        /// The requested address.
         address: SocketAddr,
-        /// What the operating system said.
+        /// The operating system's error.
         cause: io::Error,
     },
-    /// A node that this program wanted to ask.
+    /// Connecting to a remote node failed.
     #[error("no connection with {node}: {cause}")]
     Unreachable {
         /// The node.
         node: String,
-        /// What the network or the node said.
+        /// The network or handshake error.
         cause: io::Error,
     },
-    /// The connection with the node has ended.
+    /// The connection to the node was closed.
     #[error("the connection has ended: {0}")]
     Disconnected(String),
-    /// The node has not answered in time.
+    /// The node did not reply in time.
     #[error("{function} was not answered within {} s", .within.as_secs())]
     TooLate {
-        /// What was asked.
+        /// The function or process that was called.
         function: String,
-        /// How long the answer was awaited.
+        /// The timeout.
         within: Duration,
     },
-    /// The function has failed.
+    /// The remote function failed.
     #[error("{function} has failed: {reason}")]
     Failed {
         /// The function.
         function: String,
-        /// What the node has said.
+        /// The reason reported by the node.
         reason: String,
     },
-    /// The operating system gives no random numbers, without which nobody can prove that it knows the cookie.
+    /// The operating system provides no random numbers, which cookie authentication requires.
     #[error("the operating system gives no random numbers")]
     NoRandomness,
     /// A process of the server did not start.

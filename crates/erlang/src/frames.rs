@@ -1,8 +1,8 @@
-//! What comes from a connected node, frame by frame: a length in 4 bytes, then a message. A length of 0 is a tick, by which nodes
-//! that have nothing to say tell that they are there.
+//! Reads frames from a connected node. A frame is a 4-byte length followed by a message. A length of 0 is a
+//! tick, the keepalive of an idle node.
 //!
-//! What must stay true: the announced length allocates nothing, a buffer grows with what arrives. Of a message beyond the limit
-//! the beginning is kept, which says whom to tell; the rest is dropped as it comes.
+//! Invariants: the announced length never determines an allocation; the buffer grows as data arrives. For an
+//! oversized message only the start is kept, to identify the sender. The rest is discarded as it arrives.
 
 use std::io;
 use std::time::Duration;
@@ -10,17 +10,17 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, BufReader};
 use tokio::time::timeout;
 
-/// How much of a message beyond the limit is kept.
+/// The number of bytes kept from an oversized message.
 const HEAD: usize = 16 << 10;
-/// How much is taken from the socket at once.
+/// The size of one read from the socket.
 const PIECE: usize = 64 << 10;
 
-/// What has come.
+/// A received frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Frame {
     Tick,
     Message(Vec<u8>),
-    /// The beginning of a message beyond the limit, and its whole length.
+    /// The start of an oversized message, and its full length.
     Oversized(Vec<u8>, usize),
 }
 
@@ -32,15 +32,15 @@ pub(crate) struct Frames<R> {
 }
 
 impl<R: AsyncRead + Unpin> Frames<R> {
-    /// `silence`: how long nothing at all may come before the other side counts as gone.
+    /// `silence` is the idle time after which the peer is considered dead.
     pub(crate) fn new(stream: R, max_bytes: usize, silence: Duration) -> Self {
         Self { stream: BufReader::with_capacity(PIECE, stream), max_bytes, silence }
     }
 
-    /// The next frame; `None` when the other side has closed the connection between two of them.
+    /// Returns the next frame, or `None` if the peer closed the connection at a frame boundary.
     ///
     /// # Errors
-    /// What the connection says; `TimedOut` after the silence.
+    /// I/O errors, or `TimedOut` if nothing arrives for `silence`.
     pub(crate) async fn next(&mut self) -> io::Result<Option<Frame>> {
         let mut length = Vec::with_capacity(4);
         self.read(4, &mut length).await?;
@@ -65,7 +65,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         Ok(Some(Frame::Oversized(message, length)))
     }
 
-    /// Appends so many bytes, or as many as there are before the end.
+    /// Appends `count` bytes, or fewer if the stream ends first.
     async fn read(&mut self, count: usize, into: &mut Vec<u8>) -> io::Result<()> {
         let end = into.len() + count;
         while into.len() < end {

@@ -1,4 +1,4 @@
-//! Functions of the program that Erlang nodes call by name, as `rpc:call(Node, Module, Function, Arguments)` does.
+//! Application functions that Erlang nodes call by name with `rpc:call(Node, Module, Function, Arguments)`.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use mnemon_term::Term;
 type Call = Pin<Box<dyn Future<Output = Result<Term, Term>> + Send>>;
 type Body = Arc<dyn Fn(Vec<Term>) -> Call + Send + Sync>;
 
-/// Functions by module and name. The module `mnemon` is there already: its functions are the requests to tables.
+/// Functions by module and name. The module `mnemon` is built in and provides the table requests.
 ///
 /// ```
 /// use mnemon_erlang::Functions;
@@ -26,7 +26,7 @@ type Body = Arc<dyn Fn(Vec<Term>) -> Call + Send + Sync>;
 pub struct Functions(HashMap<(String, String), Body>);
 
 impl Functions {
-    /// With one function more. An error of it is raised where it was called, as `{Reason, Stack}`.
+    /// Adds a function. If it returns an error, the error is raised in the caller as `{Reason, Stack}`.
     #[must_use]
     pub fn add<F, A>(mut self, module: impl Into<String>, name: impl Into<String>, body: F) -> Self
     where
@@ -39,7 +39,7 @@ impl Functions {
     }
 
     pub(crate) fn find(&self, module: &str, name: &str) -> Option<&Body> {
-        // Names come one at a time, and rarely.
+        // Lookups are infrequent, so allocating the key is acceptable.
         self.0.get(&(module.to_owned(), name.to_owned()))
     }
 }

@@ -1,7 +1,9 @@
-//! The handshake with which an Erlang node begins a connection: who it is, what it can do, and that both know the cookie.
+//! The distribution handshake: the nodes exchange names and capability flags, and both prove that they have
+//! the cookie.
 //!
-//! Version 6 of the protocol, which OTP has spoken since 23. A node that connects must prove that it knows the cookie before anything
-//! else is read from it. Messages have their length in 2 bytes before them, and none that is valid comes near that.
+//! This is protocol version 6, used since OTP 23. A connecting node must authenticate before anything else is
+//! read from it. Each message has a 2-byte length prefix, and valid messages are far shorter than that
+//! allows.
 
 use std::io;
 
@@ -12,10 +14,10 @@ use crate::cookie::Cookie;
 use crate::error::ErlangError;
 use crate::node_name::NodeName;
 
-/// The longest message: an atom of 255 characters with all that stands before it.
+/// The maximum message size: an atom of 255 characters plus the fields before it.
 const MAX_MESSAGE: usize = 2_048;
 
-/// What a node can do, by the names of Erlang's documentation.
+/// Capability flags, named as in Erlang's documentation.
 mod flag {
     pub(super) const EXTENDED_REFERENCES: u64 = 1 << 2;
     pub(super) const DIST_MONITOR: u64 = 1 << 3;
@@ -37,7 +39,7 @@ mod flag {
     pub(super) const V4_NC: u64 = 1 << 34;
     pub(super) const ALIAS: u64 = 1 << 35;
 
-    /// What every node since OTP 25 can do, for which there is one flag in the place of all of them.
+    /// The capabilities that are mandatory since OTP 25. A single digest flag stands for all of them.
     pub(super) const MANDATORY_25: u64 = EXTENDED_REFERENCES
         | FUN_TAGS
         | NEW_FUN_TAGS
@@ -50,7 +52,8 @@ mod flag {
         | BIG_CREATION
         | HANDSHAKE_23;
 
-    /// What this node can do. It is hidden, as `PUBLISHED` is missing; and it takes messages whole and without a cache of atoms.
+    /// This node's capabilities. It is hidden (no `PUBLISHED`), and supports neither fragmented messages nor
+    /// the atom cache.
     pub(super) const OWN: u64 = MANDATORY_25
         | MANDATORY_25_DIGEST
         | DIST_MONITOR
@@ -61,12 +64,12 @@ mod flag {
         | ALIAS;
 }
 
-/// This node as others see it.
+/// The identity that this node presents to others.
 #[derive(Debug)]
 pub(crate) struct Identity {
     pub(crate) name: NodeName,
     pub(crate) cookie: Cookie,
-    /// Tells this run of the node from others; identifiers of its processes hold it.
+    /// Distinguishes this incarnation of the node from others. It is part of every pid.
     pub(crate) creation: u32,
 }
 
@@ -74,16 +77,16 @@ impl Identity {
     /// # Errors
     /// `NoRandomness`.
     pub(crate) fn new(name: NodeName, cookie: Cookie) -> Result<Self, ErlangError> {
-        // Small ones are those of nodes that know no better.
+        // Avoid small values, which legacy nodes use.
         let creation = random().map_err(|_| ErlangError::NoRandomness)? | 0x100;
         Ok(Self { name, cookie, creation })
     }
 }
 
-/// Answers the handshake of a node that has connected, and returns its name.
+/// Performs the handshake for an incoming connection and returns the node's name.
 ///
 /// # Errors
-/// What the connection says, and `InvalidData` for a node that does not know the cookie or speaks another protocol.
+/// I/O errors, or `InvalidData` if the node has the wrong cookie or uses a different protocol.
 pub(crate) async fn accept<S>(stream: &mut S, me: &Identity) -> io::Result<String>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -105,12 +108,12 @@ where
     if flags & flag::NAME_ME == 0 {
         send(stream, b"sok").await?;
     } else {
-        // It has told its host only, and wants a name for as long as it is connected.
+        // The node sent only its host and requests a dynamic name for the life of the connection.
         name = format!("{:08x}{:08x}@{name}", random()?, random()?);
         send(stream, &naming(&name, random()? | 0x100)).await?;
     }
     let challenge = random()?;
-    // Who gets a name wants to hear that it does.
+    // A node that requested a name expects `NAME_ME` to be echoed.
     send(stream, &question(me, flag::OWN | flags & flag::NAME_ME, challenge)).await?;
     let answer = receive(stream).await?;
     let Some((b'r', answer)) = answer.split_first() else {
@@ -127,10 +130,10 @@ where
     Ok(name)
 }
 
-/// Begins the handshake with the node of this name.
+/// Performs the handshake for an outgoing connection to `node`.
 ///
 /// # Errors
-/// What the connection says, and `InvalidData` when the node does not know the cookie, is another one, or does not want to.
+/// I/O errors, or `InvalidData` if the node has a different cookie or name, or rejects the connection.
 pub(crate) async fn connect<S>(stream: &mut S, me: &Identity, node: &str) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -144,7 +147,7 @@ where
     send(stream, &greeting).await?;
     match &*receive(stream).await? {
         b"sok" | b"sok_simultaneous" => {}
-        // It has not heard yet that the connection of before has ended.
+        // The node has not yet noticed that the previous connection closed.
         b"salive" => send(stream, b"strue").await?,
         b"snok" => return Err(refused("it is just connecting itself")),
         _ => return Err(refused("it does not allow it")),
@@ -166,7 +169,7 @@ where
     answer.extend(challenge.to_be_bytes());
     answer.extend(me.cookie.prove(theirs));
     send(stream, &answer).await?;
-    // Erlang says nothing to who does not know its cookie.
+    // On a cookie mismatch, Erlang closes the connection without a reply.
     let proof = receive(stream).await.map_err(|cause| match cause.kind() {
         io::ErrorKind::UnexpectedEof => refused("it has another cookie"),
         _ => cause,
@@ -223,7 +226,7 @@ fn random() -> io::Result<u32> {
     Ok(u32::from_be_bytes(bytes))
 }
 
-/// Takes a message apart from its beginning.
+/// A cursor over the fields of a message.
 struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
@@ -261,7 +264,7 @@ mod tests {
         message
     }
 
-    /// Goes through the handshake as a node with this cookie does, as far as it gets.
+    /// Runs the handshake as a connecting node with this cookie, until it completes or fails.
     async fn connect(flags: u64, name: &str, cookie: &str) -> (io::Result<String>, Vec<u8>) {
         let (mut theirs, mut ours) = tokio::io::duplex(4_096);
         let serving = tokio::spawn(async move { accept(&mut ours, &identity("right")).await });

@@ -1,4 +1,4 @@
-//! One request of a connected node, and how its answer finds back.
+//! A request from a connected node, and the routing of its reply.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,23 +15,23 @@ use crate::service::{Called, Service, stack};
 use crate::signal::{self, Name};
 use crate::tables::{has_long, is_long};
 
-/// Requests longer than this are read on a thread of their own.
+/// Requests larger than this are decoded on a separate thread.
 const LONG: usize = 64 << 10;
 
-/// A request that waits for its turn, or runs.
+/// A queued or running request.
 pub(crate) struct Job {
-    /// Whose request it is: those of one process are done in their order, as Erlang promises of messages.
+    /// The sending process. Requests from one process run in order, matching Erlang's message ordering.
     pub(crate) process: Box<[u8]>,
     pub(crate) wanted: Wanted,
-    /// Where the request is in the message.
+    /// The message, and the request's range within it.
     pub(crate) message: (Vec<u8>, Range<usize>),
 }
 
-/// What is asked for, and where the answer goes.
+/// The kind of request and the destination of its reply.
 pub(crate) enum Wanted {
-    /// A registered name is to answer, unless nobody waits.
+    /// A request to a registered name. The caller is `None` if no reply is expected.
     Answer(Name, Option<Caller>),
-    /// A function is to run in a process of its own, which ends with its result.
+    /// A function call in a new process, whose exit reason carries the result.
     Call(Call),
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct Call {
     /// The process that it runs in.
     pub(crate) process: Vec<u8>,
     pub(crate) caller: Box<[u8]>,
-    /// The reference that the caller knows the result by; `None` when nobody waits.
+    /// The reference that identifies the result to the caller, or `None` for a cast.
     pub(crate) result: Option<Box<[u8]>>,
     /// The monitor of the caller.
     pub(crate) monitor: Box<[u8]>,
@@ -53,12 +53,12 @@ impl Job {
         self.message.0.get(self.message.1.clone()).unwrap_or_default()
     }
 
-    /// Bytes that the request takes while it waits.
+    /// The memory that the request uses while queued, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.message.0.len()
     }
 
-    /// Whether the request may take so long that others must not wait for it.
+    /// Whether the request may run long enough to block others.
     fn is_long(&self, service: &Service) -> bool {
         let mut reader = Reader::new(self.request(), service.limits);
         let verb = match &self.wanted {
@@ -67,14 +67,14 @@ impl Job {
                 reader.clone().atom().or_else(|_| reader.tuple().and_then(|_| reader.atom()))
             }
         };
-        // What a transaction reads stands within it.
+        // A transaction's reads are nested inside its request.
         self.bytes() > LONG
             || verb.is_ok_and(|verb| {
                 is_long(verb.as_str()) || verb.as_str().starts_with("transaction") && has_long(self.request())
             })
     }
 
-    /// Does what is asked for and sends the answer. `own_long`: how many long requests of this node may run.
+    /// Executes the request and sends the reply. `own_long` limits the concurrent long requests of this node.
     pub(crate) async fn run(self, service: Arc<Service>, outbox: Outbox, own_long: Arc<Semaphore>) {
         if !self.is_long(&service) {
             if let Some(frame) = self.perform(&service, &outbox).await {
@@ -91,13 +91,13 @@ impl Job {
         match performed.await {
             Ok((Some(frame), _thread)) => outbox.give(frame).await,
             Ok((None, _)) => {}
-            // Who runs the requests sees to it.
+            // Propagate the panic to the request queue, which handles it.
             Err(stopped) if stopped.is_panic() => std::panic::resume_unwind(stopped.into_panic()),
             Err(_) => {}
         }
     }
 
-    /// Does what is asked for, and writes the answer when there is room for it.
+    /// Executes the request and encodes the reply once the outbox has capacity for it.
     async fn perform(&self, service: &Service, outbox: &Outbox) -> Option<Waiting> {
         match &self.wanted {
             Wanted::Answer(name, caller) => {
@@ -117,7 +117,7 @@ impl Job {
         }
     }
 
-    /// The answer that the request was not begun.
+    /// Builds the error reply for a request that was not started.
     pub(crate) fn refuse(&self, service: &Service, refusal: ErrorReply) -> Option<Vec<u8>> {
         let answer = Answer::from(refusal);
         match &self.wanted {
@@ -130,7 +130,7 @@ impl Job {
 }
 
 impl Call {
-    /// The end of the process, whose reason is the result.
+    /// Builds the signal for the process's exit, whose reason carries the result.
     fn end(&self, called: Called, arguments: &[u8]) -> Option<Vec<u8>> {
         let result = self.result.as_ref()?;
         let mut reason = Vec::new();

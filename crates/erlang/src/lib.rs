@@ -1,36 +1,38 @@
-//! Erlang's distribution protocol: to Erlang and Elixir nodes this one is a hidden node, whose tables are registered processes.
+//! The Erlang distribution protocol. Erlang and Elixir nodes see this node as a hidden node whose tables are
+//! registered processes.
 //!
 //! ```text
 //! gen_server:call({users, 'mnemon@127.0.0.1'}, {read, 1})     {ok, [{users, 1, <<"Ada">>}]}
 //! rpc:call('mnemon@127.0.0.1', mnemon, read, [users, 1])      the same
 //! ```
 //!
-//! | part | owns |
+//! | modules | responsibility |
 //! |---|---|
-//! | `handshake`, `cookie`, `epmd`, `registration`, `acceptor`, `dialling` | who may connect, and how nodes find each other |
-//! | `frames`, `signal`, `envelope`, `encoding` | bytes ↔ signals; identifiers of Erlang's are carried as the bytes they are |
-//! | `connections`, `peer`, `queue`, `job`, `turns`, `outbox`, `monitors` | one connected node: who has asked for what, in which order, and who is told |
-//! | `service`, `functions` | which names answer |
-//! | `client`, `encoded` | the other direction: a program that asks an Erlang node, and its terms |
-//! | `tables`, `read`, `write`, `search`, `transaction`, `schema`, `copies`, `answer`, `reply` | requests by Mnesia's names over a [`Catalog`](mnemon_table::Catalog) |
+//! | `handshake`, `cookie`, `epmd`, `registration`, `acceptor`, `dialling` | authentication and node discovery |
+//! | `frames`, `signal`, `envelope`, `encoding` | bytes ↔ signals; Erlang identifiers are carried as opaque bytes |
+//! | `connections`, `peer`, `queue`, `job`, `permits`, `outbox`, `monitors` | one connected node: its requests, their order, replies and monitors |
+//! | `service`, `functions` | the registered names and callable functions |
+//! | `client`, `encoded` | the other direction: a client that calls an Erlang node, and its terms |
+//! | `tables`, `read`, `write`, `search`, `transaction`, `schema`, `copies`, `answer`, `reply` | Mnesia-style requests on a [`Catalog`](mnemon_table::Catalog) |
 //!
-//! What must stay true:
+//! Invariants:
 //!
-//! - Nothing but the handshake is read from a node that does not know the cookie.
-//! - Input never panics, recurses past the depth of terms, or allocates what has not arrived.
-//! - Ticks are answered whatever the requests do: those that look at many records run on threads of their own, and no process waits for
-//!   the request of another one.
-//! - A term that Mnemon has no type for is refused by name.
+//! - Only the handshake is read from a node that has not proved that it has the cookie.
+//! - Input never causes a panic, recursion beyond the term depth limit, or an allocation for data that has
+//!   not arrived.
+//! - Ticks are answered regardless of running requests. Requests that examine many records run on separate
+//!   threads, and no process waits for another process's request.
+//! - A term that Mnemon has no type for is rejected with an error that names the type.
 //!
 //! ```text
 //! erlang                    one_for_one
-//! ├── erlang.peers          dynamic: a process a connected node, temporary
+//! ├── erlang.peers          dynamic: one temporary process per connected node
 //! ├── erlang.door           accepts nodes
-//! ├── registration          keeps the node known to EPMD
-//! └── dialling NODE         connects with a node that is to hear of this one
+//! ├── registration          keeps the node registered with EPMD
+//! └── dialling NODE         maintains a connection to a configured node
 //! ```
 //!
-//! `docs/erlang.md` of the repository is the manual.
+//! The manual is `docs/erlang.md` in the repository.
 
 mod acceptor;
 mod answer;

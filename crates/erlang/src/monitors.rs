@@ -1,4 +1,4 @@
-//! Which names of this node a connected node monitors, and telling it when one of them ends: when a table is dropped.
+//! A connected node's monitors on registered names. A monitor fires when its table is dropped.
 
 use std::collections::HashMap;
 
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use crate::answer::Answer;
 use crate::signal::{self, Raw};
 
-/// Monitors of one node at the same time.
+/// The maximum number of monitors per node.
 const MAX_MONITORS: usize = 100_000;
 
 /// The monitors of one connected node.
@@ -18,7 +18,7 @@ pub(crate) struct Monitors(Mutex<HashMap<Box<[u8]>, Monitored>>);
 #[derive(Debug)]
 struct Monitored {
     name: String,
-    /// The name as it was written.
+    /// The name in its original encoding.
     target: Box<[u8]>,
     by: Box<[u8]>,
 }
@@ -30,7 +30,7 @@ impl Monitored {
 }
 
 impl Monitors {
-    /// Begins to monitor a name. The signal to answer with when there is no such process.
+    /// Adds a monitor on a name. Returns the signal to reply with if there is no such process.
     pub(crate) fn add(
         &self,
         by: Raw<'_>,
@@ -38,7 +38,7 @@ impl Monitors {
         reference: Raw<'_>,
         is_there: impl FnOnce(&str) -> bool,
     ) -> Option<Vec<u8>> {
-        // Processes without a name run a function and end; who calls one has monitored it already.
+        // Unnamed processes run one function and exit, and their caller already monitors them.
         let name = Reader::new(target, Limits::default()).atom().ok();
         let name = name.as_ref().map(|name| name.as_str()).unwrap_or_default();
         let monitored = Monitored { name: name.to_owned(), target: target.into(), by: by.into() };
@@ -57,7 +57,7 @@ impl Monitors {
         self.0.lock().remove(reference);
     }
 
-    /// The signals for those whose process has ended.
+    /// Removes the monitors whose process has exited, and returns their `DOWN` signals.
     pub(crate) fn ended(&self, is_there: impl Fn(&str) -> bool) -> Vec<Vec<u8>> {
         let ended = self.0.lock().extract_if(|_, monitored| !is_there(&monitored.name)).collect::<Vec<_>>();
         ended.iter().map(|(reference, monitored)| monitored.down(reference, "shutdown")).collect()

@@ -8,7 +8,8 @@ use crate::error::ErlangError;
 /// The longest name that an atom can hold.
 const MAX_CHARS: usize = 255;
 
-/// What an Erlang node is called. EPMD knows it by the part before the `@`; other nodes look for EPMD on the host behind it.
+/// The name of an Erlang node. The part before the `@` is registered with EPMD. The part after it is the host
+/// on which other nodes contact EPMD.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeName {
     text: String,
@@ -28,7 +29,7 @@ impl NodeName {
         self.text.get(..self.at).unwrap_or_default()
     }
 
-    /// The part behind it.
+    /// The part after the `@`.
     #[must_use]
     pub fn host(&self) -> &str {
         self.text.get(self.at + 1..).unwrap_or_default()

@@ -1,6 +1,7 @@
-//! What goes to a connected node: frames in the order in which they were given, and ticks while there are none.
+//! The send queue of a connection. Frames are written in order, and ticks are sent while it is idle.
 //!
-//! The queue is bounded: who has an answer waits until there is room. A node that takes nothing for a while is given up.
+//! The queue is bounded, so a sender waits for capacity. A node that stops reading is disconnected after a
+//! timeout.
 
 use std::io;
 use std::sync::Arc;
@@ -10,28 +11,28 @@ use tokio::io::{AsyncWrite, AsyncWriteExt, BufWriter};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
-/// Frames that wait to be written.
+/// The maximum number of queued frames.
 const QUEUE: usize = 1_024;
-/// Bytes of those that are not short; a longer one waits alone.
+/// The byte budget for queued frames that are not short. A larger frame takes the whole budget.
 const QUEUE_BYTES: u32 = 32 << 20;
 /// Frames up to this length are short.
 const SHORT: usize = 64 << 10;
-/// Frames shorter than this are written together.
+/// Frames shorter than this are batched into one write.
 const TOGETHER: usize = 16 << 10;
 
 const TICK: [u8; 4] = [0; 4];
 
-/// Where frames for a node are given.
+/// The sending side of the queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Outbox {
     frames: mpsc::Sender<Waiting>,
     room: Arc<Semaphore>,
 }
 
-/// A frame with the room that it takes until it is written.
+/// A frame with the capacity that it holds until it is written.
 pub(crate) type Waiting = (Vec<u8>, Option<OwnedSemaphorePermit>);
 
-/// Where they are taken from.
+/// The receiving side of the queue.
 pub(crate) struct Outgoing(mpsc::Receiver<Waiting>);
 
 pub(crate) fn outbox() -> (Outbox, Outgoing) {
@@ -40,40 +41,40 @@ pub(crate) fn outbox() -> (Outbox, Outgoing) {
 }
 
 impl Outbox {
-    /// Room for a frame of so many bytes, when there is some; short ones need none.
+    /// Waits for capacity for a frame of `bytes` bytes. Short frames need none.
     pub(crate) async fn room(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         if bytes <= SHORT {
             return None;
         }
         let bytes = u32::try_from(bytes).unwrap_or(QUEUE_BYTES).min(QUEUE_BYTES);
         tokio::select! {
-            // Nobody closes it.
+            // The semaphore is never closed.
             room = self.room.clone().acquire_many_owned(bytes) => room.ok(),
             () = self.frames.closed() => None,
         }
     }
 
-    /// Gives a frame with its room. It is dropped when the connection has ended.
+    /// Enqueues a frame with its reserved capacity. The frame is dropped if the connection has closed.
     pub(crate) async fn give(&self, frame: Waiting) {
         drop(self.frames.send(frame).await);
     }
 
-    /// Gives a short frame.
+    /// Enqueues a short frame.
     pub(crate) async fn send(&self, frame: Vec<u8>) {
         self.give((frame, None)).await;
     }
 
-    /// Answers a tick. A full queue says more than a tick.
+    /// Replies to a tick. If the queue is full, the queued frames serve as the keepalive.
     pub(crate) fn tick(&self) {
         drop(self.frames.try_send((TICK.to_vec(), None)));
     }
 }
 
 impl Outgoing {
-    /// Writes frames until the connection fails, with a tick whenever there were none for `idle`.
+    /// Writes frames until the connection fails, and sends a tick after each `idle` period without frames.
     ///
     /// # Errors
-    /// What the connection says; `TimedOut` when the other side takes nothing for `write_within`.
+    /// I/O errors, or `TimedOut` if the peer accepts no data for `write_within`.
     pub(crate) async fn write(
         mut self,
         stream: impl AsyncWrite + Unpin,
@@ -99,7 +100,7 @@ impl Outgoing {
     }
 }
 
-/// Writes all, for as long as the other side takes some of it.
+/// Writes all bytes. The timeout restarts whenever the peer accepts some data.
 async fn write_all(to: &mut (impl AsyncWrite + Unpin), mut bytes: &[u8], within: Duration) -> io::Result<()> {
     while !bytes.is_empty() {
         match timeout(within, to.write(bytes)).await?? {

@@ -1,4 +1,5 @@
-//! One connected node: what it says is read here, its requests are given on, and all that needs no table is answered at once.
+//! Serves one connected node: reads its signals, queues its requests, and replies immediately to signals that
+//! need no table.
 
 use std::io;
 use std::ops::Range;
@@ -22,17 +23,17 @@ use crate::queue::Queue;
 use crate::service::Service;
 use crate::signal::{self, Name, Raw, Signal};
 
-/// Requests that were read and are not taken up yet.
+/// The capacity of the channel from the reader to the request queue.
 const HANDED_ON: usize = 64;
 
-/// When a connection counts as dead.
+/// The timeouts and the message size limit of a connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Patience {
-    /// How long nothing may come: nodes send ticks.
+    /// The read timeout. Idle nodes send ticks.
     pub(crate) silence: Duration,
-    /// How long nothing may be taken.
+    /// The write timeout.
     pub(crate) write_within: Duration,
-    /// After which time without a word a tick is sent.
+    /// The idle time after which a tick is sent.
     pub(crate) idle: Duration,
     pub(crate) max_message_bytes: usize,
 }
@@ -44,13 +45,13 @@ struct Peer {
     jobs: mpsc::Sender<Job>,
 }
 
-/// The requests of a node that are not done yet.
+/// A future that completes a node's outstanding requests.
 pub(crate) type Unfinished = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 
-/// Serves a node that has come through the handshake, until it goes or has connected anew.
+/// Serves a node after the handshake, until it disconnects or reconnects.
 ///
 /// # Errors
-/// When a request has panicked.
+/// Fails if a request panicked.
 pub(crate) async fn serve<R, W>(
     (read, write): (R, W),
     service: Arc<Service>,
@@ -81,7 +82,7 @@ where
     Ok(working)
 }
 
-/// Does what a node has asked for before it went.
+/// Completes the requests that a node sent before it disconnected.
 pub(crate) async fn finish(unfinished: io::Result<Unfinished>, patience: Patience) -> ExitReason {
     let finished = async { unfinished?.await };
     match timeout(patience.write_within, finished).await {
@@ -95,7 +96,7 @@ impl Peer {
     async fn listen(&self, mut frames: Frames<impl AsyncRead + Unpin>) -> io::Result<()> {
         while let Some(frame) = frames.next().await? {
             match frame {
-                // Ticks are answered: nodes may be set to wait for a shorter time than others.
+                // Reply to every tick, because the peer may use a shorter tick time than this node.
                 Frame::Tick => self.outbox.tick(),
                 Frame::Message(message) => self.take(&message, None).await?,
                 Frame::Oversized(head, length) => self.take(&head, Some(length)).await?,
@@ -104,7 +105,7 @@ impl Peer {
         Ok(())
     }
 
-    /// Tells of tables that are dropped.
+    /// Fires the monitors of dropped tables.
     async fn follow_tables(&self) -> io::Result<()> {
         let mut changes = self.service.tables.catalog.watch_tables();
         while changes.changed().await.is_ok() {
@@ -115,7 +116,7 @@ impl Peer {
         std::future::pending().await
     }
 
-    /// `oversized`: the length of a message of which this is the beginning.
+    /// If `oversized` is set, it is the full length of the message and `frame` is only its start.
     async fn take(&self, frame: &[u8], oversized: Option<usize>) -> io::Result<()> {
         let signal = signal::read(frame, self.service.limits);
         match signal.map_err(|cause| io::Error::new(io::ErrorKind::InvalidData, cause))? {
@@ -137,7 +138,7 @@ impl Peer {
                 self.answer(refused).await;
             }
             Signal::Demonitor { reference } => self.monitors.remove(reference),
-            // Registered names have no process that one could be linked with, and others have ended.
+            // Registered names have no process to link to, and all other processes have exited.
             Signal::Link { from, to } => self.answer(Some(signal::exit(to, from, "noproc"))).await,
             Signal::Unlink { id, from, to } => self.answer(Some(signal::unlinked(id, to, from))).await,
             Signal::Spawn { id, from, module, function, arguments } => {
@@ -157,7 +158,7 @@ impl Peer {
                     None => self.answer(Some(signal::spawned(id, from, Err("notsup")))).await,
                 }
             }
-            // Processes of this node that had a number have ended.
+            // The processes of this node that had a pid have already exited.
             Signal::Deliver { .. } | Signal::Exited { .. } | Signal::Other => {
                 tracing::debug!("an Erlang node has sent a signal that means nothing here")
             }
@@ -165,8 +166,8 @@ impl Peer {
         Ok(())
     }
 
-    /// The call in the arguments of `erpc:execute_call(Result, Module, Function, Arguments)` or `execute_cast`, and where its own arguments
-    /// are.
+    /// Parses the arguments of `erpc:execute_call(Result, Module, Function,
+    /// Arguments)` or `execute_cast`. Returns the call and the byte range of its `Arguments`.
     fn called(
         &self,
         (id, from): (Raw<'_>, Raw<'_>),
@@ -183,7 +184,7 @@ impl Peer {
         let result = if has_result { Some(reader.skip().ok()?.into()) } else { None };
         let (module, function) = (reader.atom().ok()?, reader.atom().ok()?);
         let begin = head.len() + reader.offset();
-        // Of a message beyond the limit there is only the beginning.
+        // An oversized message is truncated.
         let end = reader.skip().map_or(arguments.len(), |given| begin + given.len());
         let (process, caller, monitor) = (self.service.new_process(), from.into(), id.into());
         Some((Call { module, function, process, caller, result, monitor }, begin..end))
@@ -248,7 +249,7 @@ mod tests {
         Arc::new(Service::new(identity, tables, Functions::default(), Limits::default()))
     }
 
-    /// What a node sends that monitors a table, asks it, calls a function, and goes.
+    /// The bytes sent by a node that monitors a table, queries it, calls a function and disconnects.
     fn session() -> Vec<u8> {
         let call = |request: &[u8]| {
             let envelope: &[&[u8]] =
@@ -272,7 +273,7 @@ mod tests {
         .concat()
     }
 
-    /// What is sent back, and how the connection has ended.
+    /// Returns the bytes sent back and the connection's exit reason.
     async fn served(service: &Arc<Service>, sent: &[u8]) -> (Vec<u8>, ExitReason) {
         let (mut theirs, ours) = tokio::io::duplex(1 << 20);
         let (_open, replaced) = oneshot::channel();
@@ -287,7 +288,8 @@ mod tests {
 
     #[tokio::test]
     async fn each_signal_is_answered_as_it_wants() {
-        // A tick, the ends of a link and of a call, the process of the call, two answers, the end of a link that is agreed on.
+        // A tick, the exits of a link and of a call, the spawn reply, two replies, and the unlink
+        // acknowledgement.
         let expected = [None, Some(3), Some(21), Some(31), Some(33), Some(33), Some(36)];
         let (mut theirs, ours) = tokio::io::duplex(1 << 20);
         let (_open, replaced) = oneshot::channel();

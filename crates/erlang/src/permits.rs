@@ -1,16 +1,17 @@
-//! Permits to compute for long requests, so that they leave some of it to all others.
+//! CPU permits for long requests, which leave CPU time for all other requests.
 //!
-//! A request has a permit while it computes, and not while it waits for other nodes: those that wait hold up nobody.
+//! A request holds a permit only while it computes. It holds none while it waits for other nodes, so waiting
+//! requests do not block others.
 
 use std::future::poll_fn;
 use std::pin::pin;
 
 use parking_lot::{Condvar, Mutex};
 
-/// Requests that compute at the same time.
+/// The maximum number of requests that compute concurrently.
 const AT_ONCE: usize = 4;
 
-/// The permits that are free.
+/// A blocking semaphore.
 pub(crate) struct Permits {
     free: Mutex<usize>,
     freed: Condvar,
@@ -22,7 +23,7 @@ impl Default for Permits {
     }
 }
 
-/// Gives the permit back, also after a panic.
+/// Releases the permit on drop, including after a panic.
 struct Permit<'t>(&'t Permits);
 
 impl Drop for Permit<'_> {
@@ -33,7 +34,8 @@ impl Drop for Permit<'_> {
 }
 
 impl Permits {
-    /// Blocks the thread until a permit is free, whenever the work goes on: for threads that have nothing else to do.
+    /// Runs `work` and holds a permit during each poll. Blocks the thread until a permit is free, so use it
+    /// only on a dedicated thread.
     pub(crate) async fn run<T>(&self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         poll_fn(|cx| {

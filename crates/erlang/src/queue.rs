@@ -1,8 +1,10 @@
-//! The requests of one connected node: they run beside each other, but those of one process one after the other.
+//! The request queue of one connected node. Requests run concurrently, except that requests from the same
+//! process run in order.
 //!
-//! What must stay true: nobody waits for the request of another process, and what waits is bounded in number and bytes. Beyond that the node
-//! reads on as room is made. When none is made, as while a majority of a cluster is missing, a caller is told so at once; what nobody waits
-//! for is never dropped, and keeps what follows it waiting.
+//! Invariants: no process waits for another process's request, and the queue is bounded in count and in
+//! bytes. When it is full, reading continues only as capacity is freed. If it makes no progress, for example
+//! because the cluster has no quorum, calls are rejected immediately. Casts are never dropped, and block the
+//! requests behind them instead.
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
@@ -18,28 +20,29 @@ use crate::job::Job;
 use crate::outbox::Outbox;
 use crate::service::Service;
 
-/// Requests of one node that run or wait.
+/// The maximum number of running and queued requests per node.
 const MAX_REQUESTS: usize = 10_000;
-/// Bytes that they take.
+/// The maximum total size of these requests.
 const MAX_BYTES: usize = 256 << 20;
-/// Long requests of one node at the same time, so that others have theirs while it does not take its answers.
+/// The maximum number of concurrent long requests per node, so that a node that does not read its replies
+/// cannot starve other nodes.
 const LONG_REQUESTS: usize = 8;
-/// How long nothing more is read while there is no room, unless some is made.
+/// How long reading pauses on a full queue before the queue is considered stuck.
 const PROGRESS_WITHIN: Duration = Duration::from_millis(500);
 
-/// The process whose request has ended, and the bytes that it took.
+/// The process whose request has completed, and the size of the request.
 type Ended = (Box<[u8]>, usize);
 
 pub(crate) struct Queue {
     service: Arc<Service>,
     outbox: Outbox,
     running: JoinSet<Ended>,
-    /// What the processes have asked for beside the request that runs.
+    /// Each process's requests that are queued behind its running request.
     waiting: HashMap<Box<[u8]>, VecDeque<Job>>,
     long_requests: Arc<Semaphore>,
     requests: usize,
     bytes: usize,
-    /// There is no room, and none is made.
+    /// The queue is full and makes no progress.
     is_stuck: bool,
 }
 
@@ -57,10 +60,10 @@ impl Queue {
         }
     }
 
-    /// Runs what comes, until nothing comes any more and all is done.
+    /// Runs incoming requests until the channel closes and all requests have completed.
     ///
     /// # Errors
-    /// When a request has panicked: its process would wait forever.
+    /// Fails if a request panicked, because its process would otherwise wait forever.
     pub(crate) async fn run(mut self, mut jobs: mpsc::Receiver<Job>) -> io::Result<()> {
         loop {
             tokio::select! {
@@ -107,7 +110,7 @@ impl Queue {
         Ok(())
     }
 
-    /// A request of a process has ended; the next one is begun.
+    /// Handles a completed request and starts the same process's next one.
     fn go_on(&mut self, ended: Option<Result<Ended, JoinError>>) -> io::Result<()> {
         let Some((process, bytes)) = ended.transpose().map_err(io::Error::other)? else { return Ok(()) };
         self.is_stuck = false;

@@ -1,5 +1,5 @@
-//! Reads of a table that also run in a transaction, and the token by which a transaction knows later whether they would give the
-//! same.
+//! Table reads, which can also run in a transaction, and the token with which a transaction later validates
+//! them.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::answer::{self, ErrorReply};
 use crate::encoding;
 use crate::search::Search;
 
-/// What is read of one table.
+/// A read of one table.
 #[derive(Clone, Debug)]
 pub(crate) enum Read {
     Key(Term),
@@ -20,10 +20,10 @@ pub(crate) enum Read {
 }
 
 impl Read {
-    /// The read that a request means; `None` when it is none.
+    /// Parses a read request. Returns `None` if the request is not a read.
     ///
     /// # Errors
-    /// For a pattern or match specification that is not understood.
+    /// Fails on an unsupported pattern or match specification.
     pub(crate) fn parse(table: &Table, verb: &str, args: &[Term]) -> Result<Option<Self>, ErrorReply> {
         let name = table.name();
         let schema = table.schema();
@@ -48,7 +48,7 @@ impl Read {
         }))
     }
 
-    /// What the table has now. `is_dirty`: what this node's copy has, without asking whether others know better.
+    /// Runs the read. If `is_dirty` is set, reads the local copy without checking that it is up to date.
     pub(crate) async fn run(&self, table: &Arc<Table>, is_dirty: bool) -> Result<Vec<Object>, TableError> {
         match self {
             Self::Key(key) if is_dirty => table.dirty_lookup(key),
@@ -59,7 +59,7 @@ impl Read {
         }
     }
 
-    /// What the transaction sees.
+    /// Runs the read in a transaction.
     pub(crate) async fn run_within(
         &self,
         transaction: &Transaction,
@@ -72,7 +72,7 @@ impl Read {
         }
     }
 
-    /// What the caller is told: an encoded list.
+    /// Encodes the result as a list.
     pub(crate) fn tell(
         &self,
         table: &Table,
@@ -87,8 +87,8 @@ impl Read {
     }
 }
 
-/// Tells one result of a read from another: which records there were, and by which commits they were written. It is the same on
-/// every node and in any order.
+/// A fingerprint of a read's result: the keys of the records and the commits that wrote them. It is the same
+/// on every node and does not depend on record order.
 pub(crate) fn token(objects: &[Object]) -> Vec<u8> {
     let mut sum = 0_u128;
     let mut key = Vec::new();

@@ -1,7 +1,8 @@
-//! The process that keeps the node known to EPMD, by which others find its port.
+//! The process that keeps the node registered with EPMD, so that other nodes can find its port.
 //!
-//! EPMD forgets a node when its connection ends, and the node notices that EPMD has ended by the same. So the process keeps the connection,
-//! and registers again whenever it is lost.
+//! EPMD unregisters a node when its connection closes, and a closed connection is also how the node detects
+//! that EPMD has stopped. The process therefore holds the connection open and registers again whenever it is
+//! lost.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,12 +16,12 @@ use tokio::time::timeout;
 
 use crate::epmd;
 
-/// Between attempts.
+/// The delay between attempts.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// How long an attempt may take.
+/// The timeout of one attempt.
 const WITHIN: Duration = Duration::from_secs(5);
 
-/// What EPMD is told.
+/// The data to register with EPMD.
 #[derive(Clone, Debug)]
 pub(crate) struct Registration {
     pub(crate) epmd: SocketAddr,
@@ -29,7 +30,7 @@ pub(crate) struct Registration {
     pub(crate) port: u16,
 }
 
-/// How the process stands among the server's children.
+/// The child specification of the process.
 pub(crate) fn child(registration: Registration) -> ChildSpec {
     let child =
         ChildSpec::process("registration", "erlang::Registration", move |_| keep(registration.clone()));
@@ -38,14 +39,14 @@ pub(crate) fn child(registration: Registration) -> ChildSpec {
 
 async fn keep(registration: Registration) -> ExitReason {
     let Registration { epmd, name, port } = &registration;
-    // What was told last, so that a daemon that stays away is told of once.
+    // The last error logged, so that a lasting outage is logged only once.
     let mut told = None;
     loop {
         match timeout(WITHIN, register(&registration)).await.unwrap_or_else(|late| Err(late.into())) {
             Ok(mut connection) => {
                 told = None;
                 tracing::info!(%epmd, %name, port, "EPMD knows this node; Erlang nodes can connect by its name");
-                // Nothing comes until it ends.
+                // EPMD sends nothing more, so this waits for the connection to close.
                 let mut nothing = [0; 16];
                 while matches!(connection.read(&mut nothing).await, Ok(1..)) {}
                 tracing::warn!(%epmd, "EPMD has ended; this node registers again as soon as there is one");

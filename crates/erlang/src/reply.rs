@@ -1,5 +1,5 @@
-//! Answers that are encoded when there is room for them: records are found first, which copies nothing, and written when the bytes that
-//! they take may be had.
+//! Lazily encoded replies. Records are first looked up without copying, and are encoded only when the outbox
+//! has capacity for them.
 
 use std::sync::Arc;
 
@@ -8,24 +8,24 @@ use mnemon_table::{Object, Table};
 use crate::answer::{Answer, ErrorReply};
 use crate::read::Read;
 
-/// The answer to a request.
+/// The reply to a request.
 pub(crate) enum Reply {
     Ready(Answer),
     Found(Box<Found>),
 }
 
-/// What a read has found.
+/// The result of a read, not yet encoded.
 pub(crate) struct Found {
     pub(crate) read: Read,
     pub(crate) table: Arc<Table>,
     pub(crate) objects: Vec<Object>,
-    /// Of a read in a transaction.
+    /// Set for a read in a transaction.
     pub(crate) token: Option<Vec<u8>>,
     pub(crate) max_bytes: usize,
 }
 
 impl Reply {
-    /// About how many bytes the answer takes.
+    /// The approximate encoded size in bytes.
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Ready(answer) => answer.as_bytes().len(),

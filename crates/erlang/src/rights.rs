@@ -1,23 +1,24 @@
-//! What Erlang nodes may do with tables.
+//! The permissions of Erlang nodes.
 
-/// The rights of all nodes that connect. The server asks before it touches a table.
+/// The permissions of all connecting nodes. The server checks them before it accesses a table.
 pub trait Rights: Send + Sync + 'static {
     /// Whether the records of the table may be read.
     fn may_read(&self, table: &str) -> bool;
 
-    /// Whether its records may be written, and the table made and dropped.
+    /// Whether the table may be written, created and dropped.
     fn may_write(&self, table: &str) -> bool;
 
-    /// Whether functions of the program may be called that concern no table.
+    /// Whether application functions that do not concern a table may be called.
     fn may_call(&self) -> bool;
 
-    /// Whether there is memory for more records; without it those are refused. There is by default.
+    /// Whether there is memory for more records. If not, writes that add data are rejected. Defaults to
+    /// `true`.
     fn has_memory(&self) -> bool {
         true
     }
 }
 
-/// All that there is: for a program whose tables are for everybody who knows the cookie.
+/// Grants all permissions to every node that has the cookie.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Everything;
 
@@ -35,7 +36,7 @@ impl Rights for Everything {
     }
 }
 
-/// Nothing but to see that the node is there.
+/// Grants no permissions. Nodes can only see that this node is up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Nothing;
 

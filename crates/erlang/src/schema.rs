@@ -1,4 +1,4 @@
-//! Requests about tables as such: making, listing, describing and dropping them.
+//! Schema requests: creating, listing, describing and dropping tables.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use crate::copies::Copies;
 use crate::read::text_of;
 use crate::tables::Tables;
 
-/// The answer to such a request; `None` when it is none.
+/// Executes a schema request. Returns `None` if the request is not one.
 ///
 /// # Errors
-/// What the caller is told.
+/// The error reply for the caller.
 pub(crate) async fn request(
     tables: &Tables,
     verb: &str,
@@ -46,7 +46,7 @@ pub(crate) async fn request(
     Ok(Some(Answer::ok()))
 }
 
-/// The tables that the nodes may use, wherever their rows are.
+/// The tables that Erlang nodes may use, whether local or remote.
 fn names(tables: &Tables) -> Term {
     let here = tables.catalog.user_tables().into_iter().map(|table| table.name());
     let mut names: Vec<String> = here.chain(tables.catalog.remote_tables()).collect();
@@ -81,7 +81,7 @@ fn with_options(mut builder: SchemaBuilder, options: &Term) -> Result<SchemaBuil
     copies.apply(builder)
 }
 
-/// The value of an option as `T.CREATE` spells it.
+/// Converts the value of an option to the syntax of `T.CREATE`.
 fn word_of(value: &Term) -> Result<String, ErrorReply> {
     match value {
         Term::Int(number) => Ok(number.to_string()),
@@ -181,7 +181,7 @@ fn natural(term: &Term, what: &str) -> Result<u64, ErrorReply> {
     number.ok_or_else(|| ErrorReply::request(format!("{what} takes a number from 0, not {term:.64?}")))
 }
 
-/// What `mnesia:table_info` tells, as a map.
+/// The equivalent of `mnesia:table_info`, as a map.
 pub(crate) fn describe(table: &Table) -> Term {
     let (schema, info) = (table.schema(), table.info());
     let atoms = |names: Vec<&str>| Term::list(names.into_iter().filter_map(|name| Term::try_atom(name).ok()));

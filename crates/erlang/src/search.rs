@@ -1,7 +1,7 @@
-//! Searches in a table by Mnesia's ways to say them: a pattern of a record, or match specifications.
+//! Mnesia-style searches: record patterns and match specifications.
 //!
-//! Both become a [`Query`], so that the table finds the records by its key or an index where one serves. What a query cannot say, as
-//! that two attributes are equal, is looked at in the records that it finds.
+//! Both are compiled to a [`Query`], so that the table can use its key or an index. Conditions that a query
+//! cannot express, such as the equality of two attributes, are applied as a filter to its results.
 
 mod expression;
 mod guard;
@@ -17,10 +17,10 @@ use crate::answer::{self, ErrorReply};
 use guard::Variables;
 use result::Shape;
 
-/// Most records of one answer.
+/// The maximum number of records in a reply.
 const MAX_RECORDS: usize = 1_000_000;
 
-/// What is looked for, and what is told of it.
+/// A search: its conditions and the shape of its results.
 #[derive(Clone, Debug)]
 pub(crate) struct Search {
     query: Query,
@@ -37,7 +37,7 @@ struct Clause {
 }
 
 impl Clause {
-    /// Whether the query alone finds what the clause is for.
+    /// Whether the query matches exactly the clause's records, without further filtering.
     fn is_exact(&self) -> bool {
         let mut seen = Vec::new();
         self.head.slots().iter().all(|slot| match slot {
@@ -53,13 +53,13 @@ impl Clause {
 }
 
 impl Search {
-    /// The records that match `{Table, Attribute, …}`, in which `'_'` and `'$1'` stand for anything.
+    /// A search for records that match `{Table, Attribute, …}`, where `'_'` and `'$1'` match any value.
     pub(crate) fn of_pattern(table: &str, pattern: &Term, limit: Option<usize>) -> Result<Self, ErrorReply> {
         let clause = Clause { head: head(table, pattern)?, guard: Condition::all(), shape: Shape::record() };
         Self::of_clauses(vec![clause], limit)
     }
 
-    /// What match specifications say of the records for which they are.
+    /// A search by match specifications.
     pub(crate) fn of_specifications(
         table: &str,
         specs: &Term,
@@ -104,7 +104,8 @@ impl Search {
         Ok(Self { query: Query::new(condition)?, clauses, limit })
     }
 
-    /// The pattern, where the table has to look at it itself: else it would give many records of which few are wanted.
+    /// The pattern, if the table should match it directly. The query would return many records that do not
+    /// match.
     fn lone_pattern(&self) -> Option<&Pattern> {
         match &*self.clauses {
             [clause] if !clause.is_exact() && clause.guard == Condition::all() => Some(&clause.head),
@@ -121,7 +122,7 @@ impl Search {
         self.query.clone().limit(is_exact.then_some(limit))
     }
 
-    /// The records, as the table has them now.
+    /// Runs the search on the table.
     pub(crate) async fn run(&self, table: &Arc<Table>, is_dirty: bool) -> Result<Vec<Object>, TableError> {
         match self.lone_pattern() {
             Some(pattern) if is_dirty => table.dirty_match_object(pattern),
@@ -131,7 +132,7 @@ impl Search {
         }
     }
 
-    /// The records, as a transaction sees them.
+    /// Runs the search in a transaction.
     pub(crate) async fn run_within(
         &self,
         transaction: &Transaction,
@@ -143,7 +144,7 @@ impl Search {
         }
     }
 
-    /// What is told of the records: an encoded list.
+    /// Filters the records and encodes the results as a list.
     pub(crate) fn tell(
         &self,
         table: &str,
@@ -160,7 +161,7 @@ impl Search {
             let fits = |clause: &&Clause| {
                 clause.shape.is_key() || clause.head.matches(record) && clause.guard.matches(record)
             };
-            // The objects of a bag's key stand beside each other.
+            // In a bag, objects with the same key are adjacent.
             let clause = self.clauses.iter().find(fits)?;
             (!clause.shape.is_key() || !is_known).then_some((object, clause))
         });
@@ -175,7 +176,7 @@ impl Search {
     }
 }
 
-/// The pattern of a record without the table's name at its beginning.
+/// Parses a record pattern and strips the leading table name.
 fn head(table: &str, pattern: &Term) -> Result<Pattern, ErrorReply> {
     let refused = |found: String| {
         ErrorReply::new(

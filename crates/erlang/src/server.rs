@@ -1,4 +1,4 @@
-//! The server as a whole: its settings, its address, its processes in their tree.
+//! The server: its configuration, listener and supervision tree.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,38 +23,39 @@ use crate::rights::Rights;
 use crate::service::Service;
 use crate::tables::Tables;
 
-/// Restarts of the server's parts that are borne in [`RESTARTS_WITHIN`]: no part needs another one's state.
+/// The number of restarts tolerated within [`RESTARTS_WITHIN`]. No child depends on another child's state.
 const RESTARTS: u32 = 20;
 const RESTARTS_WITHIN: Duration = Duration::from_secs(10);
 
-/// How the server is set up. Everything here bounds what Erlang nodes can take.
+/// The server configuration, including limits on the resources that Erlang nodes can use.
 #[derive(Clone, Debug)]
 pub struct ErlangConfig {
-    /// What this node is called among Erlang nodes.
+    /// This node's Erlang node name.
     pub name: NodeName,
-    /// What the nodes know each other by.
+    /// The cookie that authenticates nodes.
     pub cookie: Cookie,
-    /// Where to listen; port 0 takes a free one, which EPMD tells. Default 127.0.0.1:0.
+    /// The listen address. Port 0 selects a free port, which is published through EPMD. Default 127.0.0.1:0.
     pub addr: SocketAddr,
-    /// Where EPMD listens, which has to run on this machine. Default 127.0.0.1:4369.
+    /// The address of EPMD, which must run on this machine. Default 127.0.0.1:4369.
     pub epmd: SocketAddr,
-    /// Nodes that this one connects with by itself, so that they hear of it when it comes. Default: none, nodes connect when they have something to
-    /// ask.
+    /// Nodes to connect to proactively, so that they notice when this node comes up. Default: none; nodes
+    /// connect when they have a request.
     pub connect: Vec<NodeName>,
-    /// Functions that Erlang nodes may call beside those for tables. Default: none.
+    /// Functions that Erlang nodes may call in addition to the table functions. Default: none.
     pub functions: Functions,
-    /// Nodes that are connected at the same time; others are closed. Default 1,024.
+    /// The maximum number of connected nodes. Further connections are closed. Default 1,024.
     pub max_nodes: usize,
-    /// Bytes of a message; a longer one is refused. Default 64 MiB.
+    /// The maximum size of a message. Larger messages are rejected. Default 64 MiB.
     pub max_message_bytes: usize,
-    /// Bytes of an answer; who asks for more is told to ask for less. Default 64 MiB.
+    /// The maximum size of a reply. A request that exceeds it gets an error. Default 64 MiB.
     pub max_answer_bytes: usize,
-    /// How long nothing may come from a node before it counts as gone, as Erlang's `net_ticktime`. Default 60 s.
+    /// How long a node may be silent before it is considered down, like Erlang's `net_ticktime`. Default 60
+    /// s.
     pub tick_time: Duration,
 }
 
 impl ErlangConfig {
-    /// The defaults for a node of this name and cookie.
+    /// The default configuration for this name and cookie.
     #[must_use]
     pub fn new(name: NodeName, cookie: Cookie) -> Self {
         Self {
@@ -72,8 +73,9 @@ impl ErlangConfig {
     }
 }
 
-/// A server that listens. Its processes run once its [`child`](Self::child) was started under a supervisor, or it was started alone. A
-/// system has one at most, as its processes have names.
+/// A server with a bound listener. Its processes run once its [`child`](Self::child) is started under a
+/// supervisor, or the server is started standalone. A system can have only one, because the processes have
+/// registered names.
 #[derive(Clone)]
 pub struct ErlangServer {
     addr: SocketAddr,
@@ -84,7 +86,7 @@ pub struct ErlangServer {
 }
 
 impl ErlangServer {
-    /// Listens. Who connects waits until the processes run.
+    /// Binds the listener. Connections wait until the processes are started.
     ///
     /// # Errors
     /// `Bind`, `NoRandomness`.
@@ -116,19 +118,19 @@ impl ErlangServer {
         Ok(Self { addr, max_nodes: config.max_nodes, registration, dialling, acceptor })
     }
 
-    /// The address that is listened on.
+    /// The listen address.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.addr
     }
 
-    /// The processes, as a child of a supervisor.
+    /// The child specification for running the server under a supervisor.
     #[must_use]
     pub fn child(&self) -> ChildSpec {
         ChildSpec::supervisor("erlang", self.tree())
     }
 
-    /// Starts the processes alone.
+    /// Starts the server without a parent supervisor.
     ///
     /// # Errors
     /// `Start`.

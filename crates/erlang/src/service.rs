@@ -1,5 +1,5 @@
-//! What the names of this node answer: tables by theirs, `mnemon` for all of them, and the two processes of Erlang's own that others
-//! rely on: `net_kernel` says that the node is there, `rex` calls functions for nodes that ask it to.
+//! The registered names of this node: one per table, `mnemon` for all tables, and two standard Erlang
+//! processes that other nodes rely on. `net_kernel` answers pings, and `rex` executes remote calls.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -17,31 +17,31 @@ use crate::reply::Reply;
 use crate::signal::Name;
 use crate::tables::{Tables, verb_of};
 
-/// The name for what concerns no single table, and the module of its functions.
+/// The registered name for requests that concern no single table, and the module name of the table functions.
 pub(crate) const MNEMON: &str = "mnemon";
 const NET_KERNEL: &str = "net_kernel";
 const REX: &str = "rex";
 
-/// Long requests at the same time: each has a thread of its own, and an answer that may be large.
+/// The maximum number of concurrent long requests. Each uses a thread and may produce a large reply.
 const LONG_REQUESTS: usize = 32;
-/// The numbers of processes begin here; below are those of registered names.
+/// The first pid number for spawned processes. Lower numbers are reserved for registered names.
 const FIRST_PROCESS: u32 = 1_000;
 
-/// What all connections share.
+/// State shared by all connections.
 pub(crate) struct Service {
     pub(crate) identity: Identity,
     pub(crate) tables: Tables,
     pub(crate) functions: Functions,
     pub(crate) limits: Limits,
-    /// A thread for each long request.
+    /// Limits the threads of long requests.
     pub(crate) long_requests: Arc<Semaphore>,
     pub(crate) permits: Permits,
-    /// The process that stands for the registered names where one has to be told.
+    /// The pid that represents the registered names wherever the protocol requires a pid.
     pub(crate) own: Vec<u8>,
     processes: AtomicU32,
 }
 
-/// How the call of a function has ended: with an encoded value, or with an encoded reason.
+/// The outcome of a function call: an encoded value or an encoded error reason.
 pub(crate) enum Called {
     Returned(Reply),
     Raised(Vec<u8>),
@@ -56,7 +56,7 @@ impl Service {
         Self { identity, tables, functions, limits, long_requests, permits, own, processes }
     }
 
-    /// A process for the call of a function.
+    /// Allocates a pid for a function call.
     pub(crate) fn new_process(&self) -> Vec<u8> {
         let number = self.processes.fetch_add(1, Relaxed).max(FIRST_PROCESS);
         encoding::pid(self.identity.name.as_str(), number, self.identity.creation)
@@ -86,7 +86,7 @@ impl Service {
         answered.into()
     }
 
-    /// `{call, Module, Function, Arguments, GroupLeader}`, as `rpc:block_call` asks for.
+    /// Handles `{call, Module, Function, Arguments, GroupLeader}`, as sent by `rpc:block_call`.
     async fn call_for(&self, request: &[u8]) -> Reply {
         let mut reader = Reader::new(request, self.limits);
         let mut opened = || {
@@ -149,7 +149,7 @@ impl Service {
     }
 }
 
-/// Where an error was raised: `[{Module, Function, Arguments, []}]`.
+/// Encodes the stack trace `[{Module, Function, Arguments, []}]`.
 pub(crate) fn stack(module: &Name, function: &Name, arguments: &[u8], out: &mut Vec<u8>) {
     encoding::list(1, out);
     encoding::tuple(4, out);

@@ -1,7 +1,7 @@
-//! Signals between connected nodes: which they are, and those that this node sends.
+//! Decoding and encoding of the signals between connected nodes.
 //!
-//! Identifiers of processes and references are carried as the bytes they came in: nothing here has to understand them. Every length and count
-//! is checked by [`Reader`] before it is used.
+//! Pids and references are carried as opaque bytes, because nothing here needs to interpret them. [`Reader`]
+//! checks every length and count before it is used.
 
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ use mnemon_term::Term;
 
 use crate::encoding::{self, PASS_THROUGH};
 
-/// The numbers of the signals, by the names of Erlang's documentation.
+/// The signal numbers, named as in Erlang's documentation.
 mod number {
     pub(super) const LINK: i64 = 1;
     pub(super) const SEND: i64 = 2;
@@ -32,36 +32,36 @@ mod number {
 /// An encoded term without its version byte.
 pub(crate) type Raw<'a> = &'a [u8];
 
-/// What a connected node wants.
+/// A signal from a connected node.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Signal<'a> {
     /// A message to a registered name.
     Send { from: Raw<'a>, to: Name, message: Cow<'a, [u8]> },
-    /// To hear of the end of a process, which is named or not.
+    /// Monitors a process, given by name or by pid.
     Monitor { from: Raw<'a>, target: Raw<'a>, reference: Raw<'a> },
-    /// Not to hear of it any more.
+    /// Removes a monitor.
     Demonitor { reference: Raw<'a> },
-    /// To be linked with a process.
+    /// Links to a process.
     Link { from: Raw<'a>, to: Raw<'a> },
-    /// Not to be linked any more.
+    /// Removes a link.
     Unlink { id: Raw<'a>, from: Raw<'a>, to: Raw<'a> },
-    /// A message to a process, which is not named.
+    /// A message to a pid.
     Deliver { message: Cow<'a, [u8]> },
-    /// A process has ended that one of this side was linked with.
+    /// A remote process that was linked to a local one has exited.
     Exited { reason: Raw<'a> },
-    /// To have a function run in a process of its own.
+    /// Runs a function in a new process.
     Spawn { id: Raw<'a>, from: Raw<'a>, module: Name, function: Name, arguments: Cow<'a, [u8]> },
-    /// What a node without processes has nothing to do with.
+    /// A signal that is irrelevant to a node without real processes.
     Other,
 }
 
 /// The name of a process, module or function.
 pub(crate) type Name = mnemon_term::Atom;
 
-/// Reads a frame.
+/// Decodes a frame.
 ///
 /// # Errors
-/// When it is none, or beyond the limits.
+/// Fails if the frame is malformed or exceeds the limits.
 pub(crate) fn read(frame: &[u8], limits: Limits) -> Result<Signal<'_>> {
     let malformed = |reason| Error::Malformed { offset: 0, reason };
     let Some(control) = frame.strip_prefix(&[PASS_THROUGH, mnemon_etf::VERSION]) else {
@@ -70,7 +70,7 @@ pub(crate) fn read(frame: &[u8], limits: Limits) -> Result<Signal<'_>> {
     let mut reader = Reader::new(control, limits);
     let arity = reader.tuple()?;
     let number = reader.term()?.as_int();
-    // What a message or the arguments of a function are in.
+    // Extracts the payload: a message, or the arguments of a function.
     let body = |mut reader: Reader<'_>, left: usize| -> Result<_> {
         for _ in 0..left {
             reader.skip()?;
@@ -105,7 +105,7 @@ pub(crate) fn read(frame: &[u8], limits: Limits) -> Result<Signal<'_>> {
                 return Err(malformed("a function is called by module, name and arity"));
             }
             let (module, function) = (reader.atom()?, reader.atom()?);
-            // The arity, then what else the message has.
+            // Skip the function's arity and the remaining elements of the control message.
             Signal::Spawn { id, from, module, function, arguments: body(reader, 1 + arity - 5)? }
         }
         _ => Signal::Other,
@@ -134,27 +134,28 @@ pub(crate) fn send(to: Raw<'_>, message: &[&[u8]]) -> Vec<u8> {
     encoding::frame(&[&small(number::SEND), &atom(""), to], Some(message))
 }
 
-/// A message to the process that holds an alias, as long as it is one.
+/// A message to an alias. It is delivered only while the alias is active.
 pub(crate) fn send_to_alias(from: Raw<'_>, alias: Raw<'_>, message: &[&[u8]]) -> Vec<u8> {
     encoding::frame(&[&small(number::ALIAS_SEND), from, alias], Some(message))
 }
 
-/// Tells who monitors a process why it has ended.
+/// Sends the exit reason of a process to a process that monitors it.
 pub(crate) fn down(process: Raw<'_>, to: Raw<'_>, reference: Raw<'_>, reason: Raw<'_>) -> Vec<u8> {
     encoding::frame(&[&small(number::MONITOR_P_EXIT), process, to, reference, reason], None)
 }
 
-/// Tells who is linked with a process why it has ended.
+/// Sends the exit reason of a process to a linked process.
 pub(crate) fn exit(process: Raw<'_>, to: Raw<'_>, reason: &str) -> Vec<u8> {
     encoding::frame(&[&small(number::EXIT), process, to, &atom(reason)], None)
 }
 
-/// Agrees that two processes are not linked any more.
+/// Acknowledges an unlink.
 pub(crate) fn unlinked(id: Raw<'_>, process: Raw<'_>, to: Raw<'_>) -> Vec<u8> {
     encoding::frame(&[&small(number::UNLINK_ID_ACK), id, process, to], None)
 }
 
-/// Tells that a function runs in this process, and whether its caller monitors it; or why it does not run.
+/// The reply to a spawn request: the new pid and whether the caller monitors it, or the reason for the
+/// failure.
 pub(crate) fn spawned(id: Raw<'_>, to: Raw<'_>, process: Result<(Raw<'_>, bool), &str>) -> Vec<u8> {
     const MONITORED: i64 = 2;
     let refusal;

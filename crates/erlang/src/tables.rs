@@ -1,6 +1,6 @@
-//! Requests by the names that Mnesia's functions have: to one table, and to all of them.
+//! Table requests, named after Mnesia's functions.
 //!
-//! Each asks for the rights first, so that nobody learns of a table that is not for him whether it exists.
+//! Every request checks permissions first, so a caller cannot learn whether a forbidden table exists.
 
 use std::sync::Arc;
 
@@ -20,17 +20,17 @@ const OF_A_TABLE: &str = "read, write, insert_new, delete, delete_object, match_
 /// The requests that concern no single table.
 const OF_ALL: &str = "tables, create_table, delete_table, add_table_index, del_table_index, wait_for_tables, transaction, transaction_read";
 
-/// Requests that look at many records.
+/// Requests that examine many records.
 const LONG: [&str; 5] = ["match_object", "select", "index_read", "all_keys", "clear_table"];
 
-/// The tables as Erlang nodes may use them.
+/// The tables, with the permissions that apply to Erlang nodes.
 pub(crate) struct Tables {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) rights: Arc<dyn Rights>,
     pub(crate) max_answer_bytes: usize,
 }
 
-/// The name of a request and what it is about: `{read, Key}`, or the name alone.
+/// Splits a request such as `{read, Key}`, or a bare atom, into its name and arguments.
 pub(crate) fn verb_of(request: &Term) -> Result<(&str, &[Term]), ErrorReply> {
     match request {
         Term::Atom(verb) => Ok((verb.as_str(), &[])),
@@ -42,29 +42,29 @@ pub(crate) fn verb_of(request: &Term) -> Result<(&str, &[Term]), ErrorReply> {
     }
 }
 
-/// Whether a request may take long, as it looks at many records.
+/// Whether a request may be slow because it examines many records.
 pub(crate) fn is_long(verb: &str) -> bool {
     LONG.contains(&verb.strip_prefix("dirty_").unwrap_or(verb))
 }
 
-/// Whether the name of such a request stands anywhere in these encoded ones. It may do so as a value; then they are only given more room
-/// than they need.
+/// Whether the name of a long request occurs anywhere in these encoded requests. A value can cause a false
+/// positive, which only gives the requests more resources than they need.
 pub(crate) fn has_long(requests: &[u8]) -> bool {
     LONG.iter().any(|verb| requests.windows(verb.len()).any(|part| part == verb.as_bytes()))
 }
 
 impl Tables {
-    /// Whether there is a process of this name. Of a table that may not be known it says yes.
+    /// Whether a process of this name exists. Always `true` for a table that the caller has no access to.
     pub(crate) fn is_there(&self, table: &str) -> bool {
         !self.may_know(table) || !matches!(self.catalog.table_anywhere(table), Err(TableError::NoTable(_)))
     }
 
-    /// Whether anything may be done with the table.
+    /// Whether the caller has any access to the table.
     pub(crate) fn may_know(&self, table: &str) -> bool {
         self.rights.may_read(table) || self.rights.may_write(table)
     }
 
-    /// The name of a table with which something may be done.
+    /// Returns the table name if the caller has any access to the table.
     ///
     /// # Errors
     /// `no_permission`.
@@ -80,19 +80,19 @@ impl Tables {
         if self.rights.may_read(&name) { self.open(&name) } else { Err(forbidden("read", &name)) }
     }
 
-    /// The table for a write of this name, which may also need the right to read.
+    /// Opens a table for the write `verb`, which may also require read permission.
     ///
     /// # Errors
-    /// As [`Tables::readable`].
+    /// See [`Tables::readable`].
     pub(crate) fn writable(&self, table: &Term, verb: &str) -> Result<Arc<Table>, ErrorReply> {
         let name = self.writable_name(table)?;
         if Write::tells(verb) { self.readable(table) } else { self.open(&name) }
     }
 
-    /// The write that a request is, if it is one.
+    /// Parses a write request. Returns `None` if the request is not a write.
     ///
     /// # Errors
-    /// What is wrong with it; `no_memory`.
+    /// A parse error, or `no_memory`.
     pub(crate) fn write(
         &self,
         table: &Table,
@@ -136,10 +136,10 @@ impl Tables {
         Ok(table)
     }
 
-    /// Answers a request that names its table, `{read, Table, Key}`, or concerns none.
+    /// Executes a request that names its table, such as `{read, Table, Key}`, or that concerns no table.
     ///
     /// # Errors
-    /// What the caller is told.
+    /// The error reply for the caller.
     pub(crate) async fn request(&self, verb: &str, args: &[Term]) -> Result<Reply, ErrorReply> {
         match (verb, args) {
             ("transaction", [reads, writes]) => {
@@ -160,10 +160,10 @@ impl Tables {
         }
     }
 
-    /// Answers a request to a table.
+    /// Executes a request to a table.
     ///
     /// # Errors
-    /// What the caller is told.
+    /// The error reply for the caller.
     pub(crate) async fn request_to(
         &self,
         name: &Term,

@@ -1,9 +1,10 @@
-//! Transactions of callers: reads that must still give what they gave, and writes that are applied together if they do.
+//! Client-driven transactions with optimistic concurrency control: the writes are applied atomically if all
+//! reads still return the same results.
 //!
-//! A caller runs its function itself. Each read in it asks for `transaction_read` with all that it has read and written so far: what it has read is
-//! looked at again, and its writes are made for the moment of the read and taken back. At the end `transaction` looks at the reads
-//! once more and applies the writes. So nothing is locked or kept here between two requests, and each read is of one state with those
-//! before it.
+//! The caller runs the transaction function itself. For each read it sends `transaction_read` with all its
+//! earlier reads and writes. The server validates those reads, applies the writes temporarily, performs the
+//! new read and rolls back. Finally, `transaction` validates the reads once more and commits the writes. The
+//! server holds no locks or state between requests, and each read is consistent with the earlier ones.
 
 use std::sync::Arc;
 
@@ -16,22 +17,22 @@ use crate::reply::{Found, Reply};
 use crate::tables::{Tables, verb_of};
 use crate::write::Write;
 
-/// Most reads and writes of one transaction.
+/// The maximum number of reads and writes in a transaction.
 const MAX_STEPS: usize = 10_000;
 
-/// What is done with a table. It is read anew in each run, as the table may have got another schema.
+/// An operation on a table. It is parsed again on each attempt, because the schema may have changed.
 struct Step<'t> {
     table: Arc<Table>,
     verb: &'t str,
     args: &'t [Term],
-    /// What a read has given before.
+    /// For a read, the token of its earlier result.
     token: &'t [u8],
 }
 
-/// Why a run that reads has no effect.
+/// The reason why a `transaction_read` is rolled back.
 enum Ended {
     Failed(ErrorReply),
-    /// The read was made; the writes before it are to be forgotten.
+    /// The read succeeded, and the preceding writes must be discarded.
     Read(Reply),
 }
 
@@ -47,7 +48,8 @@ impl From<ErrorReply> for Ended {
     }
 }
 
-/// `{transaction, [{Table, Request, Token}], [{Table, Request}]}`: `{ok, Results}` of the writes.
+/// Handles `{transaction, [{Table, Request, Token}], [{Table, Request}]}`. Replies `{ok, Results}` with the
+/// results of the writes.
 pub(crate) async fn commit(tables: &Tables, reads: &Term, writes: &Term) -> Result<Answer, ErrorReply> {
     let (reads, writes) = (reads_of(tables, reads)?, writes_of(tables, writes)?);
     let body = |transaction: Transaction| {
@@ -61,7 +63,8 @@ pub(crate) async fn commit(tables: &Tables, reads: &Term, writes: &Term) -> Resu
     Ok(Answer::value(&Term::List(results)))
 }
 
-/// `{transaction_read, Reads, Writes, {Table, Request}}`: `{ok, Result, Token}`, after these reads and writes.
+/// Handles `{transaction_read, Reads, Writes, {Table, Request}}`. Replies `{ok, Result, Token}` as seen after
+/// these reads and writes.
 pub(crate) async fn read(
     tables: &Tables,
     reads: &Term,
@@ -116,7 +119,7 @@ impl Step<'_> {
     }
 }
 
-/// Refuses to go on when a read gives something else than it gave before.
+/// Fails with `conflict` if the result of any read has changed.
 async fn check(transaction: &Transaction, reads: &[Step<'_>]) -> Result<(), ErrorReply> {
     for step in reads {
         let found = step.read()?.run_within(transaction, &step.table).await?;

@@ -1,4 +1,4 @@
-//! Writes to a table that also run in a transaction.
+//! Table writes, which can also run in a transaction.
 
 use std::sync::Arc;
 
@@ -8,11 +8,11 @@ use mnemon_term::{Record, Term};
 use crate::answer::{Answer, ErrorReply};
 use crate::read::text_of;
 
-/// What is written to one table.
+/// A write to one table.
 #[derive(Debug)]
 pub(crate) enum Write {
     Put(Prepared<Record>),
-    /// For so many milliseconds.
+    /// A write with a TTL in milliseconds.
     PutFor(Prepared<Record>, u64),
     PutNew(Prepared<Record>),
     Delete(Term),
@@ -24,7 +24,7 @@ pub(crate) enum Write {
     },
 }
 
-/// What has come of it.
+/// The result of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Written {
     Done,
@@ -53,10 +53,10 @@ impl From<Written> for Term {
 }
 
 impl Write {
-    /// The write that a request means; `None` when it is none.
+    /// Parses a write request. Returns `None` if the request is not a write.
     ///
     /// # Errors
-    /// For a record that is not of the table.
+    /// Fails if the record does not fit the table.
     pub(crate) fn parse(table: &Table, verb: &str, args: &[Term]) -> Result<Option<Self>, ErrorReply> {
         let key = |key: &Term| table.schema().spell(0, key.clone());
         Ok(Some(match (verb, args) {
@@ -72,7 +72,7 @@ impl Write {
             ("insert_new", [record]) => Self::PutNew(record_of(table, record)?),
             ("delete", [deleted]) => Self::Delete(key(deleted)),
             ("delete_object", [record]) => Self::DeleteObject(record_of(table, record)?),
-            // As Mnesia has it: the attribute behind the key.
+            // As in Mnesia, the counter is the attribute after the key.
             ("update_counter", [counted, by]) => Self::Count {
                 key: key(counted),
                 attribute: Prepared::new(table.schema_epoch(), 1),
@@ -96,12 +96,12 @@ impl Write {
         !matches!(self, Self::Delete(_) | Self::DeleteObject(_))
     }
 
-    /// Whether its answer tells what was there.
+    /// Whether the reply to this write reveals stored data.
     pub(crate) fn tells(verb: &str) -> bool {
         verb == "update_counter"
     }
 
-    /// Writes it as a commit of its own.
+    /// Applies the write as a separate commit.
     pub(crate) async fn run(&self, table: &Arc<Table>) -> Result<Written, TableError> {
         match self {
             Self::Put(record) => table.write(record.as_ref()).await?,
@@ -116,7 +116,7 @@ impl Write {
         Ok(Written::Done)
     }
 
-    /// Writes it with the rest of a transaction.
+    /// Applies the write in a transaction.
     pub(crate) async fn run_within(
         &self,
         transaction: &Transaction,
@@ -141,9 +141,9 @@ impl Write {
     }
 }
 
-/// A record as Mnesia has it: a tuple of the table's name and the attributes.
+/// Parses a record in Mnesia's form: a tuple of the table name and the attributes.
 fn record_of(table: &Table, term: &Term) -> Result<Prepared<Record>, ErrorReply> {
-    // Before the schema that the record is held against.
+    // Read the epoch before the schema that the record is checked against.
     let (epoch, schema) = (table.schema_epoch(), table.schema());
     let refused = |cause: String| {
         let attributes = schema.attribute_names().join(", ");

@@ -1,4 +1,5 @@
-//! Guards of match specifications as conditions: comparisons of an attribute with a value, joined by and, or, not.
+//! Compiles the guards of match specifications to conditions: comparisons of an attribute with a value,
+//! combined with `and`, `or` and `not`.
 
 use mnemon_table::query::{Condition, Pattern, Slot, Test};
 use mnemon_term::Term;
@@ -6,7 +7,7 @@ use mnemon_term::Term;
 use super::expression::{constant, variable};
 use crate::answer::ErrorReply;
 
-/// At which attribute each variable of a head stands.
+/// Maps each variable of a head to its attribute position.
 pub(super) struct Variables(Vec<(u16, u16)>);
 
 impl Variables {

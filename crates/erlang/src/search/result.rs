@@ -22,7 +22,7 @@ enum Part {
     Variables,
     /// `'$1'`
     Variable(u16),
-    /// The key, of which no pattern speaks.
+    /// The record's key, selected without a pattern.
     Key,
     Value(Term),
     Tuple(Vec<Part>),
@@ -44,7 +44,7 @@ impl Shape {
     }
 
     /// # Errors
-    /// For a call of a function, and for a variable that the head does not bind.
+    /// Fails on a function call, or on a variable that the head does not bind.
     pub(super) fn of(term: &Term, head: &Pattern) -> Result<Self, ErrorReply> {
         let shape = Part::of(term)?;
         let mut unbound = None;
@@ -69,7 +69,7 @@ impl Shape {
         head: &Pattern,
         out: &mut Vec<u8>,
     ) -> Result<(), ErrorReply> {
-        // These need no variables, and most results are such.
+        // These shapes are the most common and need no variable bindings.
         let is_whole = matches!(self.0, Part::Record | Part::Key);
         let bound = if is_whole { Vec::new() } else { head.bindings(object.record()).unwrap_or_default() };
         self.0.write(table, object, &bound, out)

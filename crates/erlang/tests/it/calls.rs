@@ -67,7 +67,7 @@ async fn a_slow_call_delays_no_other_process() {
         .await;
 }
 
-/// The bound is 10,000 requests of a node.
+/// The limit is 10,000 requests per node.
 #[tokio::test]
 async fn who_asks_while_nothing_ends_is_told_so_and_a_flood_is_not() {
     let functions = Functions::default().add("gate", "wait", |_| std::future::pending());

@@ -1,4 +1,4 @@
-//! Who gets in, how nodes find the server, and when they hear that something is gone.
+//! Authentication, node discovery, and notification when a table or node goes away.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,7 +79,7 @@ async fn the_server_connects_with_nodes_that_are_to_hear_of_it() {
         .await;
 }
 
-/// A node without a name of its own is given one by the first that it connects with.
+/// An unnamed node gets a dynamic name from the first node that it connects to.
 #[tokio::test]
 async fn a_node_without_a_name_gets_one() {
     let Some(server) = Server::start().await else { return };
@@ -110,7 +110,7 @@ async fn who_monitors_a_table_hears_when_it_is_dropped() {
         .await;
 }
 
-/// The ticks of Erlang's node and the silence that the server bears are a few of them here.
+/// The idle period spans several of the Erlang node's ticks and of the server's read timeouts.
 #[tokio::test]
 async fn a_connection_without_requests_stays_open() {
     let short = |config| ErlangConfig { tick_time: Duration::from_secs(4), ..config };

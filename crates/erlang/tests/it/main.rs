@@ -1,5 +1,5 @@
-//! The server as real Erlang nodes see it. Each test has an EPMD of its own; without Erlang they skip themselves, unless
-//! `MNEMON_REQUIRE_PEERS` is set.
+//! Tests the server with real Erlang nodes. Each test runs a private EPMD. The tests are skipped if Erlang is
+//! not installed, unless `MNEMON_REQUIRE_PEERS` is set.
 
 mod calls;
 mod connections;

@@ -10,30 +10,30 @@ use mnemon_otp::{Supervisor, System};
 use mnemon_store::SystemClock;
 use mnemon_table::Catalog;
 
-/// Longer than any wait that ends as it should.
+/// Longer than any successful wait.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// What stands before each script. `Node` is the server, `Call` asks one of its names.
+/// Prepended to every script. `Node` is the server, and `Call` calls one of its registered names.
 const PRELUDE: &str = "
     Node = 'mnemon@127.0.0.1',
     Call = fun(Name, Request) -> gen_server:call({Name, Node}, Request) end,
 ";
 
-/// An EPMD that ends with the test.
+/// An EPMD that is stopped when the test ends.
 pub(crate) struct Epmd {
     process: Child,
     pub(crate) address: SocketAddr,
 }
 
 impl Epmd {
-    /// `None` where Erlang is absent.
+    /// Returns `None` if Erlang is not installed.
     pub(crate) async fn start() -> Option<Self> {
         loop {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("there is a free port");
             let port = listener.local_addr().expect("it listens").port();
             drop(listener);
             let mut epmd = Self::start_at(port).await?;
-            // It has ended if another program was faster.
+            // EPMD exits if another program took the port first.
             if epmd.process.try_wait().expect("it can be asked").is_none() {
                 return Some(epmd);
             }
@@ -62,7 +62,7 @@ impl Drop for Epmd {
     }
 }
 
-/// Looks again and again, until it is so.
+/// Polls until the condition holds.
 pub(crate) async fn wait_until(mut is_so: impl AsyncFnMut() -> bool) {
     let mut looks = tokio::time::interval(Duration::from_millis(20));
     let found = async {
@@ -73,7 +73,8 @@ pub(crate) async fn wait_until(mut is_so: impl AsyncFnMut() -> bool) {
     tokio::time::timeout(DEADLINE, found).await.expect("it becomes so in time");
 }
 
-/// The module of `clients/elixir`, compiled, for `-pa`. `None` where Elixir is absent, which only its compilation needs.
+/// Compiles the module in `clients/elixir` and returns its directory for `-pa`. Returns `None` if Elixir,
+/// which is needed only for compilation, is not installed.
 pub(crate) fn compiled_client() -> Option<String> {
     let place = concat!(env!("CARGO_TARGET_TMPDIR"), "/elixir-client");
     std::fs::create_dir_all(place).expect("the tests' directory can be written");
@@ -92,7 +93,7 @@ pub(crate) fn compiled_client() -> Option<String> {
     }
 }
 
-/// A server that runs, known to an EPMD.
+/// A running server that is registered with an EPMD.
 pub(crate) struct Server {
     pub(crate) epmd: Epmd,
     pub(crate) catalog: Arc<Catalog>,
@@ -101,7 +102,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// `None` where Erlang is absent.
+    /// Returns `None` if Erlang is not installed.
     pub(crate) async fn start() -> Option<Self> {
         Self::start_with(Arc::new(Everything), |config| config).await
     }
@@ -125,7 +126,7 @@ impl Server {
         Some(server)
     }
 
-    /// Waits until EPMD tells where the server is.
+    /// Waits until EPMD lists the server.
     pub(crate) async fn is_known(&self) {
         wait_until(async || {
             let names = Command::new("epmd")

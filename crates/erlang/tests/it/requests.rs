@@ -1,4 +1,4 @@
-//! Requests to tables, by Mnesia's names.
+//! Mnesia-style table requests.
 
 use crate::node::Server;
 

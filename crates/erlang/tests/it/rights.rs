@@ -1,4 +1,4 @@
-//! What nodes may do with some tables only, and while there is no memory for more.
+//! Per-table permissions, and behaviour at the memory limit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,7 +8,7 @@ use mnemon_term::{Record, Term};
 
 use crate::node::Server;
 
-/// `users` may be read, `log` be written, `own` both.
+/// `users` is read-only, `log` is write-only, and `own` allows both.
 struct Limited {
     has_memory: Arc<AtomicBool>,
 }

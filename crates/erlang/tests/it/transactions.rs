@@ -1,4 +1,4 @@
-//! Transactions as callers put them together: reads with their tokens, and writes.
+//! Client-driven transactions: reads with their tokens, and writes.
 
 use crate::node::{Server, compiled_client};
 
