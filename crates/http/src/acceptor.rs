@@ -1,13 +1,13 @@
-//! The process that accepts at the listeners, and the processes of its connections.
+//! The acceptor process and the connection processes.
 //!
 //! ```text
 //! http                     one_for_one
-//! ├── clients              dynamic: a process a connection
+//! ├── clients              dynamic: one process per connection
 //! └── door                 accepts
 //! ```
 //!
-//! What they need to begin again stands in [`Plan`] and outlives them: the listeners stay open, and who connects meanwhile
-//! waits. Connections outlive an acceptor that fails.
+//! The state needed for a restart lives in [`Plan`] and outlives the processes. The listeners stay open, so
+//! new connections wait in the backlog. Existing connections survive a failure of the acceptor.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,40 +25,40 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use crate::connection::ConnectionServer;
 use crate::metrics::HttpStats;
 
-/// The name under which the supervisor of the connections runs.
+/// The registered name of the connection supervisor.
 pub(crate) const CLIENTS: &str = "http.clients";
-/// How long to wait when the process has no more file descriptors.
+/// The retry delay when file descriptors are exhausted.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// How long a connection may take to stop once the acceptor has waited for it.
+/// How long a connection may take to stop after the acceptor's grace period.
 const STOP_WITHIN: Duration = Duration::from_secs(1);
-/// Restarts of the two that are borne in [`RESTARTS_WITHIN`].
+/// The number of restarts of the two children tolerated within [`RESTARTS_WITHIN`].
 const RESTARTS: u32 = 20;
 const RESTARTS_WITHIN: Duration = Duration::from_secs(10);
 
-/// What the processes begin with.
+/// The state from which the processes are started and restarted.
 pub(crate) struct Plan {
     pub(crate) listeners: Mutex<Option<Listeners>>,
     pub(crate) connection_server: ConnectionServer,
     pub(crate) stats: Arc<HttpStats>,
-    /// A place for each connection.
+    /// One permit per connection.
     pub(crate) places: Arc<Semaphore>,
-    /// How many places there are.
+    /// The total number of permits.
     pub(crate) max_connections: u32,
-    /// Tells the connections to end.
+    /// Signals the connections to close.
     pub(crate) stop: watch::Sender<bool>,
-    /// Connections so far.
+    /// The number of connections accepted so far.
     pub(crate) connections: AtomicU64,
 }
 
-/// What is listened at, until the server has stopped.
+/// The listening sockets, which stay open until the server stops.
 pub(crate) struct Listeners {
     pub(crate) first: std::net::TcpListener,
-    /// A second one, where TLS is spoken beside the first.
+    /// A second listener, if TLS is served on a separate port.
     pub(crate) beside: Option<std::net::TcpListener>,
 }
 
 impl Plan {
-    /// The tree.
+    /// The supervision tree.
     pub(crate) fn spec(self: &Arc<Self>) -> SupervisorSpec {
         let plan = self.clone();
         let acceptor = ChildSpec::process("door", "http::Door", move |me| accept(plan.clone(), me));
@@ -84,7 +84,7 @@ impl Plan {
     fn reject(&self, stream: &TcpStream, secure: bool) {
         self.stats.rejected.fetch_add(1, Relaxed);
         if !secure {
-            // A socket that was just opened takes so little at once.
+            // This small write fits in the send buffer of a new socket.
             drop(stream.try_write(
                 b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: 0\r\n\r\n",
             ));
@@ -113,10 +113,10 @@ impl Plan {
     }
 }
 
-/// A connection that waits for its process, and its place.
+/// A connection and its permit, waiting to be handed to the connection's process.
 type Given = Arc<Mutex<Option<(TcpStream, OwnedSemaphorePermit)>>>;
 
-/// The connection with this number, as a child of the supervisor of all.
+/// The child specification of the connection with this number.
 fn client(
     number: u64,
     connection_server: ConnectionServer,
@@ -139,7 +139,8 @@ fn client(
     client.restart(Restart::Temporary).shutdown(Shutdown::Timeout(STOP_WITHIN))
 }
 
-/// Accepts until its supervisor ends it; then waits for the answers under way, at most as long as one may take.
+/// Accepts connections until the supervisor stops this process. Then waits for the responses in flight, for
+/// at most the response timeout.
 async fn accept(plan: Arc<Plan>, mut me: Context) -> ExitReason {
     me.trap_exit(true);
     plan.stop.send_replace(false);
@@ -169,13 +170,14 @@ async fn accept(plan: Arc<Plan>, mut me: Context) -> ExitReason {
     }
     drop((first, beside));
     plan.stop.send_replace(true);
-    // All places are free again when all connections have ended. One that has not by then is cut off by the supervisor.
+    // All permits are free once all connections have closed. The supervisor kills any that remain after the
+    // timeout.
     let all = plan.places.acquire_many(plan.max_connections);
     drop(tokio::time::timeout(plan.connection_server.answer_within, all).await);
     ExitReason::Shutdown
 }
 
-/// Accepts at a listener; without one, waits forever.
+/// Accepts a connection, or waits forever if there is no listener.
 async fn accept_at(listener: Option<&TcpListener>) -> std::io::Result<(TcpStream, SocketAddr)> {
     match listener {
         Some(listener) => listener.accept().await,

@@ -1,6 +1,7 @@
-//! Who asks, and whether its role is enough: at the listener of every path that not everybody may ask.
+//! Authentication and role checks for every path that is not public.
 //!
-//! A request says who it is of by the session of a browser, or by a password. Where no password is set, everybody is `default`.
+//! A request authenticates with a browser session or a password. If no password is set, every caller is
+//! `default`.
 
 use axum::Extension;
 use axum::body::Body;
@@ -21,23 +22,23 @@ use crate::show::decoded;
 use crate::throttle::WAIT_MAX;
 use crate::upload;
 
-/// The user that need not say a name.
+/// The user assumed when no name is given.
 pub(crate) const DEFAULT: &str = "default";
 
-/// Who asks.
+/// The authenticated user of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     /// The user's name.
     pub user: String,
-    /// What it may do.
+    /// The user's role.
     pub role: Role,
 }
 
 impl Caller {
-    /// The caller as the user of this name.
+    /// Looks up the user's role.
     ///
     /// # Errors
-    /// 403 without a role.
+    /// 403 if the user has no role.
     pub(crate) fn of(node: &dyn MonitoredNode, user: String) -> Result<Self, Refused> {
         match node.role(&user) {
             Some(role) => Ok(Self { user, role }),
@@ -48,7 +49,7 @@ impl Caller {
         }
     }
 
-    /// Whether the role is enough.
+    /// Checks that the caller has at least the role `needed`.
     ///
     /// # Errors
     /// 403.
@@ -62,7 +63,7 @@ impl Caller {
         )))
     }
 
-    /// Whether the user may read the records of a table.
+    /// Checks that the user may read the records of a table.
     ///
     /// # Errors
     /// 403.
@@ -70,7 +71,7 @@ impl Caller {
         if node.may_read(&self.user, table) { Ok(()) } else { Err(self.lacks("read", table)) }
     }
 
-    /// Whether the user may write the records of a table.
+    /// Checks that the user may write the records of a table.
     ///
     /// # Errors
     /// 403.
@@ -90,18 +91,18 @@ pub(crate) fn forbidden(message: String) -> Refused {
     Refused { status: StatusCode::FORBIDDEN, error: "NOPERM", message: message.into() }
 }
 
-/// What stands before a path.
+/// The access rule of a path.
 #[derive(Clone)]
 pub(crate) struct Gate {
     pub(crate) shared: Shared,
-    /// The least role.
+    /// The minimum role.
     pub(crate) role: Role,
     pub(crate) path: &'static str,
-    /// What it does, as the audit calls it.
+    /// The name of the action in the audit log.
     pub(crate) audited: &'static str,
 }
 
-/// Lets in who may ask, and has what it changes noted. A stranger's body is not taken.
+/// Middleware that authorises a request and audits changes. The body of an unauthorised request is not read.
 pub(crate) async fn admit(
     State(gate): State<Gate>,
     Extension(via): Extension<Via>,
@@ -115,7 +116,7 @@ pub(crate) async fn admit(
         Ok(caller) => caller,
         Err(refused) => {
             let mut response = refused.into_response();
-            // What the console follows is asked for by the browser itself, without the console's header.
+            // The browser opens the live stream itself, so that request lacks the console's header.
             if console::is_asking(request.headers()) || gate.path == "/api/v1/live" {
                 response.headers_mut().remove(WWW_AUTHENTICATE);
             }
@@ -141,7 +142,7 @@ pub(crate) async fn admit(
     response
 }
 
-/// What a request does, with the name in its path.
+/// The audit description of a request, including the name from its path.
 fn audited_on(audited: &str, path: &str, asked: &str) -> String {
     let mut parts = path.split('/').zip(asked.split('/'));
     match parts.find(|(part, _)| part.starts_with('{')) {
@@ -150,7 +151,7 @@ fn audited_on(audited: &str, path: &str, asked: &str) -> String {
     }
 }
 
-/// The word that tells how a request has ended. Answers that refuse are short.
+/// Extracts the audit result from a response. Error bodies are short enough to buffer.
 async fn result_of(response: Response) -> (Response, String) {
     if response.status().as_u16() < 400 {
         return (response, "ok".to_owned());
@@ -162,7 +163,7 @@ async fn result_of(response: Response) -> (Response, String) {
     (Response::from_parts(head, Body::from(body)), word)
 }
 
-/// Takes a request of anybody, and has the answer made in time.
+/// Middleware for every request, authenticated or not: reads the body and enforces the response deadline.
 pub(crate) async fn take(State(shared): State<Shared>, request: Request, next: Next) -> Response {
     if let Err(refused) = guard::check_content(&request) {
         return refused.into_response();
@@ -182,11 +183,12 @@ pub(crate) async fn take(State(shared): State<Shared>, request: Request, next: N
     })
 }
 
-/// Who asks.
+/// Authenticates a request.
 ///
 /// # Errors
-/// 401 without the right password, where one is set; 403 without a role, for a page from elsewhere, and for a console elsewhere while no password is
-/// set; 429 after too many wrong passwords.
+/// - 401 if a password is set and the request does not have the right one.
+/// - 403 for a user without a role, a cross-origin request, or a remote console while no password is set.
+/// - 429 after too many wrong passwords.
 fn identify(shared: &Shared, via: Via, method: &Method, headers: &HeaderMap) -> Result<Caller, Refused> {
     let node = &*shared.node;
     let is_change = *method == Method::POST;
@@ -200,7 +202,8 @@ fn identify(shared: &Shared, via: Via, method: &Method, headers: &HeaderMap) -> 
         }
         return Caller::of(node, DEFAULT.to_owned());
     }
-    // Browsers tell which page a change comes from; one that does not is no browser, and has a password.
+    // Browsers send `Origin` with every change. A change without it is not from a browser and needs a
+    // password.
     if (!is_change || guard::has_origin(headers))
         && let Some(user) =
             shared.sessions.user(node.name(), headers, |user, password| node.admits(user, password))
@@ -216,10 +219,10 @@ fn identify(shared: &Shared, via: Via, method: &Method, headers: &HeaderMap) -> 
     Caller::of(node, user)
 }
 
-/// Whether this is the user's password.
+/// Checks the user's password.
 ///
 /// # Errors
-/// 401; 429 after too many wrong ones.
+/// 401, or 429 after too many wrong passwords.
 pub(crate) fn check_password(shared: &Shared, via: Via, user: &str, password: &str) -> Result<(), Refused> {
     match shared.throttle.check(user, via.from, || shared.node.admits(user, password)) {
         Some(true) => Ok(()),

@@ -1,4 +1,4 @@
-//! When the last byte of a connection was read or written: tells a client that reads a long answer slowly from one that has stopped.
+//! Tracks when a connection last read or wrote a byte, to distinguish a slow reader from a stalled one.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
-/// When a connection was last active; at first, when it was made.
+/// The time of a connection's last activity, initially the time it was opened.
 #[derive(Clone)]
 pub(crate) struct LastActivity(Arc<Mutex<Instant>>);
 
@@ -31,7 +31,7 @@ impl LastActivity {
     }
 }
 
-/// A stream that notes its activity.
+/// A stream that records its activity.
 pub(crate) struct ActiveStream<S> {
     stream: S,
     last: LastActivity,

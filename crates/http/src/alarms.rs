@@ -1,10 +1,12 @@
-//! Alarms of the node and of its cluster: which there are now, and which there were.
+//! The current and past alarms of the node and its cluster.
 //!
-//! A node raises an alarm when a condition has lasted for a moment, and clears it when that has ended. Each is a record, which the node keeps in its
-//! data directory and the other nodes copy: so the account of a node can be read while it is down.
+//! A node raises an alarm when a condition has persisted for a hold time, and clears it when the condition
+//! ends. Each alarm is a record that the node stores in its data directory. The other nodes copy the records,
+//! so a node's alarms remain readable while it is down.
 //!
-//! What must stay true: of two versions of a record the same one wins on every node; memory and file are bounded; a condition that an operator has
-//! cleared by hand is raised again only after it has ended, or become worse.
+//! Invariants: every node picks the same winner between two versions of a record. Memory use and file size
+//! are bounded. An alarm that an operator cleared manually is raised again only after its condition has ended
+//! or become more severe.
 
 mod conditions;
 mod limits;
@@ -30,18 +32,19 @@ pub(crate) use routes::{acknowledge, clear, current, history, list};
 
 /// The file in the data directory.
 const FILE: &str = "alarms.jsonl";
-/// Alarms that are kept, those of other nodes included.
+/// The maximum number of retained alarms, including other nodes' alarms.
 const KEPT: usize = 1_000;
-/// Lines of the file at which it is written anew.
+/// The number of lines at which the file is compacted.
 const FILE_MAX: usize = 2 * KEPT;
 /// How long a condition must be gone for its alarm to be cleared.
 const GONE_MS: u64 = 2_000;
-/// How long after its start a node leaves alarms that it had raised before, unless it knows them to be over: some conditions take time to show.
+/// How long after startup a node leaves its earlier alarms open, unless it knows that they have ended. Some
+/// conditions take time to appear.
 const SETTLE_MS: u64 = 20_000;
-/// How long a node that has just started may take to miss another one.
+/// How long a newly started node may need to detect that another node is missing.
 const WHOLE_MS: u64 = 4_000;
 
-/// The alarms that a node knows of.
+/// The alarms known to a node.
 #[derive(Default)]
 pub struct AlarmLog {
     /// Held while records change, so that the file has them in order.
@@ -53,29 +56,30 @@ pub struct AlarmLog {
 
 #[derive(Default)]
 struct State {
-    /// By the time they were raised.
+    /// Ordered by the time they were raised.
     records: Vec<Known>,
-    /// Conditions that hold, or did a moment ago.
+    /// Conditions that hold now or held very recently.
     seen: HashMap<Key, Seen>,
-    /// When the node was first looked at, by its monotonic clock.
+    /// The monotonic time of the first evaluation.
     began_ms: Option<u64>,
-    /// Since when it is in its cluster and misses no node.
+    /// Since when the node has been in its cluster with all members reachable.
     whole_since_ms: Option<u64>,
-    /// How often this node has changed a record.
+    /// The number of record changes made by this node.
     changes: u64,
 }
 
 struct Known {
     record: AlarmRecord,
-    /// The number of its last change by this node; 0: others have made it, who send it to all.
+    /// The sequence number of this node's last change to the record. 0 if another node made the change, in
+    /// which case that node distributes it.
     changed: u64,
 }
 
-/// A condition, by the monotonic clock.
+/// An observed condition, with monotonic timestamps.
 struct Seen {
     first_ms: u64,
     last_ms: u64,
-    /// The severity that it was raised with; `None`: it was not yet.
+    /// The severity it was raised with, or `None` if it has not been raised yet.
     raised: Option<Severity>,
 }
 
@@ -86,23 +90,24 @@ impl std::fmt::Debug for AlarmLog {
 }
 
 impl AlarmLog {
-    /// Goes on with what is in the node's data directory, if it has one.
+    /// Opens the alarm log and loads the records from the node's data directory, if it has one.
     #[must_use]
     pub fn open(directory: Option<&Path>, limits: AlarmLimits) -> Self {
         let path = directory.map(|directory| directory.join(FILE));
         let opened =
-            // Its commands tell how nodes are started.
+            // The file is private because its commands reveal how the nodes are started.
             path.and_then(|path| Journal::open(path, "the history of alarms", FILE_MAX, draft::PRIVATE));
         let Some((journal, text)) = opened else { return Self { limits, ..Self::default() } };
         let mut state = State::default();
-        // What is no record was cut off, or is of a newer version.
+        // Skip lines that are truncated or were written by a newer version.
         for record in text.lines().filter_map(|line| serde_json::from_str(line).ok()) {
             state.take(record);
         }
         Self { file: Mutex::new(Some(journal)), state: Mutex::new(state), limits, ..Self::default() }
     }
 
-    /// Raises alarms for what is wrong with the node, and clears those that are over. To be called about once a second, where it may block.
+    /// Raises alarms for the node's current conditions and clears the alarms that have ended. Call about once
+    /// per second. May block.
     pub fn look(&self, node: &dyn MonitoredNode) {
         let conditions = self.conditions(node);
         let times = (node.catalog().now_ms(), node.catalog().monotonic_ms());
@@ -113,7 +118,7 @@ impl AlarmLog {
         self.change(|state| state.look(node.name(), &conditions, is_whole, times));
     }
 
-    /// What is wrong now with this node, and with others of its cluster as far as they have told.
+    /// The active alarms of this node, and the alarms that other nodes of the cluster have reported.
     pub fn current(&self, node: &dyn MonitoredNode) -> Vec<Alarm> {
         let (conditions, now_ms) = (self.conditions(node), node.catalog().now_ms());
         let nodes = node.nodes();
@@ -127,7 +132,7 @@ impl AlarmLog {
         alarms
     }
 
-    /// The latest alarms, the last one last; one that several nodes have raised at once is one entry.
+    /// The most recent alarms, oldest first. An alarm that several nodes raised together is one entry.
     #[must_use]
     pub fn history(&self, limit: usize) -> Vec<AlarmEntry> {
         let mut entries = grouped(self.state.lock().records.iter().map(|known| &known.record));
@@ -135,7 +140,8 @@ impl AlarmLog {
         entries
     }
 
-    /// The records that this node has changed since the change of this number, and the number of the last change. `None`: all that it knows of.
+    /// Returns the latest change number and the records that this node changed after change `since`. If
+    /// `since` is `None`, returns all known records.
     #[must_use]
     pub fn changes(&self, since: Option<u64>) -> (u64, Vec<AlarmRecord>) {
         let state = self.state.lock();
@@ -143,7 +149,7 @@ impl AlarmLog {
         (state.changes, state.records.iter().filter(is_new).map(|known| known.record.clone()).collect())
     }
 
-    /// Takes over what another node knows. May block.
+    /// Merges records from another node. May block.
     pub fn merge(&self, records: Vec<AlarmRecord>) {
         self.change(|state| {
             let taken = records.into_iter().filter_map(|mut record| {
@@ -155,14 +161,15 @@ impl AlarmLog {
         });
     }
 
-    /// Notes that a user has seen to the alarms of this name and subject that go on; whether there are any. May block.
+    /// Acknowledges the active alarms with this name and subject. Returns whether there were any. May block.
     pub fn acknowledge(&self, action: &AlarmAction, user: &str, now_ms: u64) -> bool {
         let word =
             Acknowledgement { user: user.to_owned(), comment: action.comment.clone(), time_ms: now_ms };
         self.act(action, |record| record.acknowledged = Some(word.clone()))
     }
 
-    /// Clears the alarms of this name and subject that go on, whatever their nodes say; whether there are any. May block.
+    /// Clears the active alarms with this name and subject, even if their conditions persist. Returns whether
+    /// there were any. May block.
     pub fn clear(&self, action: &AlarmAction, user: &str, now_ms: u64) -> bool {
         let word =
             Acknowledgement { user: user.to_owned(), comment: action.comment.clone(), time_ms: now_ms };
@@ -190,7 +197,7 @@ impl AlarmLog {
         is_any
     }
 
-    /// Has records changed, and writes the lines that come of it.
+    /// Runs `work` on the records and appends the lines that it returns to the file.
     fn change(&self, work: impl FnOnce(&mut State) -> Vec<String>) {
         let mut file = self.file.lock();
         let lines = work(&mut self.state.lock());
@@ -202,7 +209,7 @@ impl AlarmLog {
 }
 
 impl State {
-    /// Takes a version of a record, unless there is one that wins; whether it did.
+    /// Stores a version of a record unless the existing version wins. Returns whether it was stored.
     fn take(&mut self, mut record: AlarmRecord) -> bool {
         record.shorten();
         let known = self.records.iter_mut().find(|known| known.record.is_same(&record));
@@ -215,7 +222,7 @@ impl State {
     }
 
     fn insert(&mut self, new: Known) {
-        // Alike on all nodes, whatever they have heard of first.
+        // The order is the same on all nodes, regardless of arrival order.
         let at = self.records.partition_point(|known| known.record.order() <= new.record.order());
         self.records.insert(at, new);
         if self.records.len() > KEPT {
@@ -228,7 +235,7 @@ impl State {
         }
     }
 
-    /// Changes records that go on, as far as `change` does; their lines.
+    /// Applies `change` to the active records and returns the lines of the records that it modified.
     fn change_open(&mut self, mut change: impl FnMut(&mut AlarmRecord) -> bool) -> Vec<String> {
         let mut lines = Vec::new();
         for known in self.records.iter_mut().filter(|known| known.record.cleared_ms.is_none()) {
@@ -259,7 +266,7 @@ impl State {
             let seen = self.seen.entry(key).or_insert(Seen {
                 first_ms: clock_ms,
                 last_ms: clock_ms,
-                // It went on while the node was started again.
+                // The alarm stayed active across a restart of the node.
                 raised: open,
             });
             seen.last_ms = clock_ms;
@@ -292,14 +299,14 @@ impl State {
         lines
     }
 
-    /// How bad the record is that a node has of an alarm that goes on.
+    /// The severity of `node`'s active record for this alarm, if there is one.
     fn open_severity(&self, node: &str, key: &Key) -> Option<Severity> {
         let is_it = |record: &AlarmRecord| record.cleared_ms.is_none() && record.node == node;
         let mut records = self.records.iter().map(|known| &known.record);
         records.find(|record| is_it(record) && record.key() == *key).map(|record| record.severity)
     }
 
-    /// Raises an alarm, or makes the one that goes on as bad as it has become.
+    /// Raises an alarm, or escalates the active one to the new severity.
     fn raise(&mut self, node: &str, alarm: &Alarm, now_ms: u64) -> Vec<String> {
         let key = Key::of(alarm);
         let worse = self.change_open(|record| {
@@ -327,7 +334,8 @@ impl State {
         now_ms: u64,
         is_up: impl Fn(&str) -> bool,
     ) -> Vec<Alarm> {
-        // What was raised and is not open was cleared by hand. What has to last long before it is an alarm is none yet.
+        // A raised alarm that is no longer open was cleared manually. A condition with a long hold time is
+        // not shown until it is raised.
         conditions.retain(|alarm| {
             let key = Key::of(alarm);
             let is_raised = self.seen.get(&key).is_some_and(|seen| seen.raised.is_some());

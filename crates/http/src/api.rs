@@ -1,6 +1,7 @@
-//! The types of the JSON API, apart from the node's own: what a field is called here stays so within `/api/v1`.
+//! The types of the JSON API. They are separate from the node's own types, so field names are stable within
+//! `/api/v1`.
 //!
-//! Readers must ignore fields that they do not know.
+//! Readers must ignore unknown fields.
 
 mod alarm;
 mod audit;
@@ -30,7 +31,7 @@ pub use rolling_restart::{NodeToRestart, RestartNode, RollingRestart};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Bytes that the body of a request may have that changes something.
+/// The maximum body size of a mutating request, in bytes.
 pub const BODY_BYTES_MAX: usize = 4 << 20;
 
 /// `GET /api/v1/status`
@@ -42,29 +43,29 @@ pub struct Status {
     pub version: String,
     /// Whether clients should be sent here.
     pub ready: bool,
-    /// What is wrong, a line each.
+    /// The current failures, one line each.
     pub failures: Vec<String>,
-    /// Since the node started.
+    /// Seconds since the node started.
     pub uptime_s: u64,
-    /// The same in milliseconds; absent in older versions.
+    /// The uptime in milliseconds. Absent in older versions.
     #[serde(default)]
     pub uptime_ms: Option<u64>,
     /// The members of its cluster that it cannot reach; absent in older versions.
     #[serde(default)]
     pub unreachable: Option<Vec<String>>,
-    /// The long changes of tables that it runs.
+    /// The long-running table changes on this node.
     #[serde(default)]
     pub changes: Vec<Change>,
-    /// Whether a password is asked for.
+    /// Whether a password is required.
     #[serde(default)]
     pub protected: bool,
-    /// Where Redis clients connect, if anywhere.
+    /// The address for Redis clients, if any.
     pub resp: Option<String>,
-    /// Redis clients that are connected.
+    /// The number of connected Redis clients.
     pub clients: u64,
     /// Commands executed since the start.
     pub commands: u64,
-    /// Tables, the databases in use included.
+    /// The number of tables, including the databases in use.
     pub tables: u64,
     /// Rows of all tables.
     pub rows: u64,
@@ -72,30 +73,30 @@ pub struct Status {
     pub bytes: u64,
     /// Commits since the start.
     pub commits: u64,
-    /// Transactions that lost against others and had to run again, since the start.
+    /// Transactions that were retried after a conflict, since the start.
     pub conflicts: u64,
-    /// Snapshots that are open.
+    /// The number of open snapshots.
     pub snapshots_open: u64,
-    /// Memory that the process holds, where the operating system tells.
+    /// The resident memory of the process, if the operating system reports it.
     pub resident_bytes: Option<u64>,
-    /// Backups, where the node can take any.
+    /// The backup status, if the node can take backups.
     #[serde(default)]
     pub backups: Option<BackupStatus>,
-    /// The data directory, where there is one.
+    /// The data directory, if there is one.
     #[serde(default)]
     pub disc: Option<Disc>,
 }
 
-/// The data directory in `GET /api/v1/status`; counters since the start.
+/// The data directory in `GET /api/v1/status`. Counters start at zero when the node starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Disc {
-    /// Where it is.
+    /// The path of the directory.
     pub directory: String,
-    /// Bytes of the log as it lies on the disc.
+    /// The size of the log on disk.
     pub log_bytes: u64,
     /// Syncs of the log.
     pub syncs: u64,
-    /// Entries that they made durable; divided by `syncs`, the size of a group.
+    /// Entries made durable by these syncs. Divide by `syncs` for the mean group commit size.
     pub synced_entries: u64,
     /// The most entries that one sync made durable.
     pub largest_group: u64,
@@ -103,17 +104,17 @@ pub struct Disc {
     pub sync_mean_us: u64,
     /// The longest sync.
     pub sync_longest_us: u64,
-    /// How long loading all tables took at the start; absent while it goes on.
+    /// How long it took to load all tables at startup. Absent while loading.
     pub load_ms: Option<u64>,
-    /// Entries of the log that the start had to read.
+    /// Log entries replayed at startup.
     pub replayed_entries: u64,
-    /// Checkpoints made.
+    /// Completed checkpoints.
     pub checkpoints: u64,
-    /// Checkpoints that could not be made.
+    /// Failed checkpoints.
     pub failed_checkpoints: u64,
-    /// Time since the last one was done.
+    /// Time since the last checkpoint completed.
     pub checkpoint_age_s: Option<u64>,
-    /// How long it took.
+    /// The duration of the last checkpoint.
     pub checkpoint_ms: Option<u64>,
 }
 
@@ -122,7 +123,7 @@ pub struct Disc {
 pub struct Tables {
     /// The tables, by name.
     pub tables: Vec<TableSummary>,
-    /// Where to go on with `after`, if there are more.
+    /// The `after` value for the next page, if there is one.
     pub next: Option<String>,
 }
 
@@ -133,19 +134,19 @@ pub struct TableSummary {
     pub name: String,
     /// `set`, `ordered_set` or `bag`.
     pub kind: String,
-    /// Rows, expired ones that are not yet deleted included.
+    /// The number of rows, including expired rows that are not yet deleted.
     pub rows: u64,
     /// Bytes of the rows.
     pub bytes: u64,
     /// Rows that have a time to live.
     pub expiring: u64,
-    /// Rows deleted because their time had passed, since the start.
+    /// Rows deleted on expiry since the start.
     pub expired: u64,
     /// Rows deleted to keep the table within its bounds, since the start.
     pub evicted: u64,
     /// Live subscriptions.
     pub subscribers: u64,
-    /// Why its rows cannot be used, with the file; absent while they can.
+    /// Why the table is unusable, including the affected file. Absent if it is intact.
     #[serde(default)]
     pub damage: Option<String>,
 }
@@ -165,24 +166,24 @@ pub struct Table {
     /// `local`, `all`, a number of nodes, or their names.
     #[serde(default)]
     pub copies: String,
-    /// Whether each copy takes writes by itself, without a leader.
+    /// Whether the table is eventually consistent: each copy accepts writes without a leader.
     #[serde(default)]
     pub eventual: bool,
-    /// How long a row lives unless its write says otherwise.
+    /// The default time to live of a row.
     pub ttl_ms: Option<u64>,
-    /// The most rows it may hold.
+    /// The maximum number of rows.
     pub max_entries: Option<u64>,
-    /// The most bytes its rows may take.
+    /// The maximum total size of the rows.
     pub max_bytes: Option<u64>,
     /// The version of its schema.
     pub schema_version: u64,
-    /// Long changes of it that are under way.
+    /// The long-running changes in progress on this table.
     #[serde(default)]
     pub changes: Vec<Change>,
-    /// Whether the user who asks may write its records over HTTP.
+    /// Whether the calling user may write its records over HTTP.
     #[serde(default)]
     pub writable: bool,
-    /// Whether its sizes lack records on nodes that do not answer.
+    /// Whether the sizes omit records on nodes that did not respond.
     #[serde(default)]
     pub is_partial: bool,
 }
@@ -190,7 +191,7 @@ pub struct Table {
 /// An attribute of a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Attribute {
-    /// Its name, and its type behind a colon unless any value is allowed.
+    /// Its name, followed by a colon and its type unless any value is allowed.
     pub name: String,
     /// Whether there is an index on it.
     pub indexed: bool,
@@ -199,67 +200,68 @@ pub struct Attribute {
 /// `GET /api/v1/clients?limit=N&after=ID`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Clients {
-    /// The clients, by their numbers.
+    /// The clients, ordered by ID.
     pub clients: Vec<Client>,
-    /// Where to go on with `after`, if there are more.
+    /// The `after` value for the next page, if there is one.
     pub next: Option<u64>,
 }
 
 /// A Redis client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Client {
-    /// Its number, as `CLIENT ID` gives it.
+    /// Its ID, as returned by `CLIENT ID`.
     pub id: u64,
-    /// Where it connects from.
+    /// Its remote address.
     pub address: String,
-    /// The name it has given itself.
+    /// The name that the client has set.
     pub name: String,
-    /// Whom it has authenticated as.
+    /// The authenticated user.
     pub user: String,
     /// Its database.
     pub database: u64,
     /// The version of the protocol, 2 or 3.
     pub protocol: u8,
-    /// Since it connected.
+    /// Seconds since it connected.
     pub age_s: u64,
-    /// Since its last command.
+    /// Seconds since its last command.
     pub idle_s: u64,
     /// Its last command.
     pub command: String,
 }
 
-/// What is answered instead of the above, with a status of 400 or more.
+/// The body of an error response (status 400 or higher).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Failure {
-    /// An upper-case word, the same as in RESP: `NOTABLE`, `NOAUTH`, ….
+    /// An upper-case error code, the same as in RESP: `NOTABLE`, `NOAUTH`, ….
     pub error: String,
-    /// What failed and what to try.
+    /// A description of the failure and a suggested remedy.
     pub message: String,
 }
 
 /// `GET /api/v1/nodes`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Nodes {
-    /// The members of the cluster, the oldest first; none when the node is in no cluster.
+    /// The members of the cluster, oldest first. Empty if the node is not in a cluster.
     pub nodes: Vec<Node>,
 }
 
-/// A member of the cluster, as the node sees it that is asked.
+/// A member of the cluster, as seen by the queried node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Node {
     /// Its name.
     pub name: String,
-    /// Its lasting number, a UUID.
+    /// Its permanent ID, a UUID.
     pub id: String,
-    /// Where the others reach it.
+    /// Its cluster address.
     pub address: String,
-    /// As seen by the node that is asked: `up`; `down`, its machine answers and it does not run; `silent`, nothing answers.
+    /// As seen by the queried node: `up`, `down` (the machine responds but the node is not running) or
+    /// `silent` (no response).
     pub state: String,
     /// `leader`, `voter`, or `follower`, which has all tables and no vote.
     pub role: String,
-    /// Whether it is the node that is asked.
+    /// Whether it is the queried node.
     pub is_this: bool,
-    /// The command that starts it, without secrets; empty where it is not known.
+    /// The command that starts it, without secrets. Empty if unknown.
     #[serde(default)]
     pub start: String,
 }
@@ -267,31 +269,31 @@ pub struct Node {
 /// `GET /api/v1/splits`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Splits {
-    /// The latest last, 100 at most.
+    /// At most 100 splits, oldest first.
     pub splits: Vec<Split>,
 }
 
-/// A network split, as one node has seen it.
+/// A network split, as seen by one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Split {
-    /// The nodes of which nothing was heard.
+    /// The nodes that became silent.
     pub nodes: Vec<String>,
     /// When they fell silent, in milliseconds since 1970.
     pub began_ms: u64,
-    /// How long it has lasted.
+    /// Its duration so far.
     pub lasted_ms: u64,
-    /// Whether they were heard again.
+    /// Whether the nodes are reachable again.
     pub is_over: bool,
-    /// Writes that this node has refused meanwhile, as too few nodes could be reached.
+    /// Writes that this node rejected during the split for lack of a quorum.
     pub refused_writes: u64,
 }
 
 /// `POST /api/v1/cut-off`, on nodes of `mnemon lab`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CutOff {
-    /// The nodes that this one does not reach from now on; it reaches all others.
+    /// The nodes that this node can no longer reach. It can reach all others.
     pub nodes: Vec<String>,
-    /// Whether they still hear this one.
+    /// Whether those nodes still receive this node's messages.
     #[serde(default)]
     pub one_way: bool,
 }
@@ -299,69 +301,71 @@ pub struct CutOff {
 /// `POST /api/v1/leave`, `POST /api/v1/nodes/NAME/forget`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LetGo {
-    /// The node that is no member any more.
+    /// The node that is no longer a member.
     pub name: String,
 }
 
 /// `GET /api/v1/placement`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Placement {
-    /// Tables that some nodes have, by the nodes that have them.
+    /// The tables that are placed on a subset of the nodes, grouped by that subset.
     pub groups: Vec<Group>,
 }
 
-/// Tables that are on the same nodes, and not on all.
+/// Tables that are placed on the same subset of the nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Group {
     /// Their names.
     pub tables: Vec<String>,
-    /// The nodes that are to have copies.
+    /// The nodes that should hold copies.
     pub nodes: Vec<String>,
-    /// Those of them that can be reached.
+    /// The reachable nodes among them.
     pub up: Vec<String>,
-    /// How many of them must be up for the tables to be usable, whichever fail. An older node does not say it.
+    /// How many of the nodes must be up for the tables to be available, whichever ones fail. Older nodes do
+    /// not report it.
     #[serde(default)]
     pub needed: usize,
-    /// Partitions among the tables that move next, each with the nodes that it will be on.
+    /// The partitions among these tables that move next, each with its destination nodes.
     #[serde(default)]
     pub moving: std::collections::BTreeMap<String, Vec<String>>,
 }
 
 impl Group {
-    /// How many more of its nodes may fail; `None`: too many have.
+    /// How many more of its nodes may fail, or `None` if too many have already failed.
     pub fn spare(&self) -> Option<usize> {
         self.up.len().checked_sub(self.needed.max(1))
     }
 }
 
-/// `GET /api/v1/recovery`: what would be kept if the cluster went on with one of its nodes alone.
+/// `GET /api/v1/recovery`: the data that would survive if the cluster continued with a single node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Recovery {
     /// The members of the cluster.
     pub members: Vec<Survivor>,
-    /// Tables of which the asked node has no copy.
+    /// Tables of which the queried node has no copy.
     pub without_copy: Vec<String>,
 }
 
-/// A member of a cluster that has lost its majority.
+/// A member of a cluster that has lost its quorum.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Survivor {
     /// Its name.
     pub name: String,
-    /// Whether this is the node that was asked.
+    /// Whether this is the queried node.
     pub is_this: bool,
-    /// Term and number of the last entry in its log; `None`: it cannot be reached. The highest has the most.
+    /// The term and index of its last log entry, or `None` if it is unreachable. The highest value marks the
+    /// most complete log.
     pub last_entry: Option<(u64, u64)>,
 }
 
 /// `POST /api/v1/recover`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Recover {
-    /// The name of the asked node, which alone goes on.
+    /// The name of the queried node, which continues as the only member.
     pub keep: String,
 }
 
-/// `POST /api/v1/login`: the answer has a cookie, which stands for the password until `POST /api/v1/logout`.
+/// `POST /api/v1/login`: the response sets a cookie that replaces the password until `POST /api/v1/logout`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Login {
     /// The user, `default` if none is named.
@@ -371,19 +375,20 @@ pub struct Login {
     pub password: String,
 }
 
-/// `POST /api/v1/command`: a command as Redis clients send it, with the rights of the user who asks.
+/// `POST /api/v1/command`: runs a Redis command with the calling user's permissions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Command {
-    /// The database that is selected.
+    /// The selected database.
     #[serde(default)]
     pub database: usize,
     /// The command's name and arguments.
     pub words: Vec<String>,
 }
 
-/// What the command answers.
+/// The reply to a command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct CommandAnswer {
-    /// Numbers, texts, arrays and objects; pairs as arrays of two, bytes that are no text as `{"$hex": "ff01"}`. A refusal is answered with a status of 409 instead.
+    /// Numbers, strings, arrays and objects. Pairs are two-element arrays, and binary data is written as
+    /// `{"$hex": "ff01"}`. An error is returned with status 409 instead.
     pub answer: serde_json::Value,
 }

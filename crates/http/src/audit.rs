@@ -1,7 +1,8 @@
-//! What was changed over HTTP, by whom, and what came of it.
+//! The audit log: changes made over HTTP, with their users and results.
 //!
-//! The latest entries are in memory, and in a file of one JSON object a line where the node has a data directory. No entry has a password or what a
-//! record holds. What must stay true: a change has its entry before it is answered, also when the client does not wait for the answer.
+//! The latest entries are held in memory, and in a JSON Lines file if the node has a data directory. Entries
+//! never contain passwords or record contents. Invariant: a change is logged before its response is sent, and
+//! is logged even if the client disconnects first.
 
 mod copies;
 
@@ -26,13 +27,13 @@ use crate::show::limit_of;
 use copies::Copies;
 pub(crate) use copies::receive;
 
-/// Entries that are kept.
+/// The number of retained entries.
 const KEPT: usize = 1_000;
-/// Entries of the file at which it is written anew with those that are kept.
+/// The number of lines at which the file is compacted to the retained entries.
 const FILE_MAX: usize = 2 * KEPT;
-/// Characters of a text in an entry.
+/// The maximum number of characters in a text field.
 const TEXT_MAX: usize = 256;
-/// How long the end of work is waited for at a time. Meanwhile the backups of a node that has ended stay in memory.
+/// The timeout of each wait for a job. A stopped node's `Backups` stays in memory for at most this long.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
 /// The latest changes made over HTTP, on this node and on the others of its cluster.
@@ -41,9 +42,9 @@ pub struct AuditLog {
     recent: Mutex<VecDeque<AuditEntry>>,
     /// Held while an entry is written, so that the file has them in order.
     file: Mutex<Option<Journal>>,
-    /// How often `recent` was written since the start. Changes under its lock.
+    /// The number of writes to `recent` since the start. Modified only under its lock.
     written: AtomicUsize,
-    /// How many of those writes each other node has got, by its id.
+    /// How many of those writes each other node has received, by node ID.
     sent: Mutex<HashMap<String, usize>>,
     copies: Mutex<Copies>,
 }
@@ -55,7 +56,7 @@ impl std::fmt::Debug for AuditLog {
 }
 
 impl AuditLog {
-    /// With the entries of this file, which need not be there yet. One that cannot be read is left as it is.
+    /// Opens the audit log at `path`, which need not exist yet. An unreadable file is left untouched.
     #[must_use]
     pub fn open(path: Option<PathBuf>) -> Self {
         let Some(path) = path else { return Self::default() };
@@ -63,9 +64,9 @@ impl AuditLog {
         let opened = Journal::open(path, "the audit", FILE_MAX, draft::COMMON);
         let Some((journal, text)) = opened else { return Self { copies, ..Self::default() } };
         let mut recent: VecDeque<AuditEntry> = VecDeque::new();
-        // What is no entry was cut off, or is of a newer version.
+        // Skip lines that are truncated or were written by a newer version.
         for entry in text.lines().filter_map(|line| serde_json::from_str::<AuditEntry>(line).ok()) {
-            // The line of an entry comes again when the entry is repeated.
+            // Each repetition appends the entry again, so replace the earlier line.
             recent.pop_back_if(|last| {
                 last.time_ms == entry.time_ms && last.is_like(&entry) && entry.repeats > 0
             });
@@ -75,7 +76,7 @@ impl AuditLog {
         Self { recent: Mutex::new(recent), file: Mutex::new(Some(journal)), copies, ..Self::default() }
     }
 
-    /// Adds an entry. Writes to the disc.
+    /// Adds an entry. Writes to disk.
     fn note(&self, mut entry: AuditEntry) {
         for text in [&mut entry.user, &mut entry.what, &mut entry.result] {
             if let Some((end, _)) = text.char_indices().nth(TEXT_MAX) {
@@ -102,8 +103,8 @@ impl AuditLog {
         }
     }
 
-    /// The number of writes so far, and the entries written since an earlier such number. `None`: all entries, copies included. `own`: this
-    /// node's name.
+    /// Returns the current write count and the entries written after count `since`. If `since` is `None`,
+    /// returns all entries, including copies. `own` is this node's name.
     fn written_since(&self, own: &str, since: Option<usize>) -> (usize, Vec<AuditEntry>) {
         let mut entries = if since.is_none() { self.copies.lock().entries.clone() } else { Vec::new() };
         let recent = self.recent.lock();
@@ -115,14 +116,14 @@ impl AuditLog {
         (written, entries)
     }
 
-    /// The latest entries of all nodes, the last one last.
+    /// The latest entries of all nodes, oldest first.
     fn latest(&self, own: &str, count: usize) -> Vec<AuditEntry> {
         let (_, mut entries) = self.written_since(own, None);
         entries.sort_by_key(|entry| entry.time_ms);
         entries.split_off(entries.len().saturating_sub(count.min(KEPT)))
     }
 
-    /// Adds an entry without holding up others.
+    /// Adds an entry without blocking the runtime.
     pub(crate) async fn record(self: &Arc<Self>, entry: AuditEntry) {
         let audit = self.clone();
         if let Err(stopped) = tokio::task::spawn_blocking(move || audit.note(entry)).await {
@@ -130,7 +131,7 @@ impl AuditLog {
         }
     }
 
-    /// Adds an entry when work that takes long has ended.
+    /// Adds an entry when a long-running job ends.
     async fn follow(self: Arc<Self>, backups: Weak<Backups>, id: u64, entry: AuditEntry) {
         let began = Instant::now();
         while let Some(backups) = backups.upgrade() {
@@ -145,12 +146,12 @@ impl AuditLog {
     }
 }
 
-/// What a request is changing, as the audit calls it. What answers the request may know more of it than its path tells.
+/// The audit description of a request's change. The handler can refine the description derived from the path.
 #[derive(Clone, Default)]
 pub(crate) struct AuditedAction(Arc<Mutex<(String, Option<u64>)>>);
 
 impl AuditedAction {
-    /// Nothing is changed while `what` is empty.
+    /// An empty `what` means that the request changes nothing.
     pub(crate) fn new(what: String) -> Self {
         Self(Arc::new(Mutex::new((what, None))))
     }
@@ -159,13 +160,13 @@ impl AuditedAction {
         self.0.lock().0 = what;
     }
 
-    /// It goes on after the answer, as this job.
+    /// Records that the change continues as this job after the response.
     pub(crate) fn is_job(&self, job: &Job) {
         *self.0.lock() = (job.what.clone(), Some(job.id));
     }
 }
 
-/// A change that is being made. It has its entry in any case, also when nobody waits for its end.
+/// A change in progress. It is always logged, even if the request is cancelled.
 pub(crate) struct Pending {
     audit: Arc<AuditLog>,
     entry: Option<AuditEntry>,
@@ -177,14 +178,14 @@ impl Pending {
         Self { audit, entry: Some(entry), audited }
     }
 
-    /// The entry, if anything is changed, and the job that it has become.
+    /// Takes the entry and its job ID, if any. Returns `None` if the request changed nothing.
     fn take(&mut self, result: String) -> Option<(AuditEntry, Option<u64>)> {
         let (what, job) = self.audited.0.lock().clone();
         let entry = self.entry.take().filter(|_| !what.is_empty())?;
         Some((AuditEntry { what, result, ..entry }, job))
     }
 
-    /// It was answered with this result.
+    /// Logs the change with the result of its response.
     pub(crate) async fn end(mut self, result: String, backups: Option<&Arc<Backups>>) {
         let Some((entry, job)) = self.take(result) else { return };
         match job.zip(backups) {

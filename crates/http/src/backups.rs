@@ -1,8 +1,12 @@
-//! Backups over HTTP: begun, listed, verified, restored; and tables as streams of text.
+//! HTTP handlers that create, list, verify and restore backups, and export and import tables as text.
 //!
-//! What must stay true: work that takes long is begun and answered with a number at once; a stream is made as fast as its
-//! client reads and ends with an error that the client sees, never early and well; a request that changes something says so
-//! by its content type, which no web page can send to another site unasked.
+//! Invariants:
+//!
+//! - A long-running operation starts a job and returns its ID immediately.
+//! - A stream is produced at the pace of its reader. On failure the client sees an error, never a truncated
+//!   success.
+//! - A mutating request must have a content type that a web page cannot send cross-site without a CORS
+//!   preflight.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -25,11 +29,11 @@ use crate::audit::AuditedAction;
 use crate::route::{Shared, json};
 use crate::stream::{Piece, Stream};
 
-/// Bytes of text that wait for a slow reader are at most as many chunks of this.
+/// The chunk size. At most `CHUNKS` chunks are buffered for a slow reader.
 const CHUNK: usize = 64 << 10;
 const CHUNKS: usize = 16;
-/// How long an export may hold the moment that it reads. A reader that has stopped is cut off long before, and what is kept for all
-/// readers is bounded by the store.
+/// How long an export may hold its snapshot. A stalled reader is disconnected much earlier, and the store
+/// bounds the data retained for all readers.
 const MOMENT_TTL_MS: u64 = 24 * 3_600_000;
 
 /// `GET /api/v1/backups`
@@ -97,7 +101,7 @@ pub(crate) async fn cancel(State(shared): State<Shared>) -> Response {
     }
 }
 
-/// `GET /api/v1/jobs/ID`, and with `?wait` as soon as it has ended or after some seconds.
+/// `GET /api/v1/jobs/ID`. With `?wait`, responds when the job ends or after a few seconds.
 pub(crate) async fn job(
     State(shared): State<Shared>,
     Path(id): Path<String>,
@@ -144,7 +148,7 @@ pub(crate) async fn export_table(
                 Err(io::Error::other(cause.to_string()))
             }
         };
-        // A client that has gone need not be told.
+        // The send fails only if the client has disconnected.
         drop(out.send.blocking_send(end));
     });
     let kind = match options.format {
@@ -164,7 +168,7 @@ pub(crate) async fn import_table(
     if let Err(refused) = caller.check_write(&*shared.node, &name) {
         return refused.into_response();
     }
-    // Other nodes may have given the table another schema. What is wrong with it is told next.
+    // Refresh the schema, which other nodes may have changed. The next call reports any error.
     drop(shared.node.catalog().open_anywhere(&name).await);
     let table = match check_whole(&name).and_then(|()| shared.node.catalog().table_as_whole(&name)) {
         Ok(table) => table,
@@ -232,7 +236,7 @@ fn shown(listed: Listed) -> api::Backup {
     shown
 }
 
-/// An error of this work as an answer.
+/// Converts a backup error to a response.
 fn refusal(cause: &BackupError) -> Response {
     let status = match cause {
         BackupError::Missing(_) | BackupError::Table(TableError::NoTable(_)) => StatusCode::NOT_FOUND,
@@ -248,7 +252,7 @@ fn fail(status: StatusCode, error: &str, message: String) -> Response {
     json(status, &Failure { error: error.to_owned(), message })
 }
 
-/// Collects bytes and hands them on; waits while the reader is slow.
+/// Buffers bytes and sends them in chunks. Blocks while the reader is slow.
 struct Chunks {
     send: mpsc::Sender<Piece>,
     chunk: Vec<u8>,

@@ -1,4 +1,4 @@
-//! Long changes of tables over HTTP: listed, and cancelled.
+//! HTTP handlers that list and cancel long-running table changes.
 
 use axum::Extension;
 use axum::extract::{Path, RawQuery, State};
@@ -17,7 +17,8 @@ pub(crate) async fn list(State(shared): State<Shared>) -> Response {
     json(StatusCode::OK, &api::Changes { changes: shown(shared.node.catalog()) })
 }
 
-/// `POST /api/v1/tables/NAME/cancel-change?node=NAME`. What takes longer to take back than an answer may is 202, and goes on.
+/// `POST /api/v1/tables/NAME/cancel-change?node=NAME`. If the rollback does not finish in time, the response
+/// is 202 and the rollback continues.
 pub(crate) async fn cancel(
     State(shared): State<Shared>,
     Extension(caller): Extension<Caller>,
@@ -40,10 +41,10 @@ pub(crate) async fn cancel(
     }
 }
 
-/// Answers `cancel-change?TABLE`.
+/// Handles `cancel-change?TABLE`.
 pub(crate) async fn answer_cancel(node: &dyn MonitoredNode, table: &str) -> Result<String, Failure> {
     let cancelled = node.catalog().cancel_change(table).await.map_err(|cause| refused(&cause))?;
-    // Two flags: this cannot fail.
+    // Serialising two booleans cannot fail.
     Ok(serde_json::to_string(&api::Cancelled { cancelled, ended: true }).unwrap_or_default())
 }
 
@@ -52,7 +53,7 @@ fn refused(cause: &TableError) -> Failure {
     Failure { error: error.to_owned(), message: cause.to_string() }
 }
 
-/// Those under way or waiting for their turn.
+/// The running and queued changes.
 pub(crate) fn shown(catalog: &Catalog) -> Vec<api::Change> {
     let show = |change: TableChange| api::Change {
         table: change.table,

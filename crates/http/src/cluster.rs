@@ -1,4 +1,4 @@
-//! The cluster over HTTP: who is in it, and who is to go.
+//! HTTP handlers for cluster membership and recovery.
 
 use axum::body::Bytes;
 use axum::extract::{Path, State};

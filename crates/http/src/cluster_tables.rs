@@ -1,7 +1,7 @@
-//! The tables of a whole cluster, put together from what each node reports about its copies.
+//! A cluster-wide view of the tables, assembled from each node's report on its copies.
 //!
-//! What must stay true: a row is counted once, however many copies it has; a table whose nodes are down is still listed; the asked node checks
-//! the user's rights.
+//! Invariants: a row is counted once, however many copies it has. A table is listed even if its nodes are
+//! down. The queried node checks the user's permissions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,13 +21,13 @@ use crate::peers;
 use crate::route::{Shared, aside, json, no_table};
 use crate::show::{self, Page};
 
-/// What a node reports about its copy of a table or partition.
+/// A node's report on its copy of a table or partition.
 #[derive(Serialize, Deserialize)]
 struct CopyReport {
     summary: TableSummary,
     is_shared: bool,
     is_leader: bool,
-    /// Only for a table that was asked for by name.
+    /// Set only for a table that was requested by name.
     details: Option<api::Table>,
 }
 
@@ -36,7 +36,7 @@ fn parts_of(catalog: &Catalog, name: &str) -> Vec<String> {
     show::partitions(catalog, name).map_or_else(|| vec![name.to_owned()], |of| of.names().to_vec())
 }
 
-/// Answers `tables?NAME` with this node's copies of that table, or without a name of all tables.
+/// Handles `tables?NAME`: reports this node's copies of that table, or of all tables if the name is empty.
 pub(crate) fn answer(node: &dyn MonitoredNode, wanted: &str) -> String {
     let catalog = node.catalog();
     let mut tables: BTreeMap<_, _> =
@@ -61,7 +61,7 @@ pub(crate) fn answer(node: &dyn MonitoredNode, wanted: &str) -> String {
     line_of(&reports.collect::<Vec<_>>())
 }
 
-/// The reports of all nodes that have answered.
+/// The reports of all nodes that responded.
 #[derive(Default)]
 pub(crate) struct Reports {
     /// By table or partition, then by node.
@@ -74,7 +74,7 @@ pub(crate) struct Reports {
 }
 
 impl Reports {
-    /// Asks the nodes that are up about one table, or with an empty name about all.
+    /// Queries the nodes that are up about one table, or about all tables if the name is empty.
     pub(crate) async fn gather(node: &Arc<dyn MonitoredNode>, table: &str) -> Self {
         let mut all = Self { members: peers::names(&**node), ..Self::default() };
         for (from, reports) in peers::ask_reachable::<Vec<CopyReport>>(node, &format!("tables?{table}")).await

@@ -1,4 +1,4 @@
-//! One connection: plain or over TLS, its deadlines, its end.
+//! Serves one connection, plain or TLS, including its timeouts and shutdown.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,20 +16,20 @@ use tokio::time::Instant;
 use crate::activity::ActiveStream;
 use crate::console::Via;
 
-/// The first byte of a TLS handshake; no method of HTTP begins with it.
+/// The first byte of a TLS handshake. No HTTP method starts with it.
 const HANDSHAKE: u8 = 0x16;
 
-/// Bytes that are heard of a client that speaks plainly.
+/// The maximum number of bytes drained from a plaintext client.
 const HEARD_MAX: u64 = 64 << 10;
 
-/// What is said to a client that speaks plainly where only HTTPS is.
+/// The response to a plaintext request on an HTTPS-only port.
 const SPEAK_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: application/json\r\nconnection: close\r\n\
 content-length: 88\r\n\r\n{\"error\": \"TLSREQUIRED\", \"message\": \"only HTTPS is spoken here; write https:// instead\"}";
 
-/// What it takes to serve a connection.
+/// The configuration for serving a connection.
 #[derive(Clone)]
 pub(crate) struct ConnectionServer {
-    /// Shakes hands, where TLS is spoken.
+    /// The TLS acceptor, if TLS is enabled.
     pub(crate) hands: Option<Arc<mnemon_tls::Acceptor>>,
     pub(crate) router: Router,
     pub(crate) head_within: Duration,
@@ -42,11 +42,11 @@ pub(crate) struct ConnectionServer {
 impl ConnectionServer {
     /// Resolves when the server stops.
     pub(crate) async fn stopped(&mut self) {
-        // The sender was dropped: the server is.
+        // An error means that the sender was dropped, and the server with it.
         drop(self.stopped.wait_for(|stopped| *stopped).await);
     }
 
-    /// Serves a connection to its end.
+    /// Serves a connection until it closes.
     pub(crate) async fn serve(mut self, mut stream: TcpStream, peer: SocketAddr, secure: bool) {
         let is_secure = secure && self.hands.is_some();
         self.router = self.router.layer(Extension(Via { is_secure, from: peer.ip().to_canonical() }));
@@ -67,7 +67,7 @@ impl ConnectionServer {
         }
     }
 
-    /// Answers requests until the client goes or has to; `false` if it was sent a part of an answer only.
+    /// Serves requests until the connection closes or times out. Returns `false` if a response was truncated.
     async fn answer(&mut self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> bool {
         let (stream, last_activity) = ActiveStream::new(stream);
         let connection = http1::Builder::new()
@@ -83,8 +83,8 @@ impl ConnectionServer {
                 ended = connection.as_mut() => return is_whole(&ended),
                 () = self.stopped() => break,
                 () = tokio::time::sleep_until(look_at) => {
-                    // The connection takes no further request. The answer under way leaves whole, however slowly it is read, unless
-                    // the client has stopped reading.
+                    // Accept no further requests. The current response is sent in full, however slowly it is
+                    // read, unless the client has stopped reading.
                     connection.as_mut().graceful_shutdown();
                     look_at = last_activity.at() + connection_within.max(answer_within);
                     if look_at <= Instant::now() {
@@ -98,19 +98,21 @@ impl ConnectionServer {
     }
 }
 
-/// Whether the last answer was not broken off by this side. How else a connection ended concerns nobody: the client sees it.
+/// Returns `false` if the server aborted the last response. Other connection errors need no handling, because
+/// the client sees them.
 fn is_whole(ended: &hyper::Result<()>) -> bool {
-    // So hyper calls the failure of a body that it was given.
+    // hyper classifies a failed response body as a user error.
     !ended.as_ref().is_err_and(hyper::Error::is_user)
 }
 
-/// Has the connection end with a reset: to a client of HTTP/1.0 the end of the stream would be that of a whole body.
+/// Makes the connection close with a TCP reset. An HTTP/1.0 client would take a normal close as the end of a
+/// complete body.
 fn reset(stream: &TcpStream) {
-    // It fails for a connection that has ended already.
+    // This fails if the connection is already closed.
     let _ = stream.set_zero_linger();
 }
 
-/// Shakes hands with a client. One that speaks plainly is told what is spoken here.
+/// Performs the TLS handshake. A plaintext client receives an error that asks for HTTPS.
 async fn open(
     hands: &mnemon_tls::Acceptor,
     mut stream: TcpStream,
@@ -126,7 +128,8 @@ async fn open(
     None
 }
 
-/// Tells a client to speak TLS. What it has sent is read first: bytes left unread would make its side drop the answer.
+/// Sends the HTTPS-required response and drains the request. Closing with unread data would make the client
+/// discard the response.
 async fn explain(stream: &mut TcpStream) -> std::io::Result<()> {
     stream.write_all(SPEAK_TLS).await?;
     stream.shutdown().await?;
@@ -141,12 +144,12 @@ mod tests {
 
     use super::*;
 
-    /// What the socket holds.
+    /// The socket buffer size.
     const ROOM: usize = 64 << 10;
     const PIECES: usize = 40;
     const MINUTE: Duration = Duration::from_secs(60);
 
-    /// A body of which each piece is made when the one before has gone.
+    /// A body that produces each chunk after the previous one was sent.
     struct Long(usize);
 
     impl http_body::Body for Long {
@@ -163,7 +166,7 @@ mod tests {
         }
     }
 
-    /// A client that has asked for the long body.
+    /// A client that has requested the long body.
     async fn asked() -> tokio::io::DuplexStream {
         let (stop, stopped) = watch::channel(false);
         let mut connection_server = ConnectionServer {

@@ -1,4 +1,5 @@
-//! The console: a page in the browser that shows the node and its cluster, and what it asks for beside the API.
+//! The web console for the node and its cluster: its static files and the endpoints that it needs in addition
+//! to the API.
 
 mod plain;
 
@@ -23,11 +24,12 @@ use crate::route::{Shared, json, unknown_path};
 
 pub(crate) use plain::plain;
 
-/// Nothing from elsewhere runs or is loaded, whatever a page were to show.
+/// The content security policy. It blocks all external scripts and resources, whatever content a page
+/// displays.
 pub const CONSOLE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
                       base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
 
-/// How a request has come.
+/// How a request arrived.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Via {
     pub(crate) is_secure: bool,
@@ -36,7 +38,8 @@ pub(crate) struct Via {
 }
 
 impl Via {
-    /// Whether the console may be used. Without a password it is for programs of this machine alone, whatever address the node listens on.
+    /// Checks that the console may be used. Without a password, only loopback clients are allowed, whatever
+    /// address the node listens on.
     ///
     /// # Errors
     /// 403.
@@ -63,7 +66,7 @@ fn page(kind: &'static str, text: impl Into<Body>) -> Response {
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
-/// What the page is made of, by name.
+/// The console's files: name, content type and content.
 const FILES: [(&str, &str, &str); 19] = [
     ("console.css", "text/css; charset=utf-8", include_str!("console/console.css")),
     ("console.js", SCRIPT, include_str!("console/console.js")),
@@ -89,7 +92,7 @@ const FILES: [(&str, &str, &str); 19] = [
 const HTML: &str = "text/html; charset=utf-8";
 const INDEX: &str = include_str!("console/index.html");
 
-/// The content type and text of the console's page or one of its files, by the path that a browser asks for.
+/// The content type and content of the console's page or one of its files, by request path.
 #[must_use]
 pub fn console_file(path: &str) -> Option<(&'static str, &'static str)> {
     if path == "/" {
@@ -122,7 +125,8 @@ pub(crate) async fn file(
     }
 }
 
-/// A page that asks for the password itself. Others are asked by their browser.
+/// Whether the request is from the console, which shows its own login form. Other pages get the browser's
+/// password prompt.
 pub(crate) fn is_asking(headers: &HeaderMap) -> bool {
     headers.contains_key("x-mnemon-console")
 }
@@ -184,7 +188,7 @@ pub(crate) async fn session(
     json(StatusCode::OK, &api::Session { user, role, protected: shared.node.is_protected() })
 }
 
-/// `POST /api/v1/command`. One that changes something is for admins.
+/// `POST /api/v1/command`. Mutating commands require the admin role.
 pub(crate) async fn command(
     State(shared): State<Shared>,
     Extension(via): Extension<Via>,

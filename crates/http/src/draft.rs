@@ -1,19 +1,19 @@
-//! Files that are replaced whole.
+//! Atomic file replacement.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-/// Who may read a file: all whom the process's umask lets.
+/// File mode: readable by all users, subject to the umask.
 pub(crate) const COMMON: u32 = 0o666;
-/// Who may read a file: the process's user.
+/// File mode: readable only by the process's user.
 pub(crate) const PRIVATE: u32 = 0o600;
 
-/// Puts these bytes in the place of a file's, which is then open to those of `mode`.
+/// Atomically replaces a file's contents with `bytes`. The new file has the permissions `mode`.
 ///
 /// # Errors
-/// Those of the file system; the file is then as it was.
+/// File system errors. The file is then unchanged.
 pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let mut draft = path.to_owned().into_os_string();
     draft.push(".draft");
@@ -24,7 +24,7 @@ pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     });
     let replaced = written.and_then(|()| fs::rename(&draft, path));
     if replaced.is_err() {
-        // On a full disc it takes room that others need. If it cannot go now, the next start removes it.
+        // The draft would waste space on a full disk. If removing it fails, the next start removes it.
         let _ = fs::remove_file(&draft);
     }
     replaced

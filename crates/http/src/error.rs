@@ -1,4 +1,4 @@
-//! What can go wrong with the server itself.
+//! Errors of the server itself.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,15 +9,15 @@ use mnemon_tls::TlsError;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum HttpError {
-    /// The address cannot be listened on.
+    /// Binding the listen address failed.
     #[error("HTTP cannot listen on {address}: {cause}; choose another address")]
     Bind {
         /// The address.
         address: SocketAddr,
-        /// What the operating system says.
+        /// The operating system's error.
         cause: io::Error,
     },
-    /// TLS cannot be spoken.
+    /// TLS could not be set up.
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// A process of the server did not start.

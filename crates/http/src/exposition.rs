@@ -1,14 +1,14 @@
-//! Prometheus's text format, version 0.0.4.
+//! The Prometheus text format, version 0.0.4.
 //!
-//! Each number is read from where it is counted at the moment of the scrape, so there is nothing to register: libraries
-//! for this own the counters they print, and most keep them in a registry of the process.
+//! Each value is read from its source at scrape time, so nothing is registered. Metrics libraries are not
+//! used because they own the counters that they print, and most hold them in a process-global registry.
 
 use std::fmt::{Display, Write};
 
 /// The media type of the text.
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// What kind of number a metric is.
+/// The type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Counter,
@@ -50,7 +50,7 @@ pub(crate) struct Metric<'a> {
 }
 
 impl Metric<'_> {
-    /// One sample; `suffix` is that of a histogram's part, else empty.
+    /// Writes one sample. `suffix` names the part of a histogram and is otherwise empty.
     pub(crate) fn sample(&mut self, suffix: &str, labels: &[(&str, &str)], value: impl Display) {
         self.text.push_str(self.name);
         self.text.push_str(suffix);

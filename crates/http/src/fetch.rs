@@ -1,4 +1,4 @@
-//! `GET /api/v1/fetch`: answers of other HTTP services, for programs that ask through the node.
+//! `GET /api/v1/fetch`: fetches responses from other HTTP services on behalf of clients.
 
 use std::borrow::Cow;
 use std::future::Future;
@@ -19,42 +19,44 @@ use crate::guard::Refused;
 use crate::route::{Shared, json};
 use crate::show::decoded;
 
-/// Fetches by HTTP.
+/// Fetches URLs over HTTP.
 pub trait Fetcher: Send + Sync + 'static {
-    /// The answer to `GET` of this address with these headers, and none that has to be refused.
+    /// Sends a `GET` request for this URL with these headers. Fails if the response must be refused.
     fn fetch(&self, url: String, headers: HeaderMap) -> Fetching;
 }
 
-/// An answer that is on its way.
+/// A pending response.
 pub type Fetching = Pin<Box<dyn Future<Output = Result<Fetched, NotFetched>> + Send>>;
 
-/// An answer.
+/// A fetched response.
 #[derive(Clone, Debug)]
 pub struct Fetched {
-    /// The headers of the origin. Few of them are passed on.
+    /// The origin's headers. Only a few are forwarded.
     pub headers: HeaderMap,
-    /// Where it is from, as in the header `Cache-Status` (RFC 9211).
+    /// The source of the response, as a `Cache-Status` value (RFC 9211).
     pub cache_status: &'static str,
     /// The body.
     pub body: Bytes,
 }
 
-/// Why there is no answer.
+/// A failed fetch.
 #[derive(Clone, Debug)]
 pub struct NotFetched {
-    /// The status that says so.
+    /// The HTTP status to return.
     pub status: u16,
     /// The cause.
     pub failure: Failure,
 }
 
-/// Headers that describe the body. Others would speak for this node: they set cookies or lead browsers elsewhere.
+/// The forwarded headers, which only describe the body. Others could set cookies or redirect browsers in this
+/// node's name.
 const PASSED_ON: [HeaderName; 5] = [CONTENT_TYPE, CONTENT_LANGUAGE, ETAG, LAST_MODIFIED, AGE];
 
-/// What a client may say to the origin: which of its answers suits it.
+/// The request headers forwarded to the origin, for content negotiation.
 const ASKED_WITH: [HeaderName; 2] = [ACCEPT, ACCEPT_LANGUAGE];
 
-/// What others have written must not run in a browser that has a session here, nor be used by a page from elsewhere.
+/// Third-party content must not run in a browser that has a session here, or be usable by a cross-origin
+/// page.
 const OWN: [(HeaderName, &str); 6] = [
     (CACHE_CONTROL, "no-store"),
     (CONTENT_SECURITY_POLICY, "default-src 'none'; sandbox"),
@@ -84,7 +86,7 @@ pub(crate) async fn fetch(
             .into_response();
     };
     let query = query.unwrap_or_default();
-    // An address that was not escaped may have parameters of its own.
+    // An `&` suggests an unescaped URL with its own query parameters.
     let url = query.strip_prefix("url=").filter(|url| !url.contains('&')).and_then(decoded);
     let Some(url) = url else { return BAD_QUERY.into_response() };
     let asked_with =

@@ -1,4 +1,4 @@
-//! Who may ask, and what a request may be.
+//! Request validation: method, size, host, origin and credentials.
 
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ use http_body::Body as _;
 
 use crate::api::{BODY_BYTES_MAX, Failure};
 
-/// Bytes that the body of a request may have that shows something; none is ever read.
+/// The maximum body size of a read-only request. The body is never read.
 pub(crate) const BODY_MAX: u64 = 64 << 10;
 
 /// Why a request is refused.
@@ -27,21 +27,21 @@ impl From<Refused> for Failure {
     }
 }
 
-/// A method that a path does not know.
+/// The error for a method that the path does not support.
 pub(crate) const BAD_METHOD: Refused = Refused {
     status: StatusCode::METHOD_NOT_ALLOWED,
     error: "BADMETHOD",
     message: Cow::Borrowed("this path only shows things; use GET or HEAD"),
 };
 
-/// A body that is longer than it may be.
+/// The error for an oversized body.
 pub(crate) const TOO_LONG: Refused = Refused {
     status: StatusCode::PAYLOAD_TOO_LARGE,
     error: "TOOLARGE",
     message: Cow::Borrowed("the body is too long; send less, or none where none is needed"),
 };
 
-/// Whether a request may be: its method, and the length of its body as far as that is told.
+/// Checks the request's method and its declared body length.
 ///
 /// # Errors
 /// 405, 413.
@@ -54,8 +54,8 @@ pub(crate) fn check_shape(request: &axum::extract::Request) -> Result<(), Refuse
     if request.body().size_hint().lower() > most_allowed { Err(TOO_LONG) } else { Ok(()) }
 }
 
-/// Whether a request that changes something says so by its content type: a web page can send this one to another site only
-/// when that site agrees, which this one does not.
+/// CSRF protection: checks that a mutating request has the JSON content type. A web page can send that type
+/// cross-site only with CORS approval, which this server never gives.
 ///
 /// # Errors
 /// 415.
@@ -68,14 +68,14 @@ pub(crate) fn check_content(request: &axum::extract::Request) -> Result<(), Refu
     Err(Refused { status: StatusCode::UNSUPPORTED_MEDIA_TYPE, error: "BADCONTENT", message: message.into() })
 }
 
-/// Whether a media type is that of JSON, whatever parameters stand behind it.
+/// Whether a media type is JSON, ignoring its parameters.
 fn is_json(kind: &HeaderValue) -> bool {
     let kind = kind.to_str().unwrap_or_default();
     kind.split(';').next().is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json"))
 }
 
-/// Whether a request is none of a web page that had its own domain resolved to this machine: it names the host by an address, or by one of `hosts`. Only a
-/// password makes this needless.
+/// DNS rebinding protection: checks that the `Host` header is an address or one of `hosts`. The check is
+/// unnecessary only if a password is set.
 ///
 /// # Errors
 /// 403.
@@ -88,7 +88,7 @@ pub(crate) fn check_host(hosts: &[String], headers: &HeaderMap) -> Result<(), Re
     Err(Refused { status: StatusCode::FORBIDDEN, error: "NOPERM", message: message.into() })
 }
 
-/// Whether a request that changes something comes from a page of this address, if it comes from a page.
+/// Checks that a mutating request from a web page is same-origin.
 ///
 /// # Errors
 /// 403.
@@ -102,7 +102,7 @@ pub(crate) fn check_origin(headers: &HeaderMap) -> Result<(), Refused> {
     Err(Refused { status: StatusCode::FORBIDDEN, error: "BADORIGIN", message: message.into() })
 }
 
-/// Whether a request says which page it comes from.
+/// Whether the request has an `Origin` header.
 pub(crate) fn has_origin(headers: &HeaderMap) -> bool {
     headers.contains_key(ORIGIN)
 }
@@ -126,7 +126,7 @@ fn name_of(host: &str) -> &str {
     }
 }
 
-/// The user and the password that a request brings; a bearer token is the password of `default`.
+/// The user and password of a request. A bearer token is the password of `default`.
 pub(crate) fn credentials(headers: &HeaderMap) -> Option<(String, String)> {
     let (scheme, rest) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     if scheme.eq_ignore_ascii_case("bearer") {

@@ -5,14 +5,14 @@ use mnemon_store::ClockStatus;
 use crate::api::Change;
 use crate::monitored_node::{Check, Weight};
 
-/// Which checks a path asks for.
+/// Selects the checks that a path evaluates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Probe {
-    /// Those after whose failure the process should be restarted.
+    /// The checks whose failure calls for a restart of the process.
     Live,
-    /// All: clients should go elsewhere if one fails that is more than a notice.
+    /// All checks. Clients should use another node if any check other than a notice fails.
     Ready,
-    /// All, under the older name.
+    /// All checks, under the older name.
     Health,
 }
 
@@ -26,16 +26,16 @@ impl Probe {
     }
 }
 
-/// What a probe says.
+/// The result of a probe.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Finding {
     pub(crate) is_well: bool,
     pub(crate) text: String,
 }
 
-/// Judges the checks. `query` may say `verbose`, which lists them also when all hold, and `exclude=NAME`. A notice is listed
-/// too, and changes nothing, unless the query says `require=NAME`. A verbose probe also tells when the time was last stepped, and of
-/// changes of tables under way how far they are.
+/// Evaluates the checks. In `query`, `verbose` lists them even if all pass, and `exclude=NAME` ignores one. A
+/// failed notice is listed but does not fail the probe, unless the query has `require=NAME`. A verbose probe
+/// also reports the last clock step and the progress of running table changes.
 pub(crate) fn judge(
     probe: Probe,
     checks: &[Check],

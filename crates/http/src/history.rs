@@ -1,8 +1,9 @@
-//! Each node's own metrics with their past: an hour by minutes, a day by 5 minutes, 7 days by 15, and the last minutes by 5 seconds
-//! while somebody looks.
+//! The history of a node's own metrics: 1 hour in 1-minute steps, 1 day in 5-minute steps, and 7 days in
+//! 15-minute steps. While a client is watching, the last minutes are also sampled every 5 seconds.
 //!
-//! What must stay true: the memory is bounded, however many tables there are: [`HISTORY_BYTES_MAX`]. What is counted since the start becomes
-//! a rate, and a start of the node a gap. Nothing is read more than once a minute while nobody looks.
+//! Invariants: memory is bounded by [`HISTORY_BYTES_MAX`], regardless of the number of tables. Cumulative
+//! counters are converted to rates, and a node restart appears as a gap. Unless a client is watching, nothing
+//! is sampled more than once per minute.
 
 mod file;
 mod histogram;
@@ -30,25 +31,25 @@ use series::{BYTES, COUNT, NODE_SERIES};
 use tables::{OF_EACH, Slots, TABLES_MAX};
 use tiers::{Row, Tiers};
 
-/// Values of a row: those of the node, and of each table that has a slot.
+/// The number of values per row: the node's series, plus the series of each table slot.
 const WIDTH: usize = NODE_SERIES + (TABLES_MAX + 1) * OF_EACH;
 
-/// The most memory that the values take: 1,140 rows of 156 values, 4 bytes each, and what belongs to each row.
+/// The maximum memory for the values: 1,140 rows of 156 values at 4 bytes each, plus the overhead per row.
 pub const HISTORY_BYTES_MAX: usize = tiers::ROWS_MAX * (WIDTH * 4 + size_of::<Row>());
 
-/// Rates of a shorter time would say little.
+/// The minimum interval for a meaningful rate.
 const RATE_OVER_MS: u64 = 1_000;
 
-/// The series of a table: what is before its name, the unit, and what they mean.
+/// The per-table series: name prefix, unit and description.
 const OF_TABLE: [(&str, &str, &str); OF_EACH] = [
     ("table_bytes:", BYTES, "Memory of the table's rows."),
     ("table_rows:", COUNT, "Rows of the table, expired ones that are not yet deleted included."),
 ];
 
-/// The past of a node's metrics.
+/// The history of a node's metrics.
 #[derive(Debug)]
 pub struct History {
-    /// Where it is kept; `None`: it ends with the node.
+    /// The directory of the history file, or `None` if the history is not persisted.
     directory: Option<PathBuf>,
     state: Mutex<State>,
 }
@@ -58,20 +59,21 @@ struct State {
     tiers: Tiers,
     slots: Slots,
     removed: Removed,
-    /// What was counted at the end of the last minute; `None` before the first look.
+    /// The sample at the end of the last minute, or `None` before the first sample.
     minute: Option<Arc<Sample>>,
-    /// What was counted last.
+    /// The most recent sample.
     latest: Option<Arc<Sample>>,
 }
 
-/// Where the values of a series are, and what it is.
+/// A series and its index within a row.
 struct Column {
     at: usize,
     name: SeriesName,
 }
 
 impl History {
-    /// Goes on with what is in the node's data directory, if it has one. A file that makes no sense is as none.
+    /// Opens the history and loads it from the node's data directory, if it has one. An invalid file is
+    /// ignored.
     #[must_use]
     pub fn open(directory: Option<&Path>) -> Self {
         let mut state = State {
@@ -87,8 +89,8 @@ impl History {
         Self { directory: directory.map(Path::to_owned), state: Mutex::new(state) }
     }
 
-    /// Notes the minute that has ended, unless that was done. To be called at least once a minute, where it may block: it looks at each
-    /// table, and every 5 minutes it writes the file.
+    /// Records the minute that has just ended, unless it is already recorded. Call at least once per minute.
+    /// May block: it visits every table, and writes the file every 5 minutes.
     pub fn record(&self, node: &dyn MonitoredNode) {
         let now_ms = node.catalog().now_ms();
         let saved = {
@@ -107,7 +109,7 @@ impl History {
         self.write(saved);
     }
 
-    /// Notes the last part of a minute, and writes the file: the node stops. May block.
+    /// Records the final partial minute and writes the file. Call when the node stops. May block.
     pub fn close(&self, node: &dyn MonitoredNode) {
         let saved = {
             let mut state = self.state.lock();
@@ -127,10 +129,10 @@ impl History {
         }
     }
 
-    /// Has a node answer; see [`History::answer`].
+    /// Queries a node's history; see [`History::answer`].
     ///
     /// # Errors
-    /// `NOHISTORY` too, when it has none.
+    /// Additionally `NOHISTORY` if the node has no history.
     pub fn ask(node: &dyn MonitoredNode, question: &str) -> Result<String, Failure> {
         let Some(history) = node.history() else {
             let message = "this node keeps no history of its metrics; /metrics has them as they are";
@@ -139,8 +141,9 @@ impl History {
         history.answer(node, question)
     }
 
-    /// Answers `series`, or `history?` with the query of `GET /api/v1/metrics/history`, as JSON. May block: it looks at each table when the
-    /// last look is 5 seconds ago.
+    /// Returns the JSON reply to `series`, or to `history?` followed by the query of
+    /// `GET /api/v1/metrics/history`. May block: it visits every table if the last sample is at least 5
+    /// seconds old.
     ///
     /// # Errors
     /// `BADQUERY`, `NOSERIES`.
@@ -160,7 +163,7 @@ impl History {
     }
 }
 
-/// Strings and numbers: this cannot fail.
+/// Serialising strings and numbers cannot fail.
 fn text(answer: &impl serde::Serialize) -> String {
     serde_json::to_string(answer).unwrap_or_default()
 }
@@ -172,7 +175,7 @@ impl Sample {
 }
 
 impl State {
-    /// The node has started: what was before is apart from what comes.
+    /// Takes the first sample after startup, and inserts a gap after any earlier history.
     fn begin(&mut self, node: &dyn MonitoredNode, now_ms: u64) {
         if self.tiers.lasting().iter().any(|tier| tier.rows().len() > 0) {
             let nothing = Row { time_ms: now_ms, values: vec![f32::NAN; WIDTH].into() };
@@ -194,7 +197,7 @@ impl State {
         self.tiers.push_minute(row, &|at| series::all().nth(at).is_some_and(series::Series::is_highest_kept))
     }
 
-    /// Somebody looks: the last seconds are noted, too.
+    /// Records a live sample, because a client is watching.
     fn look(&mut self, node: &dyn MonitoredNode, now_ms: u64) {
         if self.latest.as_ref().is_some_and(|latest| !latest.is_older(node, RATE_OVER_MS)) {
             return;
@@ -275,7 +278,7 @@ impl State {
         Saved { names: columns.into_iter().map(|column| column.name.name).collect(), tiers }
     }
 
-    /// Takes over what was saved, as far as this version has the series.
+    /// Loads the saved values of the series that this version knows.
     fn fill(&mut self, saved: Saved) {
         let slots = &mut self.slots;
         let mut slot_of = |name: &String| {

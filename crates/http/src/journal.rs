@@ -1,6 +1,7 @@
-//! Files of entries, one a line, that are appended to and written anew when they have grown long.
+//! Append-only files with one entry per line, which are compacted when they grow long.
 //!
-//! What must stay true: an entry that was cut off takes no other with it; what could not be written is written with the next one.
+//! Invariants: a truncated entry does not corrupt any other entry. After a failed write, the missing entries
+//! are written together with the next one.
 
 use std::fs::{File, OpenOptions, Permissions};
 use std::io::{self, Read as _, Write as _};
@@ -9,25 +10,26 @@ use std::path::{Path, PathBuf};
 
 use crate::draft;
 
-/// More than a file ever takes; the rest of a longer one is none of ours.
+/// The read limit. A valid file is always smaller, so any excess is ignored.
 const BYTES_MAX: u64 = 16 << 20;
 
 pub(crate) struct Journal {
     path: PathBuf,
-    /// What it has, for the log of the node.
+    /// A description of the contents, for log messages.
     what: &'static str,
     /// Lines in the file.
     lines: usize,
-    /// Lines at which it is written anew.
+    /// The number of lines at which the file is compacted.
     lines_max: usize,
-    /// Who may read it, as in `draft`.
+    /// The file mode, as in `draft`.
     mode: u32,
-    /// The file lacks entries, or ends within one.
+    /// The file lacks entries, or ends with a partial one.
     is_behind: bool,
 }
 
 impl Journal {
-    /// The file, which need not be there yet, and what it holds. `None`: it cannot be read, and is left as it is.
+    /// Opens the file, which need not exist yet, and returns its contents. Returns `None` if it is
+    /// unreadable, and leaves it untouched.
     pub(crate) fn open(
         path: PathBuf,
         what: &'static str,
@@ -51,7 +53,7 @@ impl Journal {
         Some((Self { path, what, lines: text.lines().count(), lines_max, mode, is_behind }, text))
     }
 
-    /// Adds lines; `all` gives those that the file is to have when it is written anew.
+    /// Appends lines. `all` returns the full contents in case the file is rewritten.
     pub(crate) fn add(&mut self, lines: &[String], all: impl FnOnce() -> Vec<String>) {
         let written = if self.is_behind || self.lines >= self.lines_max {
             self.replace(&all())
@@ -73,7 +75,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Puts these lines in the place of the file's.
+    /// Replaces the file's contents with these lines.
     fn replace(&mut self, lines: &[String]) -> io::Result<()> {
         draft::replace(&self.path, lines.concat().as_bytes(), self.mode)?;
         (self.lines, self.is_behind) = (lines.len(), false);
@@ -81,7 +83,7 @@ impl Journal {
     }
 }
 
-/// What a file holds; nothing if there is none.
+/// Reads a file. A missing file counts as empty.
 pub(crate) fn read(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     match File::open(path) {
@@ -92,8 +94,8 @@ pub(crate) fn read(path: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// An entry as a line.
+/// Serialises an entry as one line.
 pub(crate) fn line_of(entry: &impl serde::Serialize) -> String {
-    // Texts and numbers, so this cannot fail.
+    // Serialising strings and numbers cannot fail.
     serde_json::to_string(entry).unwrap_or_default() + "\n"
 }

@@ -1,30 +1,33 @@
-//! HTTP as an operators' listener of a node: is it well, how is it doing, what does it hold.
+//! A node's HTTP interface for operators: health checks, metrics, and inspection of its data.
 //!
-//! | path | answer |
+//! | path | response |
 //! |---|---|
-//! | `/livez` | 200 while the process does its work; otherwise it should be restarted |
-//! | `/readyz` | 200 while clients should be sent here |
-//! | `/healthz` | both; each of the three lists its checks with `?verbose` |
+//! | `/livez` | 200 while the process works; otherwise it should be restarted |
+//! | `/readyz` | 200 while the node should receive clients |
+//! | `/healthz` | both; all three list their checks with `?verbose` |
 //! | `/metrics` | counters and gauges in Prometheus's text format |
-//! | `/api/v1/metrics/history`, `/api/v1/metrics/series` | metrics with their past; which there are |
+//! | `/api/v1/metrics/history`, `/api/v1/metrics/series` | the metrics history; the available series |
 //! | `/api/v1/cluster`, `cluster/tables`, `cluster/tables/NAME` | the versions, links, jobs and tables of all nodes |
-//! | `/api/v1/logs` | the last log lines of all nodes |
+//! | `/api/v1/logs` | the recent log lines of all nodes |
 //! | `/api/v1/status`, `tables`, `tables/NAME`, `clients`, `backups` | the types of [`api`] as JSON |
-//! | `POST /api/v1/backups`, `backups/NAME/verify`, `backups/NAME/restore`; `jobs/ID` | work that is begun; how it stands |
-//! | `/api/v1/fetch?url=URL` | the answer of another HTTP service, where its host is allowed |
+//! | `POST /api/v1/backups`, `backups/NAME/verify`, `backups/NAME/restore`; `jobs/ID` | a new job; its status |
+//! | `/api/v1/fetch?url=URL` | the response of another HTTP service, if its host is allowed |
 //! | `/api/v1/tables/NAME/export`, `POST …/import` | a table as text |
 //! | `/api/v1/tree`, `processes`, `processes/PID` | the processes of any node |
-//! | `/api/v1/openapi.json`; `live?path=PATH` | the API described; answers that are sent again when they change |
-//! | `/api/v1/session`, `audit` | who asks; what was changed by whom |
+//! | `/api/v1/openapi.json`; `live?path=PATH` | the API description; responses that are pushed when they change |
+//! | `/api/v1/session`, `audit` | the calling user; the audit log |
 //!
-//! [`routes`] has all of them, with the [`Role`] that each needs.
+//! [`routes`] lists all paths with the [`Role`] that each requires.
 //!
-//! What must stay true: nothing here is global, so ten nodes serve ten addresses in one process; a request is answered
-//! within a deadline and from bounded memory; without credentials nobody learns more than whether the node is well, where
-//! a password is set; what is shown never holds a lock for longer than a sum over one table.
+//! Invariants:
 //!
-//! What a node is, and how its parts are counted, is told by an [`MonitoredNode`]. This crate changes nothing but what [`mnemon_backup`] does for it, and
-//! writes the files of the audit, the alarms and the history of metrics.
+//! - There is no global state, so ten nodes can serve ten addresses in one process.
+//! - Every request is answered within a deadline and with bounded memory.
+//! - If a password is set, a client without credentials learns only whether the node is healthy.
+//! - A read never holds a lock for longer than it takes to sum over one table.
+//!
+//! The crate accesses the node and its counters through [`MonitoredNode`]. It makes changes only through that
+//! trait and [`mnemon_backup`], and writes the files of the audit log, the alarms and the metrics history.
 
 mod acceptor;
 mod access;

@@ -1,6 +1,7 @@
-//! Answers that are sent again when they have changed, as server-sent events: what the pages of the console follow.
+//! Server-sent events that resend a response whenever it changes. The console's pages subscribe to them.
 //!
-//! What must stay true: who follows learns nothing that it could not ask for. So each look is a request of its own, with the login of the one that began.
+//! Invariant: a subscriber learns nothing that it could not request directly. Each poll is therefore a
+//! separate request with the subscriber's credentials.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,18 +24,18 @@ use crate::route::Shared;
 use crate::show::decoded;
 use crate::stream::{Piece, Stream};
 
-/// How often it is looked whether an answer has changed.
+/// The interval for polling the responses.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long nothing may be sent. Proxies close connections on which nothing comes.
+/// The keepalive interval. Proxies close idle connections.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
-/// Answers that one client follows.
+/// The maximum number of paths per subscriber.
 const PATHS_MAX: usize = 16;
-/// Bytes of an answer.
+/// The maximum size of a response.
 const BYTES_MAX: usize = 4 << 20;
-/// Events that wait for a slow reader.
+/// The number of events buffered for a slow reader.
 const WAITING: usize = 4;
 
-/// `GET /api/v1/live?path=PATH&path=PATH`, with paths as they stand behind `/api/v1/`.
+/// `GET /api/v1/live?path=PATH&path=PATH`, with paths relative to `/api/v1/`.
 pub(crate) async fn follow(
     State(shared): State<Shared>,
     Extension(via): Extension<Via>,
@@ -55,7 +56,7 @@ pub(crate) async fn follow(
     (headers, Body::new(Stream::of(receive))).into_response()
 }
 
-/// The paths that a query names; `None` when one of them cannot be followed.
+/// The paths in a query, or `None` if any of them cannot be followed.
 fn read(query: &str) -> Option<Vec<String>> {
     let words = query.split('&').filter(|word| !word.is_empty());
     let paths: Vec<String> = words.map(|word| decoded(word.strip_prefix("path=")?)).collect::<Option<_>>()?;
@@ -70,13 +71,13 @@ fn read(query: &str) -> Option<Vec<String>> {
     ((1..=PATHS_MAX).contains(&paths.len()) && paths.iter().all(is_shown)).then_some(paths)
 }
 
-/// Whether a path is one of these, whose parts in braces stand for any name.
+/// Whether a path matches a pattern, in which a segment in braces matches any name.
 fn is_at(pattern: &str, path: &str) -> bool {
     pattern.split('/').count() == path.split('/').count()
         && pattern.split('/').zip(path.split('/')).all(|(part, name)| part.starts_with('{') || part == name)
 }
 
-/// Who follows some answers.
+/// A subscriber to some paths.
 struct Follower {
     shared: Shared,
     via: Via,
@@ -85,13 +86,14 @@ struct Follower {
 }
 
 impl Follower {
-    /// Sends each answer, and again when it has changed, until the client goes or the server stops.
+    /// Sends each response initially and whenever it changes, until the client disconnects or the server
+    /// stops.
     async fn run(self, paths: Vec<String>) {
         let mut stopped = self.shared.stopped.clone();
         let service = TowerToHyperService::new(router(self.shared.clone()).layer(Extension(self.via)));
         let mut last: Vec<Option<(u16, Bytes)>> = vec![None; paths.len()];
         let mut sent_at = Instant::now();
-        // A browser that loses the connection comes back after so many milliseconds.
+        // The browser's reconnection delay in milliseconds.
         let mut events = "retry: 1000\n\n".to_owned();
         loop {
             let mut is_admitted = true;
@@ -115,18 +117,18 @@ impl Follower {
                     return;
                 }
             }
-            // Each further look would count as one more wrong password, and keep the user out.
+            // Each further poll would count as another wrong password and lock the user out.
             if !is_admitted {
                 break;
             }
             tokio::select! {
                 () = self.send.closed() => return,
-                // It fails when the server is gone.
+                // This fails if the server was dropped.
                 _ = stopped.wait_for(|stopped| *stopped) => break,
                 () = tokio::time::sleep(LOOK_EVERY) => {}
             }
         }
-        // A client that has gone need not be told.
+        // The send fails only if the client has disconnected.
         drop(self.send.send(Ok(None)).await);
     }
 
@@ -142,7 +144,7 @@ impl Follower {
         let Ok(response) = service.call(request).await;
         let status = response.status().as_u16();
         let body = axum::body::to_bytes(response.into_body(), BYTES_MAX).await;
-        // Who is told that it is too long asks for it.
+        // On 413 the client requests the path directly.
         body.map_or_else(|_| (413, Bytes::new()), |body| (status, body))
     }
 }

@@ -1,9 +1,11 @@
-//! The last log lines of the node, and those of all nodes of its cluster as one list.
+//! The node's recent log lines, and a merged list for the whole cluster.
 //!
-//! Each node keeps its own lines in memory ([`LogBuffer`]). Whichever node is asked merges those of all ([`merge`]).
+//! Each node holds its own lines in memory ([`LogBuffer`]). The queried node merges the lines of all nodes
+//! ([`merge`]).
 //!
-//! What must stay true: every line that a node keeps is found, however its clock was set meanwhile. So positions in the list are the numbers of
-//! lines and not their times, and the order follows a clock that nobody sets. A page begins where the one before ended, whatever was logged since.
+//! Invariants: every retained line can be found, regardless of clock changes. Positions in the list are
+//! therefore line numbers instead of times, and the order follows a monotonic clock. A page starts where the
+//! previous one ended, regardless of lines logged since.
 
 mod buffer;
 mod event_text;
@@ -17,33 +19,33 @@ pub(crate) use routes::{answer, list, warnings};
 
 use serde::{Deserialize, Serialize};
 
-/// A place in the log of one run of a node.
+/// A position in the log of one run of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Position {
-    /// The run: the numbers of lines begin anew with each.
+    /// Identifies the run. Line numbers restart with each run.
     run: u64,
     /// The number of a line.
     line: u64,
 }
 
-/// What a node answers another one that merges.
+/// A node's reply to the node that merges the logs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct NodeLines {
-    /// Where the next line will be that is logged.
+    /// The position of the next line to be logged.
     end: Position,
-    /// In the order in which they were asked for.
+    /// In the requested direction.
     lines: Vec<NodeLine>,
-    /// Whether there are more lines behind them.
+    /// Whether more lines follow.
     has_more: bool,
 }
 
-/// A line in such an answer.
+/// A line in a node's reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct NodeLine {
     number: u64,
     /// The system clock when it was logged.
     time_ms: u64,
-    /// How long ago that was, by a clock that nobody sets.
+    /// Its age by the monotonic clock.
     age_ms: u64,
     level: String,
     target: String,

@@ -1,7 +1,8 @@
-//! `/metrics`: the names, units and meanings of all metrics, and where each number comes from.
+//! `/metrics`: the names, units, descriptions and sources of all metrics.
 //!
-//! What must stay true: the sets of label values are bounded (families of commands, limits, checks, and the first
-//! [`TABLE_LABELS_MAX`] tables; the others are summed up); a counter never falls while the node lives.
+//! Invariants: label cardinality is bounded (command families, limits, checks, and the first
+//! [`TABLE_LABELS_MAX`] tables, with the remaining tables summed). A counter never decreases while the node
+//! runs.
 
 mod data_directory;
 
@@ -16,24 +17,24 @@ use crate::exposition::{Exposition, Kind};
 use crate::monitored_node::{Check, Counts, Latency, MonitoredNode};
 use crate::process;
 
-/// Tables with a label of their own: the oldest ones, so that a table keeps its label while it exists and no older one
-/// goes. The sum of all others has the label `(other)`, which no table can be called.
+/// The number of tables with a separate label. The oldest tables are chosen, so that labels are stable unless
+/// a table is dropped. All other tables are summed under `(other)`, which is not a valid table name.
 pub const TABLE_LABELS_MAX: usize = 1_000;
 
 const OTHER: &str = "(other)";
 
-/// What the HTTP server counts of itself.
+/// The HTTP server's own counters.
 #[derive(Debug, Default)]
 pub(crate) struct HttpStats {
     ok: AtomicU64,
     refused: AtomicU64,
     failed: AtomicU64,
-    /// Connections closed at once because there were too many.
+    /// Connections rejected at the connection limit.
     pub(crate) rejected: AtomicU64,
 }
 
 impl HttpStats {
-    /// Counts an answer.
+    /// Counts a response.
     pub(crate) fn count(&self, status: u16) {
         let counter = match status {
             ..400 => &self.ok,
@@ -91,7 +92,7 @@ fn about_checks(checks: &[Check], text: &mut Exposition) {
     }
 }
 
-/// Of this node alone: those of others are in their own metrics.
+/// Reports only this node's alarms. Other nodes export their own.
 fn about_alarms(node: &dyn MonitoredNode, text: &mut Exposition) {
     let alarms = node.alarm_log().map(|log| log.current(node)).unwrap_or_default();
     let help = "Alarms of this node that go on: 1 is a warning, 2 critical.";
@@ -120,7 +121,7 @@ fn about_commits(node: &dyn MonitoredNode, text: &mut Exposition) {
     text.single("mnemon_snapshots_open", Kind::Gauge, "Snapshots that are open.", open);
 }
 
-/// A metric of each table.
+/// A per-table metric.
 type PerTable = (&'static str, Kind, &'static str, fn(&TableInfo) -> u64);
 
 const PER_TABLE: [PerTable; 6] = [
@@ -163,7 +164,7 @@ fn about_tables(tables: &[Arc<Table>], text: &mut Exposition) {
     }
 }
 
-/// Of damaged tables only, so that a healthy node has none; of so many at most.
+/// Writes one sample per damaged table, up to the label limit. A healthy node has none.
 fn about_damage(catalog: &Catalog, text: &mut Exposition) {
     let damaged = catalog.damaged();
     let help = "Tables that cannot be used because a file of theirs is damaged.";

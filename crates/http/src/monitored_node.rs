@@ -1,4 +1,4 @@
-//! What the server asks of the node that it shows.
+//! The interface through which the server accesses its node.
 
 mod disc_statistics;
 
@@ -22,66 +22,66 @@ use crate::role::Role;
 
 pub use disc_statistics::{CheckpointStatistics, DiscStatistics};
 
-/// What the failure of a check means for the node as a whole.
+/// The effect of a failed check on the node as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Weight {
     /// The process should be restarted.
     Vital,
-    /// Clients should go elsewhere.
+    /// Clients should use another node.
     Ready,
     /// Operators should look; clients are served.
     Notice,
 }
 
-/// One thing that must hold for a node to be well.
+/// A health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
     /// Its name: lower-case letters and `-`.
     pub name: &'static str,
-    /// What is wrong and what to try; `None`: it holds.
+    /// The failure and a suggested remedy, or `None` if the check passes.
     pub failure: Option<String>,
-    /// What its failure means.
+    /// The severity of a failure.
     pub weight: Weight,
 }
 
-/// Counters of the RESP server, each since the start unless it says otherwise.
+/// Counters of the RESP server, cumulative since the start unless noted otherwise.
 #[derive(Clone, Debug, Default)]
 pub struct Counts {
     /// Commands executed.
     pub commands: u64,
     /// Connections accepted.
     pub accepted: u64,
-    /// Connections refused, with the limit that did it.
+    /// Rejected connections, by the limit that rejected them.
     pub refused: Vec<(&'static str, u64)>,
     /// Connections open now.
     pub connected: usize,
-    /// Keys that were looked for and found.
+    /// Key lookups that found the key.
     pub hits: u64,
-    /// Keys that were looked for and are not there.
+    /// Key lookups that did not find the key.
     pub misses: u64,
     /// Bytes read.
     pub bytes_in: u64,
     /// Bytes written.
     pub bytes_out: u64,
-    /// How long commands took, by family.
+    /// Command latencies by family.
     pub latencies: Vec<Latency>,
 }
 
-/// What the node's processes have to do, now.
+/// The current load of the node's processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {
-    /// Processes that live.
+    /// The number of live processes.
     pub processes: u64,
-    /// Messages that wait for them.
+    /// The total number of queued messages.
     pub waiting_messages: u64,
-    /// Those of the one that has most.
+    /// The length of the longest mailbox.
     pub longest_mailbox: u64,
-    /// Entries of its cluster's logs that some node has still to get or to apply, as far as this one knows; `None` when it is in no
-    /// cluster.
+    /// Entries of the cluster's logs that some node has yet to receive or apply, as far as this node knows.
+    /// `None` if it is not in a cluster.
     pub replication_lag: Option<u64>,
 }
 
-/// How long the commands of one family took, as a sample of them.
+/// The sampled latencies of one command family.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Latency {
     /// The family: `string`, `hash`, ….
@@ -90,33 +90,33 @@ pub struct Latency {
     pub buckets: Vec<Bucket>,
     /// Commands that took longer than any bucket.
     pub longer: u64,
-    /// All durations together.
+    /// The sum of all durations.
     pub sum_seconds: f64,
 }
 
 /// A bucket of a histogram.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Bucket {
-    /// The longest duration in it.
+    /// The upper bound of the bucket.
     pub up_to_seconds: f64,
-    /// Durations in this bucket alone.
+    /// The number of durations in this bucket (not cumulative).
     pub count: u64,
 }
 
-/// A member on its way out of the cluster.
+/// The pending removal of a member from the cluster.
 pub type LettingGo = ClusterAnswer<()>;
 
-/// What the nodes of a cluster have come to.
+/// The pending result of a cluster operation.
 pub type ClusterAnswer<T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + Send>>;
 
-/// What a node answers that is in no cluster.
+/// The error for a cluster operation on a node that is not in a cluster.
 #[must_use]
 pub fn no_cluster() -> Failure {
     let message = "this node is in no cluster; `mnemon serve --cluster HOST:PORT` founds one".to_owned();
     Failure { error: "NOCLUSTER".to_owned(), message }
 }
 
-/// A node, as its operators see it. Each call answers at once.
+/// A node as seen by its operators. Every method returns immediately.
 pub trait MonitoredNode: Send + Sync + 'static {
     /// The node's name.
     fn name(&self) -> &str;
@@ -130,74 +130,75 @@ pub trait MonitoredNode: Send + Sync + 'static {
     /// The node's tables.
     fn catalog(&self) -> &Arc<Catalog>;
 
-    /// The node's backups; `None` where it takes none.
+    /// The node's backups, or `None` if it takes none.
     fn backups(&self) -> Option<&Arc<Backups>> {
         None
     }
 
-    /// What fetches from other HTTP services for those who ask; `None` where nothing may.
+    /// The fetcher for requests to other HTTP services, or `None` if fetching is not allowed.
     fn fetcher(&self) -> Option<&Arc<dyn Fetcher>> {
         None
     }
 
-    /// Where Redis clients connect, if anywhere.
+    /// The address for Redis clients, if any.
     fn resp_address(&self) -> Option<String>;
 
-    /// What must hold for the node to be well.
+    /// The node's health checks.
     fn checks(&self) -> Vec<Check>;
 
-    /// The counters of the RESP server; `None` where there is none.
+    /// The counters of the RESP server, if there is one.
     fn counts(&self) -> Option<Counts>;
 
-    /// How the data directory is doing; `None` where there is none.
+    /// The statistics of the data directory, if there is one.
     fn disc(&self) -> Option<DiscStatistics> {
         None
     }
 
-    /// What its processes have to do.
+    /// The load of the node's processes.
     fn load(&self) -> Load {
         Load::default()
     }
 
-    /// Its metrics with their past; `None` where nobody notes them.
+    /// The metrics history, if it is recorded.
     fn history(&self) -> Option<&Arc<History>> {
         None
     }
 
-    /// The last lines of its log; `None` where nobody keeps them.
+    /// The recent log lines, if they are retained.
     fn logs(&self) -> Option<&LogBuffer> {
         None
     }
 
-    /// Has another node of the cluster answer a question as [`peers::answer`](crate::peers::answer) does.
+    /// Sends a query to another node of the cluster, which handles it with
+    /// [`peers::answer`](crate::peers::answer).
     fn ask_node(&self, _node: String, _question: String) -> ClusterAnswer<String> {
         Box::pin(std::future::ready(Err(no_cluster())))
     }
 
-    /// The Redis clients that are connected, by their numbers, the first `limit` after the number `after`.
+    /// The first `limit` connected Redis clients with an ID above `after`, ordered by ID.
     fn clients(&self, after: u64, limit: usize) -> Vec<Client>;
 
-    /// The nodes of its cluster; none when it is in no cluster.
+    /// The nodes of its cluster. Empty if it is not in a cluster.
     fn nodes(&self) -> Vec<Node> {
         Vec::new()
     }
 
-    /// Its certificates' files, and from when to when each is valid, in milliseconds since 1970.
+    /// Its certificate files with their validity periods, in milliseconds since 1970.
     fn certificates(&self) -> Vec<(PathBuf, Range<u64>)> {
         Vec::new()
     }
 
-    /// The alarms that it has raised, and those of other nodes; `None` where nobody notes them.
+    /// The alarm log of this node and its cluster, if alarms are recorded.
     fn alarm_log(&self) -> Option<&Arc<AlarmLog>> {
         None
     }
 
-    /// The audit log that it shares with its cluster; `None`: the server keeps one for itself.
+    /// The audit log that it shares with its cluster. If `None`, the server uses a private one.
     fn audit_log(&self) -> Option<&Arc<AuditLog>> {
         None
     }
 
-    /// What is wrong with its cluster.
+    /// The current alarm conditions of its cluster.
     fn alarms(&self) -> Vec<Alarm> {
         Vec::new()
     }
@@ -207,40 +208,40 @@ pub trait MonitoredNode: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Cuts the node off from others, for trials.
+    /// Cuts the node's links to other nodes, for testing.
     ///
     /// # Errors
-    /// Where that is not allowed.
+    /// Fails if the node does not allow this.
     fn cut_off(&self, _cut: &CutOff) -> Result<(), Failure> {
         Err(no_cluster())
     }
 
-    /// Has the members of the cluster let this node go (`None`), or another one that is gone for good.
+    /// Removes a member from the cluster: this node (`None`), or a named node that is permanently lost.
     fn let_go(&self, _name: Option<String>) -> LettingGo {
         Box::pin(std::future::ready(Err(no_cluster())))
     }
 
-    /// Tables that some nodes of the cluster have, by the nodes that have them.
+    /// The tables that are placed on a subset of the nodes, grouped by that subset.
     fn placement(&self) -> Vec<Group> {
         Vec::new()
     }
 
-    /// What would be kept if the cluster went on with this node alone.
+    /// Reports which data would survive if the cluster continued with only this node.
     fn recovery(&self) -> ClusterAnswer<Recovery> {
         Box::pin(std::future::ready(Err(no_cluster())))
     }
 
-    /// Lets the cluster go on with this node alone, which has this name.
+    /// Makes this node the cluster's only member. The argument must be this node's name.
     fn recover(&self, _keep: String) -> ClusterAnswer<()> {
         Box::pin(std::future::ready(Err(no_cluster())))
     }
 
-    /// What a command would change, as the audit calls it: `SET db0`. `None`: it only reads, or there is no such command.
+    /// The audit description of a command, such as `SET db0`. `None` if the command is read-only or unknown.
     fn change_by(&self, _database: usize, _words: &[String]) -> Option<String> {
         None
     }
 
-    /// Runs a command as Redis clients send it, with this database selected and with the rights of this caller.
+    /// Runs a Redis command on this database with the caller's permissions.
     fn command(
         &self,
         _caller: &Caller,
@@ -251,12 +252,12 @@ pub trait MonitoredNode: Send + Sync + 'static {
         Box::pin(async { Err(Failure { error: "UNSUPPORTED".to_owned(), message }) })
     }
 
-    /// What its processes live in; `None` where it tells nothing of them.
+    /// The system that its processes run in, or `None` if it does not expose them.
     fn system(&self) -> Option<&System> {
         None
     }
 
-    /// The processes it is made of, as trees.
+    /// Its process trees.
     fn processes(&self) -> Vec<ProcessTree>;
 
     /// Global names of the cluster's processes.
@@ -269,7 +270,7 @@ pub trait MonitoredNode: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Whether its limits of memory allow an import of so many bytes now.
+    /// Whether the memory limits currently allow an import of this size.
     fn admits_import(&self, _bytes: usize) -> bool {
         true
     }
@@ -277,10 +278,11 @@ pub trait MonitoredNode: Send + Sync + 'static {
     /// Whether a password must be given.
     fn is_protected(&self) -> bool;
 
-    /// Whether this is the user's password. Takes the same time wherever the first difference is.
+    /// Checks the user's password in constant time.
     fn admits(&self, user: &str, password: &str) -> bool;
 
-    /// What a user may do over HTTP; `None`: nothing. Without a password everybody is the user `default`.
+    /// A user's role over HTTP, or `None` for no access. Without a password, every caller is the user
+    /// `default`.
     fn role(&self, user: &str) -> Option<Role> {
         (user == DEFAULT).then_some(Role::Admin)
     }

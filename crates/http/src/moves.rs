@@ -1,6 +1,7 @@
-//! Actions that move rows between nodes: a new copy of a table, or a node that is drained.
+//! Actions that move rows between nodes: adding or moving a table's copy, and draining a node.
 //!
-//! What must stay true: an action goes on when its client has gone, and the audit gets its start and its result.
+//! Invariants: an action continues if its client disconnects. Its start and its result are written to the
+//! audit log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use crate::monitored_node::MonitoredNode;
 use crate::peers;
 use crate::route::{Shared, json};
 
-/// How long this node may take to learn that another one has left.
+/// How long this node may take to learn that the drained node has left.
 const REMOVAL_WITHIN: Duration = Duration::from_secs(1);
 
 /// `POST /api/v1/tables/NAME/copies`
@@ -57,7 +58,7 @@ pub(crate) async fn drain(
     let work = async move {
         loop {
             match peers::ask(node.clone(), &name, "leave?".to_owned()).await {
-                // The node has waited before it says so.
+                // The node already waited before it replied, so retry without a delay.
                 Err(failure) if failure.error == "MOVING" => {}
                 // The links of a node that has left may close before it answers.
                 Err(failure) if failure.error == "UNREACHABLE" => {
@@ -71,7 +72,7 @@ pub(crate) async fn drain(
     run(shared, via, caller, what, work).await
 }
 
-/// Answers `leave?`. The node goes on leaving when the link to the asking node closes.
+/// Handles `leave?`. The node continues to leave even if the link to the requesting node closes.
 pub(crate) async fn answer_leave(node: Arc<dyn MonitoredNode>) -> Result<String, Failure> {
     tokio::spawn(node.let_go(None)).await.unwrap_or_else(|_| Err(interrupted())).map(|()| "{}".to_owned())
 }
@@ -81,7 +82,7 @@ fn interrupted() -> Failure {
     Failure { error: "ERR".to_owned(), message }
 }
 
-/// Runs an action. One that takes longer than an answer may is answered with 202.
+/// Runs an action. Responds with 202 if it does not finish in time.
 async fn run(
     shared: Shared,
     via: Via,

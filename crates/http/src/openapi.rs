@@ -1,4 +1,4 @@
-//! The API as an OpenAPI document, made of the list of paths and of the types that they take and answer.
+//! The OpenAPI document, generated from the list of paths and their request and response types.
 
 use axum::extract::State;
 use axum::http::StatusCode;

@@ -1,7 +1,7 @@
-//! The paths: what answers each, the least role that may ask it, and what it takes and answers.
+//! The routes: each path's handler, minimum role, and request and response types.
 //!
-//! What must stay true: a path is served only from this list ([`list`]), so there is none without a decision on who may ask it, and none that the
-//! OpenAPI document does not have.
+//! Invariant: paths are served only from this list ([`list`]), so every path has an explicit access rule and
+//! appears in the OpenAPI document.
 
 mod list;
 
@@ -24,11 +24,11 @@ pub(crate) use list::entries;
 /// A path of the HTTP server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// `GET`, which stands for `HEAD` as well, or `POST`.
+    /// `GET` (which includes `HEAD`) or `POST`.
     pub method: &'static str,
-    /// The path; a part in braces stands for a name.
+    /// The path. A segment in braces is a parameter.
     pub path: &'static str,
-    /// The least role that may ask it; `None`: everybody may.
+    /// The minimum role, or `None` for a public path.
     pub role: Option<Role>,
 }
 
@@ -43,17 +43,18 @@ pub fn routes() -> impl Iterator<Item = Route> {
     entries().into_iter().map(|entry| entry.route)
 }
 
-/// A path with all that is known of it.
+/// A route with its handler and documentation.
 pub(crate) struct Entry {
     pub(crate) route: Route,
-    /// What it does to the node, as the audit calls it; empty for what changes nothing, or names its changes itself.
+    /// The action's name in the audit log. Empty if the route changes nothing or its handler supplies the
+    /// name.
     audited: &'static str,
     serve: MethodRouter<Shared>,
-    /// What it is for, in a sentence.
+    /// A one-sentence description.
     pub(crate) summary: &'static str,
-    /// The parameters of its query, each with what it means.
+    /// The query parameters and their descriptions.
     pub(crate) query: &'static [(&'static str, &'static str)],
-    /// The body that it takes.
+    /// The type of the request body.
     pub(crate) takes: Option<SchemaOf>,
     pub(crate) answers: Answers,
 }
@@ -61,9 +62,9 @@ pub(crate) struct Entry {
 /// Describes a type of the API.
 pub(crate) type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
 
-/// What a path answers.
+/// The type of a route's response.
 pub(crate) enum Answers {
-    /// Text of this kind.
+    /// Text with this media type.
     Text(&'static str),
     Json(SchemaOf),
 }
@@ -113,17 +114,17 @@ impl Entry {
     }
 }
 
-/// What everybody may see.
+/// A public `GET` route.
 fn open<T: 'static>(path: &'static str, handler: impl Handler<T, Shared>) -> Entry {
     Entry::new("GET", path, None, get(handler))
 }
 
-/// What shows something.
+/// A `GET` route that requires a role.
 fn show<T: 'static>(path: &'static str, role: Role, handler: impl Handler<T, Shared>) -> Entry {
     Entry::new("GET", path, Some(role), get(handler))
 }
 
-/// What does something.
+/// A `POST` route.
 fn act<T: 'static>(
     path: &'static str,
     role: impl Into<Option<Role>>,
@@ -133,7 +134,7 @@ fn act<T: 'static>(
     Entry { audited, ..Entry::new("POST", path, role.into(), post(handler)) }
 }
 
-/// All paths, each behind what it needs.
+/// Builds the router, with each path behind its access checks.
 pub(crate) fn router(shared: Shared) -> Router {
     let served = entries().into_iter().fold(Router::new(), |router, Entry { route, audited, serve, .. }| {
         let serve = match route.role {

@@ -1,8 +1,8 @@
-//! What the nodes of a cluster ask each other for their operators: metrics with their past, log lines, processes, tables,
-//! status, and the actions that must run on a certain node.
+//! Operator queries between the nodes of a cluster: metrics history, log lines, processes, tables, status,
+//! and actions that must run on a specific node.
 //!
-//! A question is a word, `?` and what the word wants; its answer is JSON. A node that is asked for itself answers in the same way, so every page shows
-//! any node.
+//! A query is a word, followed by `?` and its arguments. The reply is JSON. A node handles queries to itself
+//! in the same way, so every page can show any node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,13 +20,13 @@ use crate::route::{Shared, json};
 use crate::show::decoded;
 use crate::{audit, changes, cluster_tables, logs, moves, processes, show};
 
-/// How long one of several nodes may take. What is shown comes without it then, and says so.
+/// The per-node timeout when several nodes are queried. The result then omits the node and says so.
 pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// Answers a question of another node.
+/// Handles a query from another node.
 ///
 /// # Errors
-/// `BADQUERY` for a question that this version does not know; what the answer itself refuses.
+/// `BADQUERY` for a query that this version does not know, or the error of the query's handler.
 pub async fn answer(node: Arc<dyn MonitoredNode>, question: String) -> Result<String, Failure> {
     let (word, about) = question.split_once('?').unwrap_or((&question, ""));
     match word {
@@ -40,7 +40,7 @@ pub async fn answer(node: Arc<dyn MonitoredNode>, question: String) -> Result<St
     }
     let answered = tokio::task::spawn_blocking(move || match question.split_once('?') {
         Some(("logs", filter)) => logs::answer(&*node, filter),
-        // Texts, numbers and lists: this cannot fail.
+        // Serialising strings, numbers and lists cannot fail.
         Some(("status", _)) => Ok(serde_json::to_string(&show::status(&*node)).unwrap_or_default()),
         Some(("audit", entries)) => audit::receive(&*node, entries),
         Some(("tables", name)) => Ok(cluster_tables::answer(&*node, name)),
@@ -55,10 +55,10 @@ pub async fn answer(node: Arc<dyn MonitoredNode>, question: String) -> Result<St
     })
 }
 
-/// Has the node of this name answer a question.
+/// Sends a query to the named node.
 ///
 /// # Errors
-/// As [`answer`]; `NONODE`, `UNREACHABLE`.
+/// The errors of [`answer`], plus `NONODE` and `UNREACHABLE`.
 pub(crate) async fn ask(
     node: Arc<dyn MonitoredNode>,
     name: &str,
@@ -70,7 +70,7 @@ pub(crate) async fn ask(
     node.ask_node(name.to_owned(), question).await
 }
 
-/// Has the node answer that `node=` names in a query, or else the asked one.
+/// Relays a query to the node named by `node=`, or handles it locally by default.
 pub(crate) async fn relay(shared: Shared, word: &str, query: &str) -> Response {
     let answer = match take_node(query) {
         Ok((node, rest)) => {
@@ -82,10 +82,10 @@ pub(crate) async fn relay(shared: Shared, word: &str, query: &str) -> Response {
     respond(answer)
 }
 
-/// Takes the parameter `node` out of a query: which one is asked.
+/// Extracts the `node` parameter from a query string.
 ///
 /// # Errors
-/// When its value is not encoded well.
+/// Fails if its value is not properly percent-encoded.
 pub(crate) fn take_node(query: &str) -> Result<(Option<String>, String), Failure> {
     let (nodes, rest): (Vec<&str>, Vec<&str>) =
         query.split('&').filter(|word| !word.is_empty()).partition(|word| word.starts_with("node="));
@@ -99,7 +99,7 @@ pub(crate) fn take_node(query: &str) -> Result<(Option<String>, String), Failure
     Ok((node.transpose()?, rest.join("&")))
 }
 
-/// An answer, or why there is none, as HTTP tells it.
+/// Converts a reply or an error to an HTTP response.
 pub(crate) fn respond(answer: Result<String, Failure>) -> Response {
     match answer {
         Ok(text) => ([(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-store")], text).into_response(),
@@ -115,21 +115,21 @@ pub(crate) fn respond(answer: Result<String, Failure>) -> Response {
     }
 }
 
-/// What one of several nodes has answered, or why it has not.
+/// One node's reply or error.
 pub(crate) struct Asked {
     pub(crate) node: String,
-    /// The clock of the asking node when the answer was there.
+    /// The querying node's clock when the reply arrived.
     pub(crate) now_ms: u64,
     pub(crate) answer: Result<String, String>,
 }
 
-/// The nodes of the cluster by their names; the node alone where there is none.
+/// The names of the cluster's nodes, or just this node's name if it is not in a cluster.
 pub(crate) fn names(node: &dyn MonitoredNode) -> Vec<String> {
     let names: Vec<String> = node.nodes().into_iter().map(|of| of.name).collect();
     if names.is_empty() { vec![node.name().to_owned()] } else { names }
 }
 
-/// Asks several nodes at once; their answers, by the nodes' names.
+/// Queries several nodes concurrently. The results are sorted by node name.
 pub(crate) async fn ask_all(
     node: &Arc<dyn MonitoredNode>,
     names: Vec<String>,
@@ -142,7 +142,7 @@ pub(crate) async fn ask_all(
             let answer = tokio::time::timeout(ANSWER_WITHIN, ask(node.clone(), &name, question)).await;
             let answer = match answer {
                 Ok(Ok(text)) => Ok(text),
-                // Older versions know fewer questions.
+                // Older versions support fewer queries.
                 Ok(Err(failure)) if failure.error == "BADQUERY" => {
                     Err("its version does not tell this; upgrade it".to_owned())
                 }
@@ -157,7 +157,8 @@ pub(crate) async fn ask_all(
     all
 }
 
-/// Asks the nodes that are up, so that none that is down is waited for. Returns those that have answered, by name.
+/// Queries only the nodes that are up, to avoid waiting for the rest. Returns the successful replies, sorted
+/// by node name.
 pub(crate) async fn ask_reachable<T: DeserializeOwned>(
     node: &Arc<dyn MonitoredNode>,
     question: &str,
@@ -168,7 +169,7 @@ pub(crate) async fn ask_reachable<T: DeserializeOwned>(
     asked.into_iter().filter_map(|asked| Some((asked.node, parse(&asked.answer.ok()?).ok()?))).collect()
 }
 
-/// Reads what another node has sent.
+/// Parses a message from another node.
 pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Failure> {
     serde_json::from_str(text).map_err(|cause| Failure {
         error: "UNSUPPORTED".to_owned(),

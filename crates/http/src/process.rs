@@ -1,6 +1,7 @@
-//! What the operating system tells of this process; `None` where it tells nothing.
+//! Statistics of this process from the operating system. Each function returns `None` if its value is
+//! unavailable.
 
-/// Seconds of processor time, in user and system mode together.
+/// CPU time in seconds, in user and system mode together.
 pub(crate) fn cpu_seconds() -> Option<f64> {
     /// Linux counts these in hundredths of a second on every platform it runs on today.
     const TICKS_PER_SECOND: f64 = 100.0;
@@ -18,7 +19,7 @@ pub(crate) fn open_files() -> Option<usize> {
     std::fs::read_dir("/proc/self/fd").ok().map(Iterator::count)
 }
 
-/// The most file descriptors it may use.
+/// The limit on open file descriptors.
 pub(crate) fn max_files() -> Option<u64> {
     let limits = std::fs::read_to_string("/proc/self/limits").ok()?;
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;

@@ -1,7 +1,7 @@
-//! The processes of any node: as a tree, those that have most to do, one by itself; and the end of one.
+//! Inspecting the processes of any node (as a tree, ranked by load, or individually), and stopping a process.
 //!
-//! What must stay true: looking at processes disturbs none. Only behaviours are asked for their state, as any other process would leave the question in its
-//! mailbox.
+//! Invariant: inspection does not disturb any process. Only behaviours are asked for their state, because any
+//! other process would leave the request in its mailbox.
 
 use std::time::Duration;
 
@@ -22,17 +22,17 @@ use crate::role::Role;
 use crate::route::Shared;
 use crate::show::limit_of;
 
-/// How long a process may take to tell its state.
+/// The timeout for a process to report its state.
 const STATE_WITHIN: Duration = Duration::from_secs(1);
-/// Bytes of a state that are shown.
+/// The maximum number of bytes of a state that are shown.
 const STATE_BYTES_MAX: usize = 16 << 10;
-/// Related processes that are named.
+/// The maximum number of related processes that are listed.
 const NAMED: usize = 100;
-/// How long a process may take to end, and another one to take its place.
+/// The timeout for a process to exit and be replaced.
 const SUCCESSOR_WITHIN: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// `GET /api/v1/tree`; `limit` is for the processes that one process has started.
+/// `GET /api/v1/tree`. `limit` applies to the children of each process.
 pub(crate) async fn tree(State(shared): State<Shared>, RawQuery(query): RawQuery) -> Response {
     peers::relay(shared, "tree", &query.unwrap_or_default()).await
 }
@@ -49,7 +49,7 @@ pub(crate) async fn details(
     Path(pid): Path<String>,
     RawQuery(query): RawQuery,
 ) -> Response {
-    // A state may have anything in it.
+    // A state may contain sensitive data, so it requires the operator role.
     let word = if caller.role >= Role::Operator { "process-state" } else { "process" };
     match peers::take_node(&query.unwrap_or_default()) {
         Ok((node, rest)) if rest.is_empty() => {
@@ -85,12 +85,12 @@ fn failure(error: &str, message: String) -> Failure {
     Failure { error: error.to_owned(), message }
 }
 
-/// Texts, numbers and lists: this cannot fail.
+/// Serialising strings, numbers and lists cannot fail.
 fn text(answer: &impl serde::Serialize) -> String {
     serde_json::to_string(answer).unwrap_or_default()
 }
 
-/// Answers `tree?limit=N`. O(processes × log processes).
+/// Handles `tree?limit=N`. O(processes × log processes).
 pub(crate) fn answer_tree(node: &dyn MonitoredNode, query: &str) -> Result<String, Failure> {
     let limit = limit_of(query)?;
     let trees = node.processes();
@@ -103,7 +103,7 @@ pub(crate) fn answer_tree(node: &dyn MonitoredNode, query: &str) -> Result<Strin
     }))
 }
 
-/// Answers `processes?sort=busy&limit=N`. O(processes × log processes).
+/// Handles `processes?sort=busy&limit=N`. O(processes × log processes).
 pub(crate) fn answer_top(node: &dyn MonitoredNode, query: &str) -> Result<String, Failure> {
     let (sorts, rest): (Vec<&str>, Vec<&str>) = query.split('&').partition(|word| word.starts_with("sort="));
     let sort = sorts.last().map_or("busy", |word| &word["sort=".len()..]);
@@ -124,7 +124,7 @@ pub(crate) fn answer_top(node: &dyn MonitoredNode, query: &str) -> Result<String
     Ok(text(&Processes { processes: all.into_iter().map(shown).collect(), count }))
 }
 
-/// Answers `process?PID`, or `process-state?PID`, which asks the process for its state.
+/// Handles `process?PID`, and `process-state?PID`, which also asks the process for its state.
 pub(crate) async fn answer_one(
     node: &dyn MonitoredNode,
     pid: &str,
@@ -155,7 +155,7 @@ pub(crate) async fn answer_one(
     Ok(text(&details))
 }
 
-/// Answers `end-process?PID`: ends it, and waits until another one has taken its place.
+/// Handles `end-process?PID`: kills the process and waits for its replacement.
 pub(crate) async fn answer_end(node: &dyn MonitoredNode, pid: &str) -> Result<String, Failure> {
     let system = system(node)?;
     let info = find(system, pid)?;
@@ -199,12 +199,12 @@ fn name(system: &System, pid: Pid) -> ProcessName {
     ProcessName { pid: pid.to_string(), name }
 }
 
-/// How many processes a tree has. Recurses as deep as [`mnemon_otp::MAX_TREE_DEPTH`].
+/// The number of processes in a tree. The recursion depth is bounded by [`mnemon_otp::MAX_TREE_DEPTH`].
 fn size(tree: &ProcessTree) -> u64 {
     1 + tree.children.iter().map(size).sum::<u64>()
 }
 
-/// As [`size`], recurses only so deep.
+/// The recursion depth is bounded as in [`size`].
 fn shown_tree(tree: ProcessTree, limit: usize) -> api::Process {
     let hidden = tree.children.len().saturating_sub(limit) as u64;
     let children = tree.children.into_iter().take(limit).map(|child| shown_tree(child, limit)).collect();

@@ -1,4 +1,4 @@
-//! Roles: what a user may do with the node over HTTP, beside the rights on tables that it has.
+//! Roles, which control a user's HTTP access to the node in addition to the user's table permissions.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,23 +6,23 @@ use std::str::FromStr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// What a user may do over HTTP. A role may do all that those before it may.
+/// A user's access level over HTTP. Each role includes the preceding ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Reads.
+    /// Read-only access.
     Viewer,
-    /// Also takes and verifies backups, and cancels long work.
+    /// Can also take and verify backups, and cancel long-running work.
     Operator,
-    /// Does everything.
+    /// Full access.
     Admin,
 }
 
 impl Role {
-    /// All roles, the least first.
+    /// All roles in ascending order.
     pub const ALL: [Self; 3] = [Self::Viewer, Self::Operator, Self::Admin];
 
-    /// As settings have it.
+    /// The name used in settings.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -52,7 +52,7 @@ impl fmt::Display for Role {
 pub struct RoleSpec {
     /// The user's name.
     pub user: String,
-    /// What it may do.
+    /// The user's role.
     pub role: Role,
 }
 

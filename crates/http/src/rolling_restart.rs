@@ -1,7 +1,9 @@
-//! A guide through a rolling restart: which node is next, whether it is safe now, and whether the last one is back.
+//! A guide for rolling restarts: which node is next, whether restarting it is safe, and whether the previous
+//! node has rejoined.
 //!
-//! No node restarts itself or another one, since who starts it is outside: the guide says what to run where. It keeps no state. A node was restarted
-//! when it has run for less time than the guide.
+//! Nodes are started externally, so no node restarts itself or another node. The guide only says which
+//! command to run where. It is stateless: a node counts as restarted if it started after the rolling restart
+//! began.
 
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
@@ -15,9 +17,9 @@ use crate::monitored_node::MonitoredNode;
 use crate::peers::{self, Asked};
 use crate::route::{Shared, json};
 
-/// Entries by which copies may be behind: under load some always are.
+/// The tolerated replication lag in entries. Some lag is normal under load.
 const LAG_MAX: u64 = 10_000;
-/// Tables that a risk names.
+/// The maximum number of tables named in a risk.
 const NAMED: usize = 8;
 
 /// `GET /api/v1/rolling-restart?since=TIME`
@@ -66,7 +68,7 @@ async fn plan(shared: &Shared, since_ms: Option<u64>) -> RollingRestart {
     // Read first, so that a slow answer cannot make an earlier start look like a restart.
     let now_ms = node.catalog().now_ms();
     let answers = peers::ask_all(node, names, |_| "status?".to_owned()).await;
-    // Without a beginning none was restarted.
+    // Without a start time, no node counts as restarted.
     let passed_ms = since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms));
     let mut nodes: Vec<NodeToRestart> = members
         .into_iter()
@@ -75,16 +77,17 @@ async fn plan(shared: &Shared, since_ms: Option<u64>) -> RollingRestart {
             describe(member, asked, passed_ms)
         })
         .collect();
-    // The leader is last, so that the lead changes once; the asked node before it, so that the guide stays as long as it can.
+    // The leader goes last, so that leadership changes only once. The queried node goes just before it, so
+    // that the guide stays available as long as possible.
     nodes.sort_by_key(|of| (!of.is_restarted, of.role == "leader", of.name == node.name()));
-    // One that does not run is waited for, whatever it is that has ended it.
+    // Wait for any node that is down, whatever stopped it.
     let away = nodes.iter().find(|of| of.version.is_none());
     let next = away.or_else(|| nodes.iter().find(|of| !of.is_restarted)).map(|of| of.name.clone());
     let risks = next.as_deref().map(|next| risks(&nodes, &node.placement(), lag(shared), next));
     RollingRestart { now_ms, nodes, next, risks: risks.unwrap_or_default() }
 }
 
-/// The nodes of the cluster; without one, the node by itself.
+/// The nodes of the cluster, or just this node if it is not in a cluster.
 fn members(node: &dyn MonitoredNode) -> Vec<Node> {
     let members = node.nodes();
     if !members.is_empty() {
@@ -114,7 +117,7 @@ fn describe(member: Node, asked: Option<&Asked>, passed_ms: u64) -> NodeToRestar
     }
 }
 
-/// How a node is restarted that was started by this command.
+/// The instructions and the command to restart a node that was started by `start`.
 fn command(start: &str) -> (String, String) {
     let on_machine = || "On its machine:".to_owned();
     if let Some(unit) = start.strip_prefix("systemctl start ") {
@@ -130,7 +133,7 @@ fn command(start: &str) -> (String, String) {
     if start.is_empty() { (format!("{how}."), String::new()) } else { (format!("{how}:"), start.to_owned()) }
 }
 
-/// What speaks against restarting this node now.
+/// The reasons why restarting this node now is unsafe.
 fn risks(nodes: &[NodeToRestart], groups: &[Group], lag: u64, name: &str) -> Vec<String> {
     let troubled = nodes.iter().filter_map(|of| Some((&of.name, of.problem.as_ref()?)));
     let mut risks: Vec<String> = troubled.map(|(name, problem)| format!("{name}: {problem}")).collect();
@@ -187,7 +190,7 @@ mod tests {
         );
         let one_away = told(&[None, None, Some("it does not run")], "n2");
         assert!(one_away.len() == 2 && one_away[0] == "n3: it does not run", "{one_away:?}");
-        // To start the one that is away takes nothing from the others.
+        // Starting the node that is down does not affect the remaining nodes.
         assert_eq!(told(&[None, None, Some("it does not run")], "n3").len(), 1);
         assert!(told(&[None], "n1")[0].contains("only node"));
         assert_eq!(risks(&nodes(&[None; 3]), &[], LAG_MAX + 1, "n1").len(), 1);

@@ -1,4 +1,4 @@
-//! What the paths show, and how it becomes a response.
+//! The basic request handlers, their shared state, and response construction.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,11 +25,11 @@ use crate::sessions::Sessions;
 use crate::throttle::Throttle;
 use crate::{changes, exposition, show};
 
-/// What all requests share.
+/// State shared by all requests.
 #[derive(Clone)]
 pub(crate) struct Shared {
     pub(crate) node: Arc<dyn MonitoredNode>,
-    /// Names of this machine that requests may say.
+    /// The host names that requests may use for this machine.
     pub(crate) hosts: Arc<[String]>,
     pub(crate) stats: Arc<HttpStats>,
     pub(crate) answer_within: Duration,
@@ -37,11 +37,11 @@ pub(crate) struct Shared {
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) throttle: Arc<Throttle>,
     pub(crate) audit: Arc<AuditLog>,
-    /// Whether the server stops.
+    /// Whether the server is stopping.
     pub(crate) stopped: watch::Receiver<bool>,
 }
 
-/// Holds every request to the shape that it may have, and counts it.
+/// Middleware that checks every request's method and size, and counts the response.
 pub(crate) async fn bound(State(shared): State<Shared>, request: Request, next: Next) -> Response {
     let response = match guard::check_shape(&request) {
         Err(refused) => refused.into_response(),
@@ -128,7 +128,8 @@ pub(crate) async fn clients(State(shared): State<Shared>, RawQuery(query): RawQu
     .await
 }
 
-/// Runs what may take milliseconds, a sum over all tables, where it holds up none of the embedder's tasks.
+/// Runs work that may take milliseconds, such as a sum over all tables, on a blocking thread so that it does
+/// not delay the embedding application's tasks.
 pub(crate) async fn aside(
     node: Arc<dyn MonitoredNode>,
     work: impl FnOnce(&dyn MonitoredNode) -> Response + Send + 'static,
@@ -154,7 +155,8 @@ fn plain(status: StatusCode, kind: &'static str, text: String) -> Response {
 }
 
 pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> Response {
-    // Strings, numbers and lists, so this cannot fail; an empty object would be told apart by any reader.
+    // Serialising strings, numbers and lists cannot fail. Any client would reject the fallback, an empty
+    // object.
     let text = serde_json::to_string(value).unwrap_or_else(|_| "{}".to_owned());
     plain(status, "application/json", text)
 }

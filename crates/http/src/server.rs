@@ -1,4 +1,4 @@
-//! The server as a whole: its settings, its addresses, its process in a tree.
+//! The server: its configuration, listeners and supervision.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -20,29 +20,31 @@ use crate::monitored_node::MonitoredNode;
 use crate::paths::router;
 use crate::route::Shared;
 
-/// How the server is set up. Everything here bounds what a client can take.
+/// The server configuration, including limits on the resources that a client can use.
 #[derive(Clone, Debug)]
 pub struct HttpConfig {
-    /// Where to listen; port 0 takes a free one. Default 127.0.0.1:7072.
+    /// The listen address. Port 0 selects a free port. Default 127.0.0.1:7072.
     pub addr: SocketAddr,
-    /// HTTPS: at the address above, or beside it. Default none.
+    /// HTTPS, either on `addr` or on a separate address. Default none.
     pub tls: Option<TlsSettings>,
-    /// Names by which requests may call this machine while no password is set, beside `localhost` and IP addresses. Default none.
+    /// Host names that requests may use while no password is set, in addition to `localhost` and IP
+    /// addresses. Default none.
     pub hosts: Vec<String>,
-    /// The file in which the latest changes are noted, so that they outlive the process. Default none: they are in memory only.
-    /// Ignored for a node that has an [audit log](MonitoredNode::audit_log) of its own.
+    /// The file that persists the audit log across restarts. Default none: the log is held in memory only.
+    /// Ignored if the node provides an [audit log](MonitoredNode::audit_log).
     pub audit: Option<PathBuf>,
-    /// Connections at the same time; others are closed at once. Each takes about 20 KB. Default 256.
+    /// The maximum number of connections. Further ones are closed immediately. Each uses about 20 KB.
+    /// Default 256.
     pub max_connections: usize,
-    /// Bytes that the head of a request may have; at least 8 KiB. Default 16 KiB.
+    /// The maximum size of a request head, at least 8 KiB. Default 16 KiB.
     pub max_head_bytes: usize,
-    /// How long the head of a request may take to arrive, an idle connection included; and how long nothing of its body may
-    /// arrive. Default 30 s.
+    /// The timeout for receiving a request head, which also limits idle connections. Also the longest allowed
+    /// pause in a request body. Default 30 s.
     pub head_within: Duration,
-    /// How long an answer may take to be made. Default 10 s.
+    /// The timeout for producing a response. Default 10 s.
     pub answer_within: Duration,
-    /// How long a connection is given requests; and how long a client may take nothing of an answer before it is cut off. One
-    /// that takes its answer slowly gets all of it. Default 10 min.
+    /// How long a connection accepts new requests. Also how long a client may stop reading a response before
+    /// it is disconnected. A slow reader receives the whole response. Default 10 min.
     pub connection_within: Duration,
 }
 
@@ -67,15 +69,15 @@ pub struct HttpServer {
     addr: SocketAddr,
     tls_addr: Option<SocketAddr>,
     plan: Arc<Plan>,
-    /// The processes of a server that runs alone.
+    /// The processes of a standalone server.
     alone: Option<(System, Supervisor)>,
 }
 
 impl HttpServer {
-    /// Listens and serves, on the tokio runtime that this is called in.
+    /// Binds the listeners and serves on the current tokio runtime.
     ///
     /// # Errors
-    /// `Bind`; `Tls` when certificate or key cannot be used; `Process`.
+    /// `Bind`, `Tls` if the certificate or key is unusable, or `Process`.
     pub async fn bind(config: HttpConfig, node: Arc<dyn MonitoredNode>) -> Result<Self, HttpError> {
         let mut server = Self::listen(config, node)?;
         let system = System::new()?;
@@ -84,10 +86,10 @@ impl HttpServer {
         Ok(server)
     }
 
-    /// Listens. Clients wait until the server's [`child`](Self::child) is started.
+    /// Binds the listeners. Clients wait until the server's [`child`](Self::child) is started.
     ///
     /// # Errors
-    /// `Bind`; `Tls`.
+    /// `Bind` or `Tls`.
     pub fn listen(config: HttpConfig, node: Arc<dyn MonitoredNode>) -> Result<Self, HttpError> {
         let hands = match &config.tls {
             None => None,
@@ -117,11 +119,11 @@ impl HttpServer {
             hands,
             router: router(shared),
             head_within: config.head_within,
-            // Below this, hyper refuses to work.
+            // hyper does not accept a smaller buffer.
             max_head_bytes: config.max_head_bytes.max(8 << 10),
             answer_within: config.answer_within,
             connection_within: config.connection_within,
-            // Each connection has its own.
+            // A placeholder. Each connection gets a separate receiver.
             stopped: watch::channel(false).1,
         };
         let max_connections = u32::try_from(config.max_connections.max(1)).unwrap_or(u32::MAX);
@@ -140,27 +142,27 @@ impl HttpServer {
         Ok(Self { addr, tls_addr, plan, alone: None })
     }
 
-    /// The processes that accept and serve, as a child of a supervisor. A system has one such server at most, as its
-    /// processes have names.
+    /// The child specification for running the server under a supervisor. A system can have only one such
+    /// server, because the processes have registered names.
     #[must_use]
     pub fn child(&self) -> ChildSpec {
         ChildSpec::supervisor("http", self.plan.spec())
     }
 
-    /// The address that is listened on.
+    /// The listen address.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.addr
     }
 
-    /// The address at which HTTPS is spoken, if it is.
+    /// The HTTPS address, if TLS is enabled.
     #[must_use]
     pub fn tls_addr(&self) -> Option<SocketAddr> {
         self.tls_addr
     }
 
-    /// Stops listening; requests that have arrived are answered. Waits for them, at most as long as an answer may
-    /// take. Where the process is in somebody's tree, its supervisor is to stop it first.
+    /// Stops listening and waits for the requests already received, for at most the response timeout. If the
+    /// server runs in the caller's supervision tree, its supervisor must stop it first.
     pub async fn shutdown(mut self) {
         drop(self.plan.listeners.lock().take());
         if let Some((_, top)) = self.alone.take() {
@@ -187,7 +189,7 @@ impl std::fmt::Debug for HttpServer {
     }
 }
 
-/// A listener, and the address it has got.
+/// Binds a listener and returns it with its actual address.
 fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), HttpError> {
     let refused = |cause| HttpError::Bind { address, cause };
     let listener = open(address).map_err(refused)?;

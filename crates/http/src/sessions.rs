@@ -1,7 +1,7 @@
-//! Who has logged in with a browser.
+//! Browser login sessions.
 //!
-//! A session is a random token in a cookie that scripts cannot read and other sites cannot send. It ends after a day, when the node does, or when the
-//! password changes that it was begun with.
+//! A session is a random token in a cookie that scripts cannot read and other sites cannot send. It ends
+//! after a day, when the node stops, or when the user's password changes.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -16,13 +16,13 @@ use tokio::time::Instant;
 
 /// How long a session lasts.
 const LASTS: Duration = Duration::from_secs(24 * 3_600);
-/// Sessions of one user at once; beyond, its oldest ends.
+/// The maximum number of sessions per user. A further login evicts the user's oldest session.
 const SESSIONS_MAX: usize = 100;
 const TOKEN_BYTES: usize = 32;
 
 struct Session {
     until: Instant,
-    /// Checked again at each request.
+    /// The credentials are checked again on every request.
     user: String,
     password: String,
 }
@@ -33,13 +33,15 @@ pub(crate) struct Sessions {
     by_token: Mutex<HashMap<String, Session>>,
 }
 
-/// The name of the cookie. Browsers share cookies between the ports of a host, so each node has one of its own.
+/// The name of the cookie. It includes the node name, because browsers share cookies between the ports of a
+/// host.
 fn cookie_name(node: &str) -> String {
     format!("mnemon-{}", node.replace('@', "."))
 }
 
 impl Sessions {
-    /// Begins a session. Gives the header that has the browser keep it; `None`: the system gives no random numbers.
+    /// Starts a session and returns its `Set-Cookie` value. Returns `None` if the system provides no random
+    /// numbers.
     pub(crate) fn begin(
         &self,
         node: &str,
@@ -65,7 +67,7 @@ impl Sessions {
         Some(format!("{name}={token}; Path=/; Max-Age={age}; HttpOnly; SameSite=Strict{secure}"))
     }
 
-    /// Ends the session of a request. Gives the header that has the browser forget it.
+    /// Ends the request's session and returns the `Set-Cookie` value that deletes the cookie.
     pub(crate) fn end(&self, node: &str, headers: &HeaderMap) -> String {
         if let Some(token) = token(node, headers) {
             self.by_token.lock().remove(&token);
@@ -73,7 +75,7 @@ impl Sessions {
         format!("{}=; Path=/; Max-Age=0; HttpOnly; SameSite=Strict", cookie_name(node))
     }
 
-    /// The user of the session that a request is of. `admits`: whether a user and a password fit.
+    /// The user of the request's session. `admits` checks a user's password.
     pub(crate) fn user(
         &self,
         node: &str,

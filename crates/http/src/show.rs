@@ -1,4 +1,4 @@
-//! What the API shows: the node's state as the types of [`crate::api`].
+//! Converts the node's state to the types of [`crate::api`].
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -14,9 +14,9 @@ use crate::guard::Refused;
 use crate::monitored_node::{DiscStatistics, MonitoredNode, Weight};
 use crate::role::Role;
 
-/// Entries of a list unless the request says otherwise.
+/// The default page size.
 pub(crate) const PAGE: usize = 1_000;
-/// The most entries of a list.
+/// The maximum page size.
 const PAGE_MAX: usize = 10_000;
 
 /// `/api/v1/status`. O(tables × shards).
@@ -90,7 +90,7 @@ fn disc(facts: DiscStatistics) -> api::Disc {
     }
 }
 
-/// `/api/v1/tables`, a page of those that the caller may read.
+/// `/api/v1/tables`: a page of the tables that the caller may read.
 ///
 /// # Errors
 /// 400.
@@ -106,7 +106,7 @@ pub(crate) fn tables(node: &dyn MonitoredNode, caller: &Caller, query: &str) -> 
     Ok(api::Tables { tables: shown.iter().map(|table| summary(table)).collect(), next })
 }
 
-/// `/api/v1/tables/NAME`. A database that was never used is not made by looking at it.
+/// `/api/v1/tables/NAME`. Looking up an unused database does not create it.
 pub(crate) fn table(node: &dyn MonitoredNode, caller: &Caller, name: &str) -> Option<api::Table> {
     let catalog = node.catalog();
     let here = catalog.tables_here().into_iter().find(|table| table.name() == name);
@@ -165,7 +165,7 @@ pub(crate) fn summary(table: &Table) -> api::TableSummary {
     }
 }
 
-/// `/api/v1/clients`, a page of them.
+/// `/api/v1/clients`: a page of the clients.
 ///
 /// # Errors
 /// 400.
@@ -176,7 +176,7 @@ pub(crate) fn clients(node: &dyn MonitoredNode, query: &str) -> Result<api::Clie
         Some(Ok(after)) => after,
         Some(Err(_)) => return Err(BAD_PAGE),
     };
-    // One more than is shown tells whether there are more.
+    // Fetch one extra entry to detect whether there is a next page.
     let mut clients = node.clients(after, page.limit + 1);
     let more = clients.len() > page.limit;
     clients.truncate(page.limit);
@@ -184,7 +184,7 @@ pub(crate) fn clients(node: &dyn MonitoredNode, query: &str) -> Result<api::Clie
     Ok(api::Clients { clients, next })
 }
 
-/// Which part of a list is asked for.
+/// The requested page of a list.
 pub(crate) struct Page {
     pub(crate) after: Option<String>,
     pub(crate) limit: usize,
@@ -215,7 +215,7 @@ impl Page {
     }
 }
 
-/// How many entries of a list are asked for that has no pages.
+/// Parses `limit` for a list that is not paginated.
 ///
 /// # Errors
 /// 400.
@@ -226,7 +226,8 @@ pub(crate) fn limit_of(query: &str) -> Result<usize, Refused> {
     }
 }
 
-/// A part of a URL without its `%` escapes, in which clients write a colon; `None`: it is not encoded well.
+/// Percent-decodes a part of a URL (clients escape colons, for example). Returns `None` if the encoding is
+/// invalid.
 #[must_use]
 pub fn decoded(value: &str) -> Option<String> {
     let mut parts = value.split('%');

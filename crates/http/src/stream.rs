@@ -1,4 +1,4 @@
-//! The body of an answer that is made while it is read.
+//! A streaming response body.
 
 use std::io;
 use std::pin::Pin;
@@ -10,8 +10,8 @@ use tokio::sync::mpsc;
 /// A part of the body; `None` is its end.
 pub(crate) type Piece = io::Result<Option<Bytes>>;
 
-/// Pieces as the body of an answer. Without an end that was told it is an error, which the client sees as a body that is not
-/// whole.
+/// A response body fed from a channel. If the channel closes without an end marker, the body fails and the
+/// client sees that it is incomplete.
 pub(crate) struct Stream {
     pieces: mpsc::Receiver<Piece>,
     ended: bool,

@@ -1,7 +1,8 @@
-//! Who guesses passwords has to wait.
+//! Throttling of password guessing.
 //!
-//! Wrong passwords are counted by user and address. After some of them, further ones for that user are not looked at for a while if they come from
-//! that address. So nobody keeps a user out who logs in from elsewhere, nothing waits in this process, and the memory is bounded.
+//! Failed attempts are counted per user and client address. After several failures, further attempts by that
+//! pair are rejected unchecked for a while. An attacker therefore cannot lock out a user at another address.
+//! No request sleeps in the server, and memory is bounded.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -11,15 +12,17 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Wrong passwords after which a user has to wait.
+/// The number of failures after which throttling starts.
 const FREE: u32 = 5;
 /// The first wait; each further wrong password doubles it.
 const WAIT: Duration = Duration::from_secs(1);
-/// The longest wait. It is short, since others may have the address, too: behind a proxy all have that of the proxy.
+/// The longest wait. It is short because an address may be shared: behind a proxy, all clients have the
+/// proxy's address.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(4);
-/// Wrong passwords are forgotten after so long without another one.
+/// The failure count resets after this long without a failure.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(15 * 60);
-/// Pairs of user and address that are known at once; beyond, the one is forgotten that was wrong the longest ago.
+/// The maximum number of tracked pairs of user and address. Beyond it, the pair whose last failure is oldest
+/// is evicted.
 const PAIRS_MAX: usize = 10_000;
 
 #[derive(Clone, Copy)]
@@ -37,16 +40,16 @@ impl Failures {
     }
 }
 
-/// The wrong passwords of late.
+/// The recent failed attempts.
 #[derive(Default)]
 pub(crate) struct Throttle {
-    /// By the hash of user and address, whose names may be long.
+    /// Keyed by a hash of user and address, because user names may be long.
     failures: Mutex<HashMap<u64, Failures>>,
     hasher: RandomState,
 }
 
 impl Throttle {
-    /// Whether a password is right; `None`: it was not looked at, as too many were wrong before.
+    /// Returns whether the password is right, or `None` if the attempt was throttled without checking it.
     pub(crate) fn check(&self, user: &str, from: IpAddr, is_right: impl FnOnce() -> bool) -> Option<bool> {
         let pair = self.hasher.hash_one((user, network(from)));
         let now = Instant::now();
@@ -54,7 +57,8 @@ impl Throttle {
         if self.failures.lock().get(&pair).is_some_and(is_waiting) {
             return None;
         }
-        // Without the lock: a long password takes a while. Nothing is awaited here, so no more are looked at than there are threads.
+        // Check without the lock, because a long password takes time. Nothing is awaited here, so the number
+        // of concurrent checks is bounded by the number of threads.
         let is_right = is_right();
         if !is_right {
             self.note(pair, now);
@@ -81,7 +85,7 @@ impl Throttle {
     }
 }
 
-/// What one client can have many addresses of: with IPv6, a network of 64 bits.
+/// The throttling key of an address. For IPv6 it is the /64 prefix, because one client can control all of it.
 fn network(address: IpAddr) -> u128 {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_bits().into(),

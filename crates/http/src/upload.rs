@@ -1,4 +1,5 @@
-//! The body of a request that changes something: taken whole before its work begins, so that a slow client costs the work no time.
+//! Buffers the body of a mutating request before its handler starts, so that a slow client does not use up
+//! the handler's deadline.
 
 use std::borrow::Cow;
 use std::future::poll_fn;
@@ -24,7 +25,7 @@ const BROKEN: Refused = Refused {
     message: Cow::Borrowed("the body broke off or is not encoded as its head says"),
 };
 
-/// The request with its body in memory. The body may take as long as it likes while some of it arrives `within` each such time.
+/// Reads the request body into memory. There is no total time limit, but no pause may exceed `within`.
 ///
 /// # Errors
 /// 413 for more than `most` bytes, 408, 400.
@@ -39,7 +40,7 @@ pub(crate) async fn receive(request: Request, most: usize, within: Duration) -> 
             Ok(Some(Ok(frame))) => frame,
             Ok(None) => return Ok(Request::from_parts(head, Body::from(Bytes::from(bytes)))),
         };
-        // What is no data are trailers, which say nothing here.
+        // The only other frames are trailers, which are ignored.
         let Ok(data) = frame.into_data() else { continue };
         if data.len() > most - bytes.len() {
             return Err(TOO_LONG);
@@ -74,7 +75,7 @@ mod tests {
         }
     }
 
-    /// What becomes of a body of ten bytes, one after each pause.
+    /// Receives a body of ten bytes with a pause before each byte.
     async fn received(most: usize, pause: Duration) -> Result<usize, Refused> {
         let (send, pieces) = mpsc::channel(1);
         tokio::spawn(async move {

@@ -1,9 +1,9 @@
-//! What is wrong with a node at the moment.
+//! The current alarm conditions of a node.
 
 use crate::api::{Alarm, Severity};
 use crate::monitored_node::{Check, MonitoredNode, Weight};
 
-/// All that is wrong: with the cluster, and the checks that fail.
+/// All current conditions: cluster problems and failing health checks.
 pub(super) fn conditions(node: &dyn MonitoredNode) -> Vec<Alarm> {
     let mut alarms = node.alarms();
     alarms.extend(node.checks().into_iter().filter_map(failed));
@@ -13,23 +13,24 @@ pub(super) fn conditions(node: &dyn MonitoredNode) -> Vec<Alarm> {
 fn failed(check: Check) -> Option<Alarm> {
     let severity = match check.weight {
         Weight::Notice => Severity::Warning,
-        // Every start passes through it.
+        // Every start and stop passes through these states.
         _ if ["loading", "stopping"].contains(&check.name) => Severity::Warning,
         Weight::Vital | Weight::Ready => Severity::Critical,
     };
     Some(Alarm { name: check.name.to_owned(), text: check.failure?, severity, ..Alarm::default() })
 }
 
-/// How long a condition lasts before it is an alarm; `None`: it never is, as it belongs to an orderly stop.
+/// How long a condition must persist before it is raised. `None` means never, because it is part of an
+/// orderly shutdown.
 pub(super) fn hold_ms(name: &str) -> Option<u64> {
     match name {
         "stopping" => None,
         // Nodes pass through these while they start, or join one after another.
         "loading" | "cluster" | "two_nodes" => Some(10_000),
-        // Short bursts are what a machine is for.
+        // Short bursts of load are normal.
         "cpu" | "evictions" => Some(60_000),
         "slow_syncs" | "replication" => Some(20_000),
-        // The time of the node follows a clock that was set after ten seconds.
+        // After the system clock is set, the node's time follows it ten seconds later.
         "clock" => Some(20_000),
         _ => Some(1_000),
     }

@@ -1,10 +1,10 @@
-//! From which values on a node raises alarms.
+//! Alarm thresholds.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// What is measured: the name of the alarm, from where it is a warning, from where critical, and the unit.
+/// For each measured alarm: its name, warning threshold, critical threshold and unit.
 const DEFAULTS: [(&str, Option<f64>, Option<f64>, &str); 14] = [
     ("disc_full", Some(85.0), Some(95.0), "percent"),
     ("memory", Some(85.0), Some(95.0), "percent"),
@@ -22,7 +22,7 @@ const DEFAULTS: [(&str, Option<f64>, Option<f64>, &str); 14] = [
     ("backup_old", None, None, "hours"),
 ];
 
-/// From which values on a node raises alarms.
+/// The thresholds at which a node raises alarms.
 ///
 /// ```
 /// let limit: mnemon_http::AlarmLimit = "queue=1000:off".parse()?;
@@ -33,7 +33,7 @@ const DEFAULTS: [(&str, Option<f64>, Option<f64>, &str); 14] = [
 #[derive(Clone, Debug, PartialEq)]
 pub struct AlarmLimits([AlarmLimit; DEFAULTS.len()]);
 
-/// The limits of one alarm, as `NAME=WARNING:CRITICAL`; `off` for one that is never reached.
+/// The thresholds of one alarm, written `NAME=WARNING:CRITICAL`. `off` disables a threshold.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct AlarmLimit {
     name: &'static str,
@@ -48,8 +48,8 @@ impl Default for AlarmLimits {
 }
 
 impl AlarmLimits {
-    /// These, and the default ones of all others. `backups_every`: the interval of scheduled backups, of which two that are missing are a warning, and
-    /// four critical.
+    /// The default thresholds, overridden by `set`. `backups_every` is the interval of scheduled backups: two
+    /// missed backups are a warning, and four are critical.
     #[must_use]
     pub fn new(set: &[AlarmLimit], backups_every: Option<Duration>) -> Self {
         let mut limits = Self::default();
@@ -71,12 +71,13 @@ impl AlarmLimits {
         known.unwrap_or(AlarmLimit { name: "", warning: None, critical: None })
     }
 
-    /// Whether an operator has set other limits for this alarm, which then hold as they are.
+    /// Whether an operator has changed this alarm's thresholds. If so, they apply without adjustment.
     pub(super) fn is_set(&self, name: &str) -> bool {
         self.of(name) != Self::default().of(name)
     }
 
-    /// The limits for a certificate that is valid for so many days in all. One for a week is renewed in its last days.
+    /// The thresholds for a certificate with a total validity of `days`. They are scaled down for short-lived
+    /// certificates, because a one-week certificate is renewed in its last days.
     pub(super) fn of_certificate(&self, days: f64) -> AlarmLimit {
         let limit = self.of("certificate");
         if self.is_set("certificate") {
@@ -93,7 +94,7 @@ impl AlarmLimit {
     }
 }
 
-// Its numbers are finite.
+// The thresholds are always finite.
 impl Eq for AlarmLimit {}
 
 impl fmt::Display for AlarmLimit {

@@ -1,4 +1,4 @@
-//! What is measured for alarms: how full things are, how long they take, and what waits.
+//! Measurements for alarms: resource usage, latencies and queue lengths.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,33 +13,33 @@ use crate::history::Machine;
 use crate::monitored_node::{Load, MonitoredNode};
 use crate::process;
 
-/// Measuring looks at each process and file descriptor, so it is done more rarely than the rest.
+/// Measuring visits every process and file descriptor, so it runs less often than the other checks.
 const MEASURE_EVERY_MS: u64 = 10_000;
-/// What part of its limit a value must fall below for its alarm to end.
+/// Hysteresis: the fraction of its threshold that a value must fall below to end the alarm.
 const CALM: f64 = 0.95;
-/// What part of the processors' work must be this process's for it to be an alarm of the node.
+/// The minimum share of the machine's CPU usage that this process must cause for a CPU alarm.
 const OWN_PART: f64 = 0.25;
-/// Linux counts the work of processors in hundredths of a second.
+/// Linux counts CPU time in hundredths of a second.
 const TICKS_PER_SECOND: f64 = 100.0;
-/// Bytes that are free on a disc that is not full, whatever part of it they are.
+/// A disk with this many free bytes is not considered full, regardless of the percentage.
 const ROOM: f64 = 20e9;
 const HOUR_MS: f64 = 3_600_000.0;
 const DAY_MS: f64 = 24.0 * HOUR_MS;
 
-/// The conditions that were measured last.
+/// The conditions from the latest measurement.
 #[derive(Default)]
 pub(super) struct Measured {
     before: Option<Totals>,
     alarms: Vec<Alarm>,
 }
 
-/// What only ever grows, at one moment.
+/// A snapshot of cumulative counters.
 #[derive(Clone, Copy, Default)]
 struct Totals {
     clock_ms: u64,
-    /// Time that the machine's processors have worked, and all that has passed for them.
+    /// The machine's busy CPU time and total CPU time.
     processors: Option<(f64, f64)>,
-    /// Seconds that they have worked for this process.
+    /// The CPU time of this process.
     own_seconds: f64,
     syncs: u64,
     sync_seconds: f64,
@@ -49,19 +49,19 @@ struct Totals {
     evicted: u64,
 }
 
-/// A value beside its limits.
+/// A measured value to compare with its thresholds.
 struct Reading {
     name: &'static str,
     subject: String,
     value: f64,
     text: String,
     cure: &'static str,
-    /// Its own limits, where those of its name do not fit.
+    /// Overrides the thresholds configured for `name`.
     limit: Option<AlarmLimit>,
 }
 
 impl Measured {
-    /// The conditions that hold, measured anew if it is time to.
+    /// Returns the current conditions, and measures them again if a measurement is due.
     pub(super) fn alarms(&mut self, node: &dyn MonitoredNode, limits: &AlarmLimits) -> Vec<Alarm> {
         let clock_ms = node.catalog().monotonic_ms();
         let is_due =
@@ -106,7 +106,8 @@ impl Measured {
     }
 }
 
-/// How bad a value is. One that was raised stays so until the value has fallen clearly below the limit. `is_falling`: less is worse.
+/// The severity of a value. A raised alarm keeps its severity until the value is clearly below the threshold.
+/// `is_falling` means that lower values are worse.
 fn severity(
     value: f64,
     (warning, critical): (Option<f64>, Option<f64>),
@@ -139,7 +140,7 @@ impl Totals {
         let refused_at = |names: [&str; 2]| -> u64 {
             refused.iter().filter(|(limit, _)| names.contains(limit)).map(|(_, count)| count).sum()
         };
-        // A sum over all tables, which most nodes need not make.
+        // This sums over all tables, so skip it unless the alarm is enabled.
         let is_counted = !limits.of("evictions").is_off();
         let tables = if is_counted { node.catalog().tables_here() } else { Vec::new() };
         Self {
@@ -154,7 +155,7 @@ impl Totals {
         }
     }
 
-    /// What has happened since the last time.
+    /// The readings derived from counter changes since `before`.
     fn since(&self, before: &Self) -> Vec<Reading> {
         let mut readings = Vec::new();
         let mut read = |name, value: f64, text, cure| {
@@ -162,7 +163,7 @@ impl Totals {
         };
         if let Some(((worked, all), (worked_before, all_before))) = self.processors.zip(before.processors)
             && all > all_before
-            // A machine that is busy with other things is no alarm of the node.
+            // Load from other programs does not raise an alarm for this node.
             && TICKS_PER_SECOND * (self.own_seconds - before.own_seconds) >= OWN_PART * (worked - worked_before)
         {
             let percent = 100.0 * (worked - worked_before) / (all - all_before);
@@ -218,7 +219,7 @@ impl Totals {
     }
 }
 
-/// How full things are.
+/// The readings of current resource usage.
 fn levels(node: &dyn MonitoredNode, limits: &AlarmLimits) -> Vec<Reading> {
     let share = |(used, all): (f64, f64)| 100.0 * used / all.max(1.0);
     let mut readings = Vec::new();
@@ -295,7 +296,8 @@ fn log_length(bytes: u64) -> Reading {
     }
 }
 
-/// How full a disc is of which so many bytes are in use, of so many. `None`: it has room, and no operator has set other limits.
+/// The disk usage reading for `used` of `all` bytes. Returns `None` if there is ample free space and the
+/// thresholds are the defaults.
 fn fullness((used, all): (f64, f64), was_full: bool, limits: &AlarmLimits) -> Option<Reading> {
     let room = if was_full { ROOM / CALM } else { ROOM };
     if all - used >= room && !limits.is_set("disc_full") {
@@ -314,7 +316,7 @@ fn fullness((used, all): (f64, f64), was_full: bool, limits: &AlarmLimits) -> Op
     })
 }
 
-/// The process whose messages wait, which is looked for only when it has too many.
+/// The reading for the longest mailbox. Its process is searched for only if the length can trigger an alarm.
 fn queue(node: &dyn MonitoredNode, load: Load, limits: &AlarmLimits) -> Option<Reading> {
     let limit = limits.of("queue");
     let least = limit.warning.or(limit.critical)? * CALM;
@@ -357,7 +359,7 @@ fn certificates(
     })
 }
 
-/// That the last backup failed, until one is taken.
+/// The alarm for a failed backup, which lasts until a backup succeeds.
 fn failed_backup(node: &dyn MonitoredNode) -> Option<Alarm> {
     let cause = node.backups()?.statistics().failure?;
     Some(Alarm {

@@ -1,20 +1,20 @@
-//! An alarm as nodes keep it and send it to each other.
+//! Alarm records, as stored and exchanged by nodes.
 
 use serde::{Deserialize, Serialize};
 
 use crate::api::{Acknowledgement, Alarm, AlarmEntry, Severity};
 use crate::journal::line_of;
 
-/// Characters of a text in a record.
+/// The maximum number of characters in a text field.
 const TEXT_MAX: usize = 1_000;
-/// Within what time nodes notice the same.
+/// Alarms that different nodes raise within this window are treated as one event.
 const TOGETHER_MS: u64 = 15_000;
 
-/// An alarm that a node has raised. Readers ignore fields that they do not know.
+/// An alarm that a node has raised. Readers ignore unknown fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AlarmRecord {
-    /// The node that has raised it.
+    /// The node that raised it.
     pub(super) node: String,
     pub(super) name: String,
     pub(super) subject: String,
@@ -24,14 +24,14 @@ pub struct AlarmRecord {
     pub(super) command: String,
     pub(super) raised_ms: u64,
     pub(super) cleared_ms: Option<u64>,
-    /// The user who has cleared it.
+    /// The user who cleared it.
     pub(super) cleared_by: String,
     pub(super) acknowledged: Option<Acknowledgement>,
-    /// How often it was changed.
+    /// The number of changes to the record.
     pub(super) revision: u64,
 }
 
-/// What an alarm is about.
+/// The identity of an alarm: its name and subject.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Key {
     name: String,
@@ -63,22 +63,22 @@ impl AlarmRecord {
         Key { name: self.name.clone(), subject: self.subject.clone() }
     }
 
-    /// Whether it is another version of the same record.
+    /// Whether `other` is a version of the same record.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         self.raised_ms == other.raised_ms && self.node == other.node && self.key() == other.key()
     }
 
-    /// Where it stands among others.
+    /// The sort key.
     pub(super) fn order(&self) -> (u64, &str) {
         (self.raised_ms, &self.node)
     }
 
-    /// Which of two versions stays. Two nodes that have changed one at once come to the same.
+    /// Whether this version supersedes `other`. Concurrent changes resolve the same way on every node.
     pub(super) fn wins_over(&self, other: &Self) -> bool {
         (self.revision, line_of(self)) > (other.revision, line_of(other))
     }
 
-    /// Cuts long texts.
+    /// Truncates long text fields.
     pub(super) fn shorten(&mut self) {
         let of_word = self.acknowledged.iter_mut().flat_map(|word| [&mut word.user, &mut word.comment]);
         let own = [
@@ -99,7 +99,7 @@ impl AlarmRecord {
         }
     }
 
-    /// As it is shown while it goes on.
+    /// Converts the record to an active alarm for display.
     pub(super) fn alarm(&self, now_ms: u64) -> Alarm {
         Alarm {
             name: self.name.clone(),
@@ -130,7 +130,8 @@ impl AlarmRecord {
     }
 }
 
-/// What was raised, each once: several nodes notice that one is down. The records come by the time they were raised.
+/// Merges records of the same event into one entry, for example when several nodes detect the same node as
+/// down. The records must be ordered by the time they were raised.
 pub(super) fn grouped<'r>(records: impl Iterator<Item = &'r AlarmRecord>) -> Vec<AlarmEntry> {
     let mut entries: Vec<AlarmEntry> = Vec::new();
     for record in records {

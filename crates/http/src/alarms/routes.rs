@@ -1,4 +1,4 @@
-//! Alarms over HTTP.
+//! The HTTP handlers for alarms.
 
 use axum::Extension;
 use axum::body::Bytes;
@@ -21,7 +21,7 @@ pub(crate) async fn list(State(shared): State<Shared>) -> Response {
     aside(shared.node, |node| json(StatusCode::OK, &Alarms { alarms: current(node) })).await
 }
 
-/// What is wrong now. O(tables).
+/// The active alarms. O(tables).
 pub(crate) fn current(node: &dyn MonitoredNode) -> Vec<Alarm> {
     node.alarm_log().map_or_else(|| conditions(node), |log| log.current(node))
 }
@@ -57,7 +57,7 @@ pub(crate) async fn clear(
     act(shared, caller, audited, body, "clear", AlarmLog::clear).await
 }
 
-/// What is done to an alarm: what was asked for, by whom, and when; whether there is such an alarm.
+/// An operation on an alarm. Takes the request, the user and the time, and returns whether the alarm exists.
 type Act = fn(&AlarmLog, &AlarmAction, &str, u64) -> bool;
 
 async fn act(

@@ -1,4 +1,4 @@
-//! When alarms are raised and cleared, and how nodes come to know the same of them.
+//! Tests of raising and clearing alarms, and of convergence between nodes.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use super::*;
 
 const SECOND: u64 = 1_000;
 
-/// A node that is looked at each second. Its clocks show the same.
+/// A node that is evaluated every second. Its wall clock and monotonic clock are equal.
 struct Node {
     name: &'static str,
     log: AlarmLog,
@@ -22,7 +22,7 @@ impl Node {
         Self { name, log: AlarmLog::open(Some(directory), AlarmLimits::default()), now_ms }
     }
 
-    /// Lets so many seconds pass while this is wrong.
+    /// Advances time by `seconds` while `conditions` hold.
     fn pass(&mut self, seconds: u64, conditions: &[Alarm]) {
         for _ in 0..seconds {
             self.now_ms += SECOND;
@@ -31,7 +31,7 @@ impl Node {
         }
     }
 
-    /// The past: name and subject, when it was raised and cleared, in seconds.
+    /// The history: name and subject, and the times raised and cleared in seconds.
     fn past(&self) -> Vec<(String, u64, Option<u64>)> {
         let shown = |entry: AlarmEntry| {
             let name = format!("{} {}", entry.name, entry.subject);
@@ -186,7 +186,7 @@ fn nodes_come_to_know_the_same_and_show_what_several_have_raised_once() {
     let sent = (send(&one, &other, None), send(&other, &one, None));
     assert_eq!(one.log.changes(Some(sent.0)).1, [], "what others have made is not sent on");
     assert_eq!(one.log.history(9)[0].nodes, ["n1", "n3"]);
-    // Both are changed at once, and each hears of the other later.
+    // Both nodes change the record concurrently and exchange their changes later.
     one.log.acknowledge(&action("first"), "otto", 1);
     other.log.acknowledge(&action("second"), "ada", 2);
     send(&one, &other, Some(sent.0));

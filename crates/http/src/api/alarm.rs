@@ -1,9 +1,9 @@
-//! The types of the JSON API about alarms: what is wrong now, and what was.
+//! JSON API types for current and past alarms.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How bad it is.
+/// The severity of an alarm.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
@@ -15,7 +15,7 @@ pub enum Severity {
 }
 
 impl Severity {
-    /// As it is written in JSON.
+    /// The name used in JSON.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -28,40 +28,40 @@ impl Severity {
 /// `GET /api/v1/alarms`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Alarms {
-    /// What is wrong now; none when all is well.
+    /// The active alarms. Empty if the node is healthy.
     pub alarms: Vec<Alarm>,
 }
 
-/// Something that is wrong, and lasts.
+/// A persistent problem.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Alarm {
-    /// What kind it is of: `network_split`, `node_down`, …, or the name of a check of `/healthz`.
+    /// The kind of alarm: `network_split`, `node_down`, …, or the name of a `/healthz` check.
     pub name: String,
-    /// For how long, where that is known.
+    /// How long it has been active, if known.
     pub since_s: Option<u64>,
-    /// What has happened, and what it means.
+    /// A description of the problem and its effect.
     pub text: String,
-    /// What it is about, where there may be several of the kind: a node, a table, a process.
+    /// The affected node, table or process, if there can be several alarms of this kind.
     pub subject: String,
-    /// How bad it is.
+    /// The severity.
     pub severity: Severity,
-    /// What to do; empty where the text says so.
+    /// The suggested remedy. Empty if `text` already contains it.
     pub cure: String,
-    /// The command that does it, to be run on the machine of the subject; empty where there is none.
+    /// The command that applies the remedy, to be run on the subject's machine. Empty if there is none.
     pub command: String,
-    /// The node that has raised it.
+    /// The node that raised it.
     pub node: String,
-    /// Who has seen to it.
+    /// The acknowledgement, if any.
     pub acknowledged: Option<Acknowledgement>,
 }
 
-/// An operator's word on an alarm.
+/// An operator's acknowledgement of an alarm.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Acknowledgement {
     /// The user.
     pub user: String,
-    /// What the user has said.
+    /// The user's comment.
     pub comment: String,
     /// When, in milliseconds since 1970.
     pub time_ms: u64,
@@ -70,7 +70,7 @@ pub struct Acknowledgement {
 /// `GET /api/v1/alarms/history?limit=N`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AlarmHistory {
-    /// The alarms of all nodes that the asked one knows of, the latest last.
+    /// The alarms of all nodes known to the queried node, oldest first.
     pub entries: Vec<AlarmEntry>,
 }
 
@@ -78,7 +78,7 @@ pub struct AlarmHistory {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AlarmEntry {
-    /// The nodes that have raised it; several see one that is down.
+    /// The nodes that raised it. Several nodes can detect the same node as down.
     pub nodes: Vec<String>,
     /// As in [`Alarm`].
     pub name: String,
@@ -92,11 +92,11 @@ pub struct AlarmEntry {
     pub cure: String,
     /// When it was raised, in milliseconds since 1970.
     pub raised_ms: u64,
-    /// When it was over, on all of these nodes; `None`: it goes on.
+    /// When it had ended on all of these nodes, or `None` if it is still active.
     pub cleared_ms: Option<u64>,
-    /// The user who has cleared it; empty where the node did.
+    /// The user who cleared it. Empty if the node cleared it.
     pub cleared_by: String,
-    /// Who has seen to it.
+    /// The acknowledgement, if any.
     pub acknowledged: Option<Acknowledgement>,
 }
 
@@ -108,6 +108,6 @@ pub struct AlarmAction {
     pub name: String,
     /// Its subject.
     pub subject: String,
-    /// What to say of it, for those who look later.
+    /// A comment for other operators.
     pub comment: String,
 }

@@ -1,4 +1,4 @@
-//! The types of the JSON API about users: who asks, and what was changed by whom.
+//! JSON API types for sessions and the audit log.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -8,18 +8,18 @@ use crate::role::Role;
 /// `GET /api/v1/session`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Session {
-    /// The user who asks.
+    /// The calling user.
     pub user: String,
-    /// What it may do.
+    /// The user's role.
     pub role: Role,
-    /// Whether a password is asked for.
+    /// Whether a password is required.
     pub protected: bool,
 }
 
 /// `GET /api/v1/audit?limit=N`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Audit {
-    /// Those of all nodes, the latest last, 1,000 at most.
+    /// At most 1,000 entries from all nodes, oldest first.
     pub entries: Vec<AuditEntry>,
 }
 
@@ -27,34 +27,35 @@ pub struct Audit {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AuditEntry {
-    /// When it was asked for, or had ended if it took long, in milliseconds since 1970.
+    /// When it was requested, or when a long-running job ended, in milliseconds since 1970.
     pub time_ms: u64,
-    /// The node that was asked.
+    /// The node that received the request.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub node: String,
-    /// By which user.
+    /// The calling user.
     pub user: String,
-    /// From which IP address.
+    /// The client's IP address.
     pub address: String,
-    /// What was asked for: `restore daily`, `T.WRITE orders`, ….
+    /// The action: `restore daily`, `T.WRITE orders`, ….
     pub what: String,
-    /// `ok`; `started` for work that takes long, whose end has an entry of its own; `unknown` when the client has gone before the answer; or the word of the
-    /// error.
+    /// `ok`, `started` for a long-running job (its end gets a separate entry), `unknown` if the client
+    /// disconnected before the response, or the error code.
     pub result: String,
-    /// How often the same was done again, each time within a minute: a large import comes in many parts.
+    /// How often the action was repeated, each time within a minute. A large import, for example, arrives in
+    /// many parts.
     pub repeats: u64,
-    /// When that was the last time.
+    /// The time of the last repetition.
     pub last_ms: u64,
 }
 
 impl AuditEntry {
-    /// Whether the same was done with the same result, at whatever time.
+    /// Whether both entries have the same user, address, action and result, regardless of time.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         let of = |entry: &Self| [&entry.user, &entry.address, &entry.what, &entry.result].map(String::clone);
         of(self) == of(other)
     }
 
-    /// Whether it is the same again, soon after.
+    /// Whether `next` repeats this entry within a minute.
     pub(crate) fn is_repeated_by(&self, next: &Self) -> bool {
         next.time_ms.saturating_sub(self.time_ms.max(self.last_ms)) < 60_000 && self.is_like(next)
     }

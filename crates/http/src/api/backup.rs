@@ -4,22 +4,22 @@ use mnemon_backup::{BackupReport, RestorePlan};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// How a node's backups stand.
+/// The backup status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupStatus {
-    /// The last one since the start.
+    /// The last backup since the start.
     pub last: Option<BackupReport>,
-    /// How long ago the newest one known was taken, which may be before the start.
+    /// The age of the newest known backup, which may predate the start.
     pub age_s: Option<u64>,
     /// Taken since the start.
     pub taken: u64,
     /// Failed since the start.
     pub failed: u64,
-    /// Why the last one failed, if none was taken since.
+    /// The error of the last backup, if none has succeeded since.
     pub failure: Option<String>,
     /// Restores since the start.
     pub restored: u64,
-    /// What is under way.
+    /// The operation in progress.
     pub running: Option<String>,
 }
 
@@ -28,22 +28,22 @@ pub struct BackupStatus {
 pub struct BackupList {
     /// The backups in the directory, by name.
     pub backups: Vec<Backup>,
-    /// What is under way.
+    /// The operation in progress.
     pub running: Option<String>,
 }
 
-/// A backup in the directory, by its header.
+/// A backup in the directory, as described by its header.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Backup {
     /// Its name.
     pub name: String,
-    /// Bytes of its file.
+    /// The size of its file.
     pub bytes: u64,
     /// When it was taken, in milliseconds since the epoch.
     pub created_ms: u64,
-    /// The commit clock of the moment that it holds.
+    /// The commit clock of its snapshot.
     pub clock: u64,
-    /// Whose tables they are.
+    /// The node that the tables came from.
     pub node: String,
     /// The tables in it.
     pub tables: Vec<String>,
@@ -51,23 +51,23 @@ pub struct Backup {
     pub failure: Option<String>,
 }
 
-/// `POST /api/v1/backups`; answered with a job.
+/// `POST /api/v1/backups`. The response is a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct NewBackup {
-    /// The name; without one: after the node and the time.
+    /// The name. By default it is derived from the node name and the time.
     pub name: Option<String>,
-    /// The tables; without any: all.
+    /// The tables to include. The default is all tables.
     pub tables: Option<Vec<String>>,
 }
 
-/// `POST /api/v1/backups/NAME/restore`; answered with a job.
+/// `POST /api/v1/backups/NAME/restore`. The response is a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Restore {
-    /// What to do with which table.
+    /// The restore action for each table.
     pub plan: RestorePlan,
-    /// Not now, but when the node starts again.
+    /// Defers the restore until the node's next start.
     pub at_next_start: bool,
 }
 
@@ -76,7 +76,7 @@ pub struct Restore {
 pub struct Imported {
     /// Records that were written.
     pub records: u64,
-    /// How many of them took the place of another one.
+    /// How many of them replaced an existing record.
     #[serde(default)]
     pub replaced: u64,
 }

@@ -1,4 +1,4 @@
-//! Long changes of tables.
+//! Long-running table changes.
 
 use std::fmt;
 
@@ -8,31 +8,31 @@ use serde::{Deserialize, Serialize};
 /// `GET /api/v1/changes`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Changes {
-    /// Those under way or waiting for their turn, the oldest first.
+    /// The running and queued changes, oldest first.
     pub changes: Vec<Change>,
 }
 
-/// A change of a table that is under way.
+/// A table change in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Change {
     /// The table.
     pub table: String,
-    /// What is asked for: `add index age`, `transform`, `storage disc, …`.
+    /// The requested change: `add index age`, `transform`, `storage disc, …`.
     pub what: String,
-    /// What of it is being done.
+    /// The current phase.
     pub phase: String,
-    /// Rows of this phase that are done.
+    /// Rows processed in this phase.
     pub done: u64,
-    /// Of about so many; 0 where none are counted.
+    /// The estimated number of rows in this phase, or 0 if the phase does not count rows.
     pub total: u64,
-    /// Since it was asked for.
+    /// Seconds since the change was requested.
     pub age_s: u64,
-    /// Whether it was cancelled and is being taken back.
+    /// Whether it was cancelled and is being rolled back.
     pub cancelled: bool,
 }
 
 impl fmt::Display for Change {
-    /// How far it is: `add index age: indexing, 400 of 1000 rows (40 %), since 3 s`.
+    /// Formats the progress: `add index age: indexing, 400 of 1000 rows (40 %), since 3 s`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { what, phase, done, total, age_s, .. } = self;
         write!(f, "{what}: {phase}")?;
@@ -48,9 +48,9 @@ impl fmt::Display for Change {
 /// `POST /api/v1/tables/NAME/cancel-change`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Cancelled {
-    /// Whether a change was, or is being, taken back; `false`: it was too late, and the change has been made.
+    /// Whether a change was or is being rolled back. `false` if the change had already completed.
     pub cancelled: bool,
-    /// Whether that is done; otherwise it goes on, and `GET /api/v1/changes` shows until when.
+    /// Whether the rollback has finished. If not, `GET /api/v1/changes` shows its progress.
     pub ended: bool,
 }
 

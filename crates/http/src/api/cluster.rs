@@ -8,11 +8,11 @@ use super::{Change, Table, TableSummary};
 /// `GET /api/v1/cluster`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterReport {
-    /// The nodes that have answered, by name.
+    /// The nodes that responded, by name.
     pub nodes: Vec<NodeReport>,
 }
 
-/// What a node reports about itself.
+/// A node's report about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeReport {
     /// Its name.
@@ -21,7 +21,7 @@ pub struct NodeReport {
     pub version: String,
     /// The members that it cannot reach; absent if its version does not report them.
     pub unreachable: Option<Vec<String>>,
-    /// The long changes of tables that it runs.
+    /// The long-running table changes on this node.
     pub changes: Vec<Change>,
 }
 
@@ -30,11 +30,11 @@ pub struct NodeReport {
 pub struct ClusterTables {
     /// The tables, by name. Local tables of the same name are on the same page.
     pub tables: Vec<ClusterTableSummary>,
-    /// Where to go on with `after`, if there are more.
+    /// The `after` value for the next page, if there is one.
     pub next: Option<String>,
 }
 
-/// A table of any node in a list.
+/// A table in the cluster-wide list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterTableSummary {
     /// The sizes of one copy, summed over its partitions.
@@ -42,9 +42,9 @@ pub struct ClusterTableSummary {
     pub summary: TableSummary,
     /// The nodes that have it, or a partition of it.
     pub nodes: Vec<String>,
-    /// Whether it is a local table of another node, which alone can read its records.
+    /// Whether it is a local table of another node. Only that node can read its records.
     pub is_foreign: bool,
-    /// Whether a copy of each partition has answered. Otherwise the sizes are too small.
+    /// Whether a copy of every partition responded. If not, the sizes are too low.
     pub is_complete: bool,
 }
 
@@ -63,7 +63,7 @@ pub struct ClusterTable {
 pub struct ReplicaSet {
     /// The table or partition.
     pub name: String,
-    /// The node that leads. Local and eventual tables have none.
+    /// The leader. Local and eventual tables have none.
     pub leader: Option<String>,
     /// The copies, by node.
     pub replicas: Vec<Replica>,
@@ -72,25 +72,25 @@ pub struct ReplicaSet {
 /// A copy of a table or partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Replica {
-    /// The node that is to have it.
+    /// The node that should hold it.
     pub node: String,
-    /// Its rows; absent while the node does not answer or is still getting them.
+    /// The number of rows. Absent if the node does not respond or is still receiving them.
     pub rows: Option<u64>,
 }
 
 /// `POST /api/v1/tables/NAME/copies`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NewCopy {
-    /// The node that gets a copy.
+    /// The node that receives a copy.
     pub to: String,
-    /// The node that gives its copy up afterwards, if the copy moves.
+    /// For a move, the node that drops its copy afterwards.
     #[serde(default)]
     pub from: Option<String>,
 }
 
-/// The answer to an action that may take long.
+/// The response to a potentially long-running action.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ActionState {
-    /// Whether it is done. Otherwise it goes on, and the audit gets its result.
+    /// Whether the action has finished. If not, it continues and its result is written to the audit log.
     pub ended: bool,
 }

@@ -1,4 +1,4 @@
-//! Metrics with their past.
+//! JSON API types for the metrics history.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,41 +6,41 @@ use serde::{Deserialize, Serialize};
 /// `GET /api/v1/metrics/series?node=NAME`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MetricsSeries {
-    /// The node that has them.
+    /// The node that records them.
     pub node: String,
-    /// All there are.
+    /// All available series.
     pub series: Vec<SeriesName>,
 }
 
-/// What can be asked for.
+/// A series that can be queried.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SeriesName {
-    /// Its name; for one of a table, the table's name stands behind a colon.
+    /// Its name. For a per-table series, a colon and the table name are appended.
     pub name: String,
-    /// What it belongs to: `Commands`, `Tables`, `Log`, `Node`, `Machine`, `Commands by family`, ….
+    /// Its group: `Commands`, `Tables`, `Log`, `Node`, `Machine`, `Commands by family`, ….
     pub group: String,
     /// `count`, `bytes`, `seconds`, `percent`, `per second` or `bytes per second`.
     pub unit: String,
-    /// What it means.
+    /// Its description.
     pub help: String,
 }
 
 /// `GET /api/v1/metrics/history?series=NAME&from=MS&to=MS&node=NAME`
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct MetricsHistory {
-    /// The node whose they are.
+    /// The node that recorded the values.
     pub node: String,
-    /// Its time, in milliseconds since 1970.
+    /// The node's current time, in milliseconds since 1970.
     pub now_ms: u64,
-    /// The beginning of what was asked for.
+    /// The start of the requested range.
     pub from_ms: u64,
-    /// Its end.
+    /// The end of the requested range.
     pub to_ms: u64,
-    /// The usual distance between two times. The latest ones may stand closer.
+    /// The normal interval between samples. The most recent samples may be closer together.
     pub step_ms: u64,
-    /// When each value was taken; it is about the time since the one before.
+    /// The time of each sample. A sample covers the interval since the previous one.
     pub times_ms: Vec<u64>,
-    /// What was asked for, in that order.
+    /// The requested series, in request order.
     pub series: Vec<SeriesValues>,
 }
 
@@ -49,8 +49,8 @@ pub struct MetricsHistory {
 pub struct SeriesValues {
     /// Its name.
     pub name: String,
-    /// What its values count.
+    /// The unit of its values.
     pub unit: String,
-    /// A value for each time; `None` where there is none, as while the node did not run.
+    /// One value per sample time, or `None` for a gap, such as while the node was down.
     pub values: Vec<Option<f32>>,
 }

@@ -8,34 +8,34 @@ use serde::{Deserialize, Serialize};
 pub struct Logs {
     /// The newest first.
     pub lines: Vec<LogLine>,
-    /// Nodes whose lines are not among them.
+    /// Nodes whose lines are missing from the result.
     pub missing: Vec<MissingNode>,
-    /// Where older lines are, for `before=`; absent when there are none.
+    /// The `before=` cursor for older lines. Absent if there are none.
     pub older: Option<String>,
-    /// Where lines will be that are logged from now on, for `after=`; absent on pages of older lines.
+    /// The `after=` cursor for lines logged from now on. Absent on pages of older lines.
     pub newer: Option<String>,
 }
 
 /// A line of a node's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogLine {
-    /// The node that has logged it.
+    /// The node that logged it.
     pub node: String,
-    /// When, by its clock, in milliseconds since 1970.
+    /// The time on that node's clock, in milliseconds since 1970.
     pub time_ms: u64,
     /// `error`, `warn`, `info`, `debug` or `trace`.
     pub level: String,
-    /// The module that has logged it.
+    /// The module that logged it.
     pub target: String,
     /// The message, and its fields as `name=value`.
     pub text: String,
 }
 
-/// A node that could not be asked.
+/// A node that could not be queried.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MissingNode {
     /// Its name.
     pub node: String,
-    /// Why not.
+    /// The reason.
     pub cause: String,
 }

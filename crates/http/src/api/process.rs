@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 /// `GET /api/v1/tree?limit=N&node=NAME`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Tree {
-    /// The processes that nobody started, with those that they started.
+    /// The root processes, each with its descendants.
     pub processes: Vec<Process>,
-    /// How many processes there are.
+    /// The total number of processes.
     pub count: u64,
-    /// Names that a process has in the whole cluster.
+    /// Cluster-wide process names.
     #[serde(default)]
     pub global_names: Vec<GlobalName>,
     /// Groups of processes of all nodes.
@@ -18,7 +18,7 @@ pub struct Tree {
     pub groups: Vec<ProcessGroup>,
 }
 
-/// A name that one process of the cluster has.
+/// A cluster-wide name of a process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GlobalName {
     /// The name.
@@ -41,19 +41,19 @@ pub struct ProcessGroup {
 /// A process of the node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Process {
-    /// Its number.
+    /// Its pid.
     pub pid: String,
-    /// What its supervisor calls it.
+    /// Its child ID in its supervisor.
     pub child: Option<String>,
     /// Its name, if it has one.
     pub name: Option<String>,
-    /// Which behaviour it has: `process`, `gen_server`, `agent`, `task`, `supervisor`, `dynamic_supervisor`,
+    /// Its behaviour: `process`, `gen_server`, `agent`, `task`, `supervisor`, `dynamic_supervisor`,
     /// `event_manager`, `application_controller`.
     pub kind: String,
-    /// What its code is called.
+    /// The name of the module that it runs.
     #[serde(default)]
     pub module: String,
-    /// Messages that wait.
+    /// The number of queued messages.
     pub mailbox: u64,
     /// Messages received since it started.
     pub handled: u64,
@@ -61,27 +61,27 @@ pub struct Process {
     pub links: u64,
     /// Processes it monitors.
     pub monitors: u64,
-    /// Bytes it takes, estimated.
+    /// Its estimated memory use in bytes.
     pub memory: u64,
-    /// Microseconds for which it has kept a thread since it started, estimated from a part of them.
+    /// Microseconds for which it has occupied a thread since it started, estimated by sampling.
     #[serde(default)]
     pub busy_us: u64,
-    /// Since it started.
+    /// Milliseconds since it started.
     pub uptime_ms: u64,
-    /// How the one ended that this one was started in place of.
+    /// The exit reason of the process that this one replaced.
     pub last_exit: Option<String>,
-    /// Those it started that live, oldest first, as many as were asked for.
+    /// Its live children, oldest first, up to the requested limit.
     pub children: Vec<Process>,
-    /// How many more of those there are.
+    /// The number of children omitted.
     pub hidden: u64,
 }
 
 /// `GET /api/v1/processes?sort=busy&limit=N&node=NAME`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Processes {
-    /// The processes that have most of what was asked for, the first one most; without their children.
+    /// The top processes by the sort key, in descending order, without their children.
     pub processes: Vec<Process>,
-    /// How many processes there are.
+    /// The total number of processes.
     pub count: u64,
 }
 
@@ -90,7 +90,7 @@ pub struct Processes {
 pub struct ProcessDetails {
     /// The process, without its children.
     pub process: Process,
-    /// Who started it, if that one lives.
+    /// Its parent, if still alive.
     pub parent: Option<ProcessName>,
     /// Processes it is linked to, 100 at most.
     pub links: Vec<ProcessName>,
@@ -98,20 +98,20 @@ pub struct ProcessDetails {
     pub monitors: Vec<ProcessName>,
     /// Processes that monitor it, 100 at most.
     pub monitored_by: Vec<ProcessName>,
-    /// Messages that may wait for it.
+    /// The capacity of its mailbox.
     pub mailbox_limit: u64,
-    /// Whether exits of others come to it as messages.
+    /// Whether it receives exit signals as messages.
     pub traps_exits: bool,
-    /// Its state in words, where it tells one; for operators.
+    /// A description of its state, if it provides one. Only for operators.
     pub state: Option<String>,
 }
 
-/// A process that another one is related to.
+/// A reference to a related process.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ProcessName {
-    /// Its number.
+    /// Its pid.
     pub pid: String,
-    /// What it is called: by its name, its supervisor, or its code.
+    /// Its registered name, child ID or module name.
     pub name: String,
 }
 
@@ -119,15 +119,15 @@ pub struct ProcessName {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct EndProcess {
-    /// The node that it runs on; the asked one if none is named.
+    /// The node that it runs on. The default is the queried node.
     pub node: String,
 }
 
-/// What became of a process that was ended.
+/// The result of stopping a process.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EndedProcess {
     /// The process.
     pub process: ProcessName,
-    /// The number of the one that its supervisor has started in its place; absent when none was within 2 seconds.
+    /// The pid of the replacement started by its supervisor. Absent if none started within 2 seconds.
     pub successor: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! The types of the JSON API about restarting the nodes of a cluster one after another.
+//! JSON API types for rolling restarts.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -6,41 +6,43 @@ use serde::{Deserialize, Serialize};
 /// `GET /api/v1/rolling-restart?since=TIME`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RollingRestart {
-    /// The clock of the asked node, in milliseconds since 1970: what `since=` is when the restarts begin now.
+    /// The queried node's clock, in milliseconds since 1970. Pass it as `since=` for a rolling restart that
+    /// begins now.
     pub now_ms: u64,
     /// All nodes, in the order in which to restart them.
     pub nodes: Vec<NodeToRestart>,
     /// The node to restart now; absent when all were restarted.
     pub next: Option<String>,
-    /// Why that is not safe now; none when it is.
+    /// The reasons why restarting it now is unsafe. Empty if it is safe.
     pub risks: Vec<String>,
 }
 
-/// A node that is to be restarted, or was.
+/// A node in a rolling restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeToRestart {
     /// Its name.
     pub name: String,
     /// `leader`, `voter`, `follower`; empty for a node without a cluster.
     pub role: String,
-    /// The version that it runs; absent while it does not answer.
+    /// The version that it runs. Absent while it does not respond.
     pub version: Option<String>,
-    /// How long it has run.
+    /// Its uptime.
     pub uptime_s: Option<u64>,
-    /// Whether it was started since the restarts began.
+    /// Whether it has started since the rolling restart began.
     pub is_restarted: bool,
-    /// What keeps it from serving clients, if anything does.
+    /// The reason why it cannot serve clients, if any.
     pub problem: Option<String>,
-    /// What to do on its machine.
+    /// Instructions to follow on its machine.
     pub how: String,
     /// The command to run there.
     pub command: String,
 }
 
-/// `POST /api/v1/rolling-restart/NAME`: notes in the audit that a node is about to be restarted. It is refused with `NOTSAFE` while that is not safe.
+/// `POST /api/v1/rolling-restart/NAME`: records in the audit log that a node is about to be restarted. Fails
+/// with `NOTSAFE` while the restart is unsafe.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RestartNode {
-    /// Whether it is to be restarted all the same.
+    /// Whether to proceed even if it is unsafe.
     #[serde(default)]
     pub anyway: bool,
 }

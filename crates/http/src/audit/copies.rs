@@ -1,6 +1,6 @@
 //! Copies of the other nodes' audit entries, which stay readable while those nodes are down.
 //!
-//! What must stay true: an entry that arrives twice is kept once, and copies never displace the node's own entries.
+//! Invariants: an entry that arrives twice is stored once, and copies never displace the node's own entries.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    /// Opens the file beside that of the node's own entries.
+    /// Opens the file of copies, which is next to the node's own audit file.
     pub(super) fn open(own: &Path) -> Self {
         let path = own.with_extension("copies.jsonl");
         let opened = Journal::open(path, "the audit of other nodes", FILE_MAX, draft::COMMON);
@@ -58,7 +58,7 @@ impl Copies {
 }
 
 impl AuditLog {
-    /// Sends the other nodes the entries that they lack. A node that was away gets all entries again.
+    /// Sends the other nodes the entries that they lack. A node that was down receives all entries again.
     pub async fn share(&self, node: &Arc<dyn MonitoredNode>) {
         let mut others = node.nodes();
         others.retain(|other| !other.is_this && other.state == "up");
@@ -77,11 +77,11 @@ impl AuditLog {
 async fn send(node: &Arc<dyn MonitoredNode>, to: &str, entries: &[AuditEntry]) -> bool {
     let sending = peers::ask(node.clone(), to, format!("audit?{}", line_of(&entries)));
     let answer = tokio::time::timeout(ANSWER_WITHIN, sending).await;
-    // An older version refuses them for good.
+    // An older version rejects them permanently, so retry only if the node was unreachable.
     answer.is_ok_and(|answer| !answer.is_err_and(|failure| failure.error == "UNREACHABLE"))
 }
 
-/// Answers `audit?ENTRIES` by storing them. Writes to the disc.
+/// Handles `audit?ENTRIES` by storing the entries. Writes to disk.
 pub(crate) fn receive(node: &dyn MonitoredNode, entries: &str) -> Result<String, Failure> {
     let mut entries: Vec<AuditEntry> = peers::parse(entries)?;
     entries.retain(|entry| entry.node != node.name());

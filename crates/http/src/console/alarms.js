@@ -1,11 +1,11 @@
-// What is wrong, what to do, and what was wrong before.
+// Current alarms with their remedies, and the alarm history.
 
 import { ask, button, el, fill, may, seconds, session, table, watch } from "./page.js";
 
 const colour = { warning: "warn", critical: "bad" };
 const named = (alarm) => [alarm.name.replaceAll(/[_-]/g, " "), alarm.subject || (alarm.node && `on ${alarm.node}`)].filter(Boolean).join(" ");
 
-/** What an operator may do to an alarm that goes on. */
+/** The actions that an operator can take on an active alarm. */
 function actions(alarm, refresh) {
   if (!may("operator")) return false;
   const act = (verb, question) => async () => {
@@ -19,7 +19,7 @@ function actions(alarm, refresh) {
     button("Clear", act("clear", "It is shown again only when its cause has ended and comes back, or gets worse. Why is it cleared?")));
 }
 
-/** What to do; the nodes of a lab have buttons for it. */
+/** The remedy. In a lab, it points to the node's button. */
 function cure({ name, cure, command }) {
   if (session.lab && name === "node_down") return el("p", {}, "Start it again with its button above.");
   return [cure && el("p", {}, cure), command && el("pre", {}, command)];
@@ -28,7 +28,7 @@ function cure({ name, cure, command }) {
 const word = ({ acknowledged }) =>
   acknowledged && el("p", { class: "dim" }, `${acknowledged.user} sees to it${acknowledged.comment ? `: ${acknowledged.comment}` : "."}`);
 
-/** The alarms that go on, each with what it means and what to do. */
+/** The active alarms, each with its description and remedy. */
 export function current(alarms, refresh) {
   if (!alarms.length) return el("p", { class: "good" }, "Nothing is wrong.");
   return el("ul", { class: "alarms" }, alarms.map((alarm) => el("li", { class: colour[alarm.severity] },

@@ -1,4 +1,4 @@
-// What was changed over HTTP, and by whom.
+// The audit log of changes made over HTTP.
 
 import { el, fill, number, table, watch } from "./page.js";
 

@@ -2,7 +2,7 @@
 
 import { ask, button, bytes, el, fill, may, number, table, watch } from "./page.js";
 
-/** Waits for work that takes long, and shows how far it is. */
+/** Waits for a long-running job and shows its progress. */
 async function follow(job, told) {
   while (job.state === "running") {
     told.textContent = `${job.what}…`;

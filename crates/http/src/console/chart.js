@@ -6,7 +6,7 @@ const HEIGHT = 230;
 const [LEFT, RIGHT, TOP, BOTTOM] = [74, 12, 10, 24];
 const COLORS = 8;
 const ROWS = 120;
-/** Pixels below which a drag is a click. */
+/** A drag shorter than this many pixels counts as a click. */
 const DRAG_MIN = 8;
 const [MINUTE, HOUR, DAY] = [60_000, 3_600_000, 86_400_000];
 const STEPS = [MINUTE, 2 * MINUTE, 5 * MINUTE, 10 * MINUTE, 15 * MINUTE, 30 * MINUTE, HOUR, 2 * HOUR, 3 * HOUR, 6 * HOUR, 12 * HOUR, DAY, 2 * DAY];
@@ -36,7 +36,7 @@ export function worded(value, unit) {
   return short(value) + (unit === "per second" ? "/s" : "");
 }
 
-/** The distance between lines of the grid: 1, 2 or 5 of a size that the unit has. */
+/** The grid spacing: 1, 2 or 5 times a round magnitude of the unit. */
 function spacing(most, unit) {
   const size = unit.startsWith("bytes") ? 1024 ** Math.max(0, Math.floor(Math.log(most / 2) / Math.log(1024))) : 1;
   const rough = most / size / 4;
@@ -57,14 +57,14 @@ function marked(time, step) {
   return isDay ? date.toLocaleDateString([], { month: "short", day: "numeric" }) : date.toLocaleTimeString([], { hour: "2-digit", minute: "2-digit" });
 }
 
-/** The place of the time that is nearest. */
+/** The index of the nearest time. */
 function nearest(times, time) {
   let best = -1;
   for (let at = 0; at < times.length; at++) if (best < 0 || Math.abs(times[at] - time) <= Math.abs(times[best] - time)) best = at;
   return best;
 }
 
-/** A line with breaks where nothing is known; a value between two breaks is a dot. */
+/** The path of a line, with gaps for missing values. An isolated value is drawn as a dot. */
 function outline(line, x, y) {
   let path = "";
   line.values.forEach((value, at) => {
@@ -80,7 +80,7 @@ function outline(line, x, y) {
 function listed(lines, unit) {
   const rows = new Map();
   lines.forEach((line, place) => line.times.forEach((exact, at) => {
-    // Live values of different nodes are not of the same moment.
+    // Nodes sample their live values at different times, so round to 5 seconds.
     const time = exact - (exact % 5_000);
     if (!rows.has(time)) rows.set(time, []);
     rows.get(time)[place] = line.values[at];
@@ -113,7 +113,8 @@ function selection(svg, chosen) {
   return shade;
 }
 
-/** A chart of lines of one unit: `{ name, help, node, times, values }`, `node` being the place of the node that they are of. A drag calls `zoom(from, to)`. */
+/** A chart of lines that share a unit. A line is `{ name, help, node, times, values }`, where `node` is the
+ * index of its node. Dragging calls `zoom(from, to)`. */
 export function chart(unit, zoom) {
   const svg = drawn("svg", { class: "chart", height: HEIGHT, tabindex: 0, role: "slider", "aria-label": `${titles[unit] ?? unit}: the time whose values are shown` });
   const legend = el("ul", { class: "legend" });
@@ -128,7 +129,7 @@ export function chart(unit, zoom) {
   const timeAt = (offset) => from + ((offset - LEFT) / (width - LEFT - RIGHT)) * (to - from);
   const shade = selection(svg, (left, right) => zoom(timeAt(left), timeAt(right)));
 
-  /** Shows the values of the time that is pointed at, else the latest. */
+  /** Shows the values under the pointer, or else the latest values. */
   function point() {
     const time = at ?? to;
     cursor.setAttribute("visibility", at == null ? "hidden" : "visible");

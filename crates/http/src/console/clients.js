@@ -1,4 +1,4 @@
-// Which Redis clients are connected.
+// The connected Redis clients.
 
 import { button, command, el, fill, may, seconds, table, watch } from "./page.js";
 

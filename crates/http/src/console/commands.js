@@ -1,4 +1,4 @@
-// A command line: what Redis clients can send, one command at a time.
+// A command line that runs one Redis command at a time.
 
 import { command, el, fill, may } from "./page.js";
 
@@ -6,7 +6,7 @@ const past = [];
 
 const ESCAPES = { n: "\n", r: "\r", t: "\t", b: "\b", a: "\x07" };
 
-/** Words as redis-cli has them: quotes keep spaces together, and only within them a backslash has a meaning. */
+/** Splits a line as redis-cli does: quotes group words, and backslash escapes apply only inside quotes. */
 export function words(line) {
   const found = [];
   let [word, quote] = [null, ""];
@@ -63,7 +63,7 @@ export async function commands(place) {
   setTimeout(() => input.focus());
 }
 
-/** What all names begin with. */
+/** The longest common prefix of the names. */
 function shared(names) {
   let [first] = names;
   while (!names.every((name) => name.startsWith(first))) first = first.slice(0, -1);

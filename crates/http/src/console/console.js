@@ -1,4 +1,4 @@
-// The frame of the console: which page is shown, who is logged in, and what is wrong with the connection.
+// The console's frame: routing, login and connection errors.
 
 import { Refused, ask, el, news, session } from "./page.js";
 import { lab } from "./lab.js";
@@ -29,9 +29,9 @@ function complain(text) {
   trouble.textContent = text ?? "";
 }
 
-/** Asks who is logged in, and says so. */
+/** Fetches the session and shows the logged-in user. */
 async function meet() {
-  // A lab answers also when none of its nodes does.
+  // A lab responds even if none of its nodes does.
   Object.assign(session, await ask("session").finally(() => void lab()));
   user.textContent = session.protected ? `${session.user} (${session.role})` : "";
   logout.hidden = !session.protected;
@@ -42,7 +42,7 @@ function part() {
   logout.hidden = true;
 }
 
-/** Shows the page that the address names, and keeps it up to date while it is shown. */
+/** Shows the page named by the URL and refreshes it while it is displayed. */
 async function show() {
   const turn = ++shown;
   const [name = "", ...rest] = location.hash.replace(/^#\/?/, "").split("/").map(decodeURIComponent);

@@ -10,13 +10,13 @@ export function database(place, writable) {
   const [found, shown, told] = [el("div"), el("div"), el("span", { class: "bad", role: "alert" })];
   let [cursor, keys, turn] = ["0", [], 0];
 
-  /** The next keys that fit. Pages may be empty before the end. */
+  /** Loads the next matching keys. SCAN may return empty pages before the end. */
   const next = async () => {
     const wanted = pattern.value.trim() || "*";
     const [had, mine] = [keys.length, turn];
     do {
       const [after, page] = await run("SCAN", cursor, "MATCH", wanted, "COUNT", 1000);
-      // Another search has begun, or another page.
+      // A new search has started, or the user has left the page.
       if (mine !== turn || !found.isConnected) return;
       [cursor, keys] = [after, [...new Set([...keys, ...page])]];
     } while (cursor !== "0" && keys.length < had + PAGE);
@@ -47,7 +47,7 @@ export function database(place, writable) {
   const string = async (key) => {
     let value = await run("GET", key);
     if (value === null) return el("p", { class: "dim" }, "It is gone.");
-    // A text area would change the ends of its lines.
+    // A textarea would normalise the line endings.
     const isEditable = writable && typeof value === "string" && !value.includes("\r");
     const area = el("textarea", { "aria-label": "Value", spellcheck: "false", readonly: !isEditable });
     area.value = text(value);

@@ -1,10 +1,11 @@
-// Two guides: a rolling restart, and the recovery of a lost majority. Each step says what will happen before it does.
+// Two guides: a rolling restart, and recovery from a lost quorum. Each step explains its effect before it
+// runs.
 
 import { ask, button, el, fill, may, number, seconds, session, table, watch } from "./page.js";
 
 const shell = (how, command) => el("div", {}, el("p", {}, how), command && el("pre", {}, command));
 
-/** How far a node is in a rolling restart. */
+/** A node's progress in a rolling restart. */
 function progress(node, plan, begun) {
   if (node.is_restarted && !node.problem) return el("span", { class: "good" }, `was restarted ${seconds(node.uptime_s)} ago`);
   if (node.problem) return el("span", { class: "warn" }, node.problem);
@@ -17,7 +18,7 @@ const order = (plan, begun) => table([
   ["Running for", (node) => seconds(node.uptime_s), true], ["", (node) => progress(node, plan, begun)],
 ], plan.nodes, "");
 
-/** A rolling restart. The address says when it began, and which node is under way. */
+/** A rolling restart. The URL holds its start time and the node in progress. */
 export async function restart(place, [since, begun]) {
   const refresh = async () => {
     const plan = await watch(`rolling-restart${since ? `?since=${since}` : ""}`);
@@ -55,7 +56,7 @@ export async function restart(place, [since, begun]) {
 
 const later = (one, other) => (one[0] - other[0]) || (one[1] - other[1]);
 
-/** What is left of a cluster that has lost its majority, and going on with it. */
+/** Shows the remaining nodes of a cluster that has lost its quorum, and guides the recovery. */
 export async function recovery(place) {
   const typed = el("input", { "aria-label": "The node's name", autocomplete: "off" });
   let kept;

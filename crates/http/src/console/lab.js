@@ -1,4 +1,5 @@
-// The nodes of `mnemon lab`, to be killed and started. The lab itself answers, so this works also when no node runs.
+// Controls to kill and start the nodes of `mnemon lab`. The lab serves them, so they work even if no node is
+// running.
 
 import { ask, button, el, fill, session } from "./page.js";
 
@@ -14,11 +15,11 @@ async function refresh(isDone) {
   };
   const shown = nodes.map((node) => el("span", { class: "row" }, el("strong", {}, node.name), el("span", { class: states[node.state] }, node.state),
     node.state === "running" ? button("Kill", act(node, "kill"), { class: "risky" }) : button("Start", act(node, "start"))));
-  // A button that is at work stays as it is.
+  // Do not redraw while a button's action is running.
   if (isDone || !place.querySelector("button:disabled")) fill(place, el("span", {}, busy ? `The lab: ${busy} …` : "The lab"), shown);
 }
 
-/** Shows them for as long as the page is open, if there is a lab. */
+/** Shows the controls while the page is open, if there is a lab. */
 export async function lab() {
   if (!session.lab || !place.hidden) return;
   place.hidden = false;

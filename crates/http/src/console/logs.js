@@ -1,10 +1,10 @@
-// The log lines of all nodes as one list: searched, page by page into the past, and live.
+// The merged log of all nodes, with search, paging and live follow.
 
 import { ask, button, el, fill, number } from "./page.js";
 
 const LEVELS = ["error", "warn", "info", "debug", "trace"];
 const colour = { error: "bad", warn: "warn" };
-/** Lines on the page beyond which it begins anew while somebody follows. */
+/** In follow mode, the list is reloaded when it exceeds this many lines. */
 const MOST = 3000;
 
 const time = (ms) => new Date(ms).toLocaleString(undefined, { dateStyle: "short", timeStyle: "medium" });
@@ -13,7 +13,7 @@ const shown = (line) => el("li", {},
   el("span", { class: colour[line.level] ?? "dim" }, line.level), " ", el("strong", {}, line.node), " ",
   el("span", { class: "text" }, line.text), " ", el("span", { class: "dim" }, line.target));
 
-/** A choice of one word; the first of the pairs is what the address leaves out. */
+/** A select box. The first pair is the default, which the URL omits. */
 const choice = (label, name, pairs, value) => el("label", {}, `${label} `, el("select", { name },
   pairs.map(([word, text]) => el("option", { value: word, selected: word === value }, text))));
 
@@ -36,7 +36,7 @@ export async function logs(place, [level = "", node = "", text = ""]) {
     more.hidden = !older;
     say(page);
   };
-  // Who reads further down is not moved.
+  // New lines are held back, so that the list does not move while the user reads further down.
   const showWaiting = () => {
     list.prepend(...waiting.map(shown));
     waiting = [];
@@ -70,7 +70,7 @@ export async function logs(place, [level = "", node = "", text = ""]) {
   return async () => {
     if (!follow.checked) return;
     if (list.children.length + waiting.length > MOST && scrollY < 100) return begin();
-    // The nodes keep what is not asked for yet.
+    // The nodes retain the lines that have not been fetched yet.
     if (waiting.length > MOST) return;
     const page = await ask(`logs?${filter}&limit=1000&after=${encodeURIComponent(newer)}`);
     newer = page.newer;

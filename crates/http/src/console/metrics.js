@@ -1,4 +1,5 @@
-// Metrics live and back in time: which series are shown, of which nodes, and of which time. The address names them, so it can be kept.
+// Live and historical metrics. The URL holds the selected series, nodes and time range, so it can be
+// bookmarked.
 
 import { ask, button, el, fill, seconds } from "./page.js";
 import { chart } from "./chart.js";
@@ -6,14 +7,14 @@ import { chart } from "./chart.js";
 const [MINUTE, HOUR] = [60_000, 3_600_000];
 const RANGES = { "2m": ["2 minutes", 2 * MINUTE], "10m": ["10 minutes", 10 * MINUTE], "1h": ["1 hour", HOUR], "6h": ["6 hours", 6 * HOUR], "1d": ["1 day", 24 * HOUR], "7d": ["7 days", 168 * HOUR] };
 const FIRST = ["commands", "latency_p50", "latency_p99", "memory"];
-/** Values of a longer time change more rarely than the page is brought up to date. */
+/** The minimum refresh interval. The values of long ranges change less often than the page refreshes. */
 const rest = (range) => (range <= HOUR ? 1_000 : 20_000);
 
 const bounded = (length) => Math.min(Math.max(length, MINUTE), RANGES["7d"][1]);
 /** A range is one of `RANGES` or, after a zoom, a number of seconds like "90s". */
 const lengthOf = (range) => RANGES[range]?.[1] ?? bounded(parseInt(range, 10) * 1000);
 
-/** What the address says: a range, then series, nodes behind "@", and the end of the time behind "=". */
+/** Parses the URL: a range, then series, nodes prefixed with "@", and the end time prefixed with "=". */
 function read(words) {
   const known = words.filter(Boolean);
   const [range, ...others] = known;
@@ -31,7 +32,7 @@ function keep(state) {
   history.replaceState(null, "", `#/metrics/${words.filter(Boolean).map(encodeURIComponent).join("/")}`);
 }
 
-/** A box to tick for each member of a set. */
+/** A checkbox that toggles a member of a set. */
 function box(set, value, shown, help, change) {
   const input = el("input", { type: "checkbox", value, checked: set.has(value), onchange: () => {
     if (input.checked) set.add(value); else set.delete(value);
@@ -46,7 +47,7 @@ function picker(series, state, change) {
     members.map((of) => box(state.series, of.name, of.name.replace(/^table_(\w+):(.*)$/s, "$2, $1"), of.help, change))));
 }
 
-/** The controls that choose the time, and the function with which a chart does. */
+/** The time range controls, and the zoom callback for the charts. */
 function timeControls(state, now, change) {
   const range = el("select", { "aria-label": "Time", onchange: () => { state.range = range.value; change(); } });
   const length = () => lengthOf(state.range);
@@ -84,7 +85,7 @@ export async function metrics(place, words) {
   const length = () => lengthOf(state.range);
   const { controls, zoom } = timeControls(state, () => now, change);
 
-  /** Which series and nodes there are. */
+  /** Loads the available series and nodes. */
   async function list() {
     const { nodes } = await ask("nodes");
     own = nodes.find((node) => node.is_this)?.name;
@@ -146,7 +147,7 @@ export async function metrics(place, words) {
       fill(drawings, shown.length ? shown : el("section", {}, el("p", { class: "dim" }, "No series is chosen.")));
     }
     const end = state.until ?? now;
-    // The place may not be in the page yet, and then it has no width.
+    // The container has no width until it is attached to the page.
     const draw = () => { for (const [unit, lines] of units) charts.get(unit).draw(lines, end - length(), end); };
     draw();
     if (!place.isConnected) requestAnimationFrame(draw);

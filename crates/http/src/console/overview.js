@@ -1,4 +1,4 @@
-// How the node and its cluster are doing, and what is wrong.
+// The status of the node and its cluster, and the active alarms.
 
 import { current } from "./alarms.js";
 import { ask, bytes, button, el, fill, facts, may, number, seconds, table, watch } from "./page.js";
@@ -32,7 +32,7 @@ function note(name, sample) {
   if (history[name].length > SAMPLES) history[name].shift();
 }
 
-/** What the cluster would survive right now. */
+/** How many more node failures the cluster can tolerate. */
 function survival(nodes, groups) {
   const voters = nodes.filter((node) => node.role !== "follower");
   const up = voters.filter((node) => node.state === "up").length;
@@ -55,7 +55,7 @@ function survival(nodes, groups) {
 
 const states = { up: "good", down: "bad", silent: "bad" };
 
-/** Whom a node reaches, by its own report. */
+/** The nodes that a node can reach, according to its own report. */
 function links(report) {
   if (!report?.unreachable) return el("span", { class: "dim" }, "unknown");
   return report.unreachable.length ? el("span", { class: "bad" }, `cannot reach ${report.unreachable.join(", ")}`) : el("span", { class: "good" }, "reaches all");
@@ -97,7 +97,7 @@ export async function overview(place) {
     const now = performance.now();
     if (last) note("commands", Math.max(0, ((status.commands - last.commands) * 1000) / (now - last.now)));
     last = { now, commands: status.commands };
-    // In a lab another one may answer by now.
+    // In a lab, a different node may be responding by now.
     document.getElementById("node").textContent = status.name;
     note("memory", status.resident_bytes ?? status.bytes);
     note("rows", status.rows);

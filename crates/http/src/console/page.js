@@ -1,6 +1,6 @@
-// What all pages use: the API, elements, and numbers for people.
+// Shared by all pages: API access, element builders and number formatting.
 
-/** An element; attributes that begin with "on" are listeners. Texts become text, never markup. */
+/** Creates an element. Attributes that start with "on" are listeners. Strings become text, never markup. */
 export function el(tag, attributes, ...children) {
   const made = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes ?? {})) {
@@ -12,11 +12,13 @@ export function el(tag, attributes, ...children) {
   return made;
 }
 
-/** What tells a control from the others: its text, and the first words of its row. Not its place, which another row's button may take. */
+/** Identifies a control by its text and the start of its row. Its position is not used, because another row's
+ * button may move there. */
 const identity = (control) => [control.tagName, control.firstChild?.textContent, control.getAttribute("href"),
   control.closest("tr, li, .row")?.firstChild.textContent, control.closest("details")?.dataset.pid].join("\n");
 
-/** Puts these in the place of what an element shows. What stays: the focus, how far sections are scrolled, and why a button has failed. */
+/** Replaces an element's children. Preserves the focus, the sections' scroll positions and the buttons' error
+ * messages. */
 export function fill(place, ...children) {
   const focused = place.contains(document.activeElement) && document.activeElement;
   const wanted = focused && identity(focused);
@@ -39,11 +41,11 @@ export class Refused extends Error {
   }
 }
 
-/** Asks the node. `body`: what to change; without it something is shown. */
+/** Calls the node's API: a POST if `body` is given, otherwise a GET. */
 export async function ask(path, body) {
   const headers = { "x-mnemon-console": "1" };
   const options = { headers, credentials: "same-origin" };
-  // The node begins every answer within ten seconds. One that is silent is gone.
+  // The node starts every response within ten seconds, so a longer silence means that it is down.
   if (body === undefined) options.signal = AbortSignal.timeout(15_000);
   if (body !== undefined) {
     headers["content-type"] = "application/json";
@@ -52,7 +54,7 @@ export async function ask(path, body) {
   const response = await fetch(`/api/v1/${path}`, options);
   const answer = await response.json().catch(() => ({}));
   if (body !== undefined) {
-    // The page waits for news from the stream that is closed here, and has to open another.
+    // The page is waiting on the stream that is closed here. Wake it so that it opens a new one.
     if (answers.size) wake();
     forget();
   }
@@ -61,12 +63,12 @@ export async function ask(path, body) {
   return answer;
 }
 
-/** What the node sends by itself whenever it changes: an answer for each path that the page follows. */
+/** The latest response that the node has pushed for each followed path. */
 const answers = new Map();
 const followed = new Set();
 let source, opened = "", wake = () => {};
 
-/** The same as `ask` for what is shown live: the node tells when it has changed. */
+/** Like `ask`, for live data: the node pushes updates when the response changes. */
 export async function watch(path) {
   followed.add(path);
   if (answers.has(path)) return answers.get(path);
@@ -75,22 +77,23 @@ export async function watch(path) {
 
 function hear({ data }) {
   const { path, status, body } = JSON.parse(data);
-  // What is refused is asked for, which says why.
+  // After an error, the next `watch` requests the path directly and gets the reason.
   if (status < 400) answers.set(path, body); else answers.delete(path);
   wake();
 }
 
-/** Forgets what was sent: another page is shown, or something was changed. */
+/** Discards the pushed responses, after navigation or a change. */
 export function forget() {
   answers.clear();
   source?.close();
   opened = "";
 }
 
-/** Waits until something has changed that the page follows; where the node does not tell, or nothing is followed, so many milliseconds. */
+/** Waits until a followed path changes. If the node pushes nothing or no path is followed, waits `longest`
+ * milliseconds. */
 export function news(longest) {
   if (document.hidden) {
-    // Nobody looks, and the node has no work with it.
+    // Close the stream while the page is hidden, to spare the node the work.
     forget();
     return new Promise((go) => document.addEventListener("visibilitychange", go, { once: true }));
   }
@@ -100,12 +103,13 @@ export function news(longest) {
     forget();
     opened = wanted;
     source = wanted ? new EventSource(`/api/v1/live?${wanted}`) : undefined;
-    // It comes back by itself; meanwhile the page asks. Where it never came, the page does so no sooner than without it.
+    // The stream reconnects automatically, and the page polls until then. If it never delivered anything,
+    // keep the normal polling interval.
     source?.addEventListener("error", () => { if (answers.size) wake(); answers.clear(); });
     source?.addEventListener("message", hear);
   }
   return new Promise((go) => {
-    // Answers that change together are shown together.
+    // Batch updates that arrive together.
     wake = () => setTimeout(go, 50);
     setTimeout(go, answers.size ? 15_000 : longest);
   });
@@ -113,19 +117,20 @@ export function news(longest) {
 
 const ROLES = ["viewer", "operator", "admin"];
 
-/** Who is logged in; no user until the node has told. The node refuses what a role does not allow, whatever is shown here. */
+/** The current session. `user` is empty until the node reports it. The node enforces roles regardless of what
+ * is shown here. */
 export const session = { user: "", role: "viewer", protected: false, lab: false };
 
 /** Whether the user has at least this role. */
 export const may = (role) => ROLES.indexOf(session.role) >= ROLES.indexOf(role);
 
-/** Runs a command as Redis clients send it. */
+/** Runs a Redis command. */
 export async function command(words, database = 0) {
   if (words.some((word) => typeof word === "object")) throw new Error("This is no text; use mnemon shell.");
   return (await ask("command", { database, words: words.map(String) })).answer;
 }
 
-/** The pairs of a map that a command has answered. */
+/** Converts a command's map reply to an object. */
 export const pairs = (answer) => Object.fromEntries(answer ?? []);
 
 export function bytes(count) {
@@ -150,7 +155,7 @@ export function seconds(time) {
   return shown.join(" ").trim();
 }
 
-/** A table; columns are [title, how a row shows it, whether it is a number]. */
+/** A table. Each column is [title, cell renderer, whether it is numeric]. */
 export function table(columns, rows, empty) {
   if (!rows.length) return el("p", { class: "dim" }, empty);
   const head = columns.map(([title, , isNumber]) => el("th", { class: isNumber && "number", scope: "col" }, title));
@@ -164,7 +169,7 @@ export function table(columns, rows, empty) {
 export const facts = (list) =>
   el("dl", {}, list.filter(([, fact]) => fact != null && fact !== "" && fact !== false).flatMap(([name, fact]) => [el("dt", {}, name), el("dd", {}, fact)]));
 
-/** A button that does something once at a time, and says what went wrong beside itself. */
+/** A button that is disabled while its action runs, and shows any error next to itself. */
 export function button(text, work, attributes = {}) {
   const told = el("span", { class: "bad", role: "alert" });
   const made = el("button", {
@@ -174,7 +179,7 @@ export function button(text, work, attributes = {}) {
       told.textContent = "";
       try { await work(); } catch (failed) {
         told.textContent = ` ${failed.message}`;
-        // The page may have been drawn anew meanwhile.
+        // The page may have been redrawn during the action.
         if (!made.isConnected) alert(failed.message);
       }
       made.disabled = false;

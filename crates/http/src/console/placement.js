@@ -1,11 +1,11 @@
-// Where the rows are: the copies of a table, the moves under way, and the actions that start or cancel one.
+// Table placement: copies, moves in progress, and the actions that start or cancel a move.
 
 import { ask, button, el, fill, may, number, seconds, table } from "./page.js";
 
-/** What to say about an action that may outlast its request. */
+/** The status message for an action that may outlast its request. */
 export const outcome = ({ ended }) => (ended ? "Done." : "It goes on. The page Audit will show the result.");
 
-/** The long changes of tables on all nodes, each with its node. */
+/** The long-running table changes on all nodes, each with its node. */
 export const jobsOf = (reports) => reports.flatMap((report) => report.changes.map((change) => ({ ...change, node: report.name })));
 
 export function jobs(all, refresh) {

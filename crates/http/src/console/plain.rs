@@ -1,6 +1,6 @@
-//! The node on one page without a script, for browsers that run none: what is wrong, the nodes, the tables, the last warnings.
+//! A single page for browsers without JavaScript: alarms, nodes, tables and recent warnings.
 //!
-//! What must stay true: every text of a user, a node or a log is escaped, since it becomes markup here.
+//! Invariant: all text from users, nodes or logs is escaped, because it is inserted into HTML.
 
 use std::fmt::Write as _;
 
@@ -15,7 +15,7 @@ use crate::cluster_tables::Reports;
 use crate::route::Shared;
 use crate::{alarms, logs, show};
 
-/// Log lines that are shown.
+/// The number of log lines shown.
 const LINES: usize = 50;
 
 /// `GET /console/plain`
@@ -35,7 +35,7 @@ pub(crate) async fn plain(
         let tables: Vec<_> = tables.take(show::PAGE).collect();
         render(&show::status(node), &alarms::current(node), &node.nodes(), &tables, &warnings)
     });
-    // A panic is in the log; the browser asks again.
+    // A panic has already been logged. The page is then empty, and the browser can retry.
     page("text/html; charset=utf-8", shown.await.unwrap_or_default())
 }
 
@@ -83,7 +83,7 @@ fn render(
     page.end()
 }
 
-/// A page that is written from its beginning to its end. All that it is given is text.
+/// An HTML page that is written sequentially. All input is treated as text and escaped.
 struct Page(String);
 
 impl Page {
@@ -131,7 +131,7 @@ impl Page {
     }
 }
 
-/// A text as it stands in markup, also within quotes.
+/// Escapes text for HTML, including quoted attributes.
 fn escaped(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for sign in text.chars() {

@@ -1,13 +1,14 @@
-// The processes of any node: those that have most to do, the supervision tree, and one by itself, which can be ended.
+// The processes of any node: the busiest ones, the supervision tree, and the details of one process, which
+// can be stopped.
 
 import { ask, button, bytes, el, facts, fill, may, number, seconds, table, watch } from "./page.js";
 
 const SORTS = [["busy", "time"], ["handled", "messages"], ["mailbox", "waiting messages"], ["memory", "memory"]];
 const nameOf = (process) => process.name ?? process.child ?? process.module ?? process.pid;
-/** Mailboxes that alarms warn of are red. */
+/** Mailboxes above the alarm threshold are red. */
 const waiting = (count) => el("span", { class: count > 5000 ? "bad" : count > 0 ? "warn" : "" }, number(count));
 
-/** What became of a process that was ended, for the page that shows the one in its place. */
+/** The result of stopping a process, for the page that shows its replacement. */
 let news;
 
 export async function processes(place, [node = "", chosen = "", sort = "busy"]) {
@@ -19,7 +20,7 @@ export async function processes(place, [node = "", chosen = "", sort = "busy"]) 
   news = undefined;
   let before = new Map(), asked, last, drawn;
 
-  /** What a process has done a second since the last look. */
+  /** A process's rate per second since the last refresh. */
   const rate = (process, field) => {
     const last = before.get(process.pid);
     return last && (process[field] - last[field]) / ((performance.now() - asked) / 1000);

@@ -59,13 +59,13 @@ function records(name, attributes, kind, writable) {
         rows.length === PAGE ? el("p", { class: "dim" }, `The first ${PAGE} are shown; search for others.`) : "");
     } catch (failed) { told.textContent = failed.message; }
   };
-  // Records go back as the node wrote them: JavaScript knows large numbers only nearly.
+  // Send records back exactly as the node returned them, because JavaScript rounds large integers.
   const remove = (row) => button("Delete", async () => {
     if (!confirm(`Delete ${row}?`)) return;
     if (!await command(["T.DELETEOBJECT", name, row])) throw new Error("It has changed or is gone; search again.");
     await search();
   }, { class: "risky" });
-  /** Writes a record over the one with this key, which must still be as it was; without a key it is new. */
+  /** Overwrites the record with this key, which must be unchanged. Without a key, inserts a new record. */
   const write = async (record, key, before) => {
     if (key !== undefined) {
       if (!(await command(["T.READ", name, key])).includes(before)) throw new Error("It has changed meanwhile; search again.");
@@ -74,7 +74,7 @@ function records(name, attributes, kind, writable) {
     try {
       if (await command(["T.WRITE", name, record, "NX"]) === null) throw new Error("There is a record with this key.");
     } catch (failed) {
-      // No node knows of all keys of such a table.
+      // In an eventual table no node knows all keys, so NX is unsupported.
       if (!failed.message.includes("each node writes it")) throw failed;
       await command(["T.WRITE", name, record]);
     }

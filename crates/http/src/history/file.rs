@@ -1,7 +1,7 @@
-//! The history as a file, so that it outlives the node: `docs/formats.md` has its bytes.
+//! The history file, which preserves the history across restarts. `docs/formats.md` describes its format.
 //!
-//! What must stay true: a file is complete or it is not there, whenever the node is killed; one that is damaged, or of a newer
-//! version, is as none.
+//! Invariants: the file is either complete or absent, no matter when the node is killed. A file that is
+//! damaged or has a newer version is ignored.
 
 use std::fs;
 use std::io;
@@ -11,16 +11,16 @@ use crate::draft;
 
 /// The file in the data directory.
 pub(super) const NAME: &str = "metrics-history";
-/// What a start removes if it is still there.
+/// Identifies the file type.
 const MAGIC: &[u8; 8] = b"MNEMHIST";
 const FORMAT: u16 = 1;
-/// Longer ones are none of ours.
+/// A larger file cannot be a valid history.
 const BYTES_MAX: u64 = 64 << 20;
 
 /// Rows in their order: their times, and a value for each name.
 pub(super) type SavedRows = Vec<(u64, Vec<f32>)>;
 
-/// What is kept: values by the names of their series.
+/// The saved values, by series name.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Saved {
     pub(super) names: Vec<String>,
@@ -28,15 +28,15 @@ pub(super) struct Saved {
     pub(super) tiers: Vec<(u64, SavedRows)>,
 }
 
-/// Puts the file in the place of the one before.
+/// Atomically replaces the file.
 ///
 /// # Errors
-/// Those of the file system; the one before stays then.
+/// File system errors. The previous file is then unchanged.
 pub(super) fn write(directory: &Path, saved: &Saved) -> io::Result<()> {
     draft::replace(&directory.join(NAME), &encode(saved), draft::COMMON)
 }
 
-/// Reads the file. `None`: there is none that makes sense.
+/// Reads the file. Returns `None` if it is missing or invalid.
 pub(super) fn read(directory: &Path) -> Option<Saved> {
     let path = directory.join(NAME);
     let is_sane = fs::metadata(&path).ok()?.len() <= BYTES_MAX;
@@ -69,7 +69,7 @@ fn encode(saved: &Saved) -> Vec<u8> {
     bytes
 }
 
-/// Names have 1,000 bytes at most, and the rest is bounded by the rings.
+/// Counts always fit: names have at most 1,000 bytes, and the ring buffers bound the rest.
 fn length(count: usize) -> [u8; 4] {
     u32::try_from(count).unwrap_or(u32::MAX).to_le_bytes()
 }

@@ -1,17 +1,17 @@
-//! Durations by classes, and which of them a share does not exceed.
+//! Duration histograms and their quantiles.
 
 use crate::monitored_node::{Bucket, Latency};
 
-/// Durations counted since the start, the shortest class first.
+/// Durations counted since the start, in ascending buckets.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Histogram {
     buckets: Vec<Bucket>,
-    /// Longer than any class.
+    /// The number of durations above the highest bucket.
     longer: u64,
 }
 
 impl Histogram {
-    /// All families of commands together.
+    /// Merges the histograms of all command families.
     pub(super) fn of_commands(latencies: &[Latency]) -> Self {
         let mut all = Self::default();
         for latency in latencies {
@@ -28,19 +28,20 @@ impl Histogram {
         all
     }
 
-    /// Of `all` durations those that are in no class are longer.
+    /// `all` is the total count. Durations that are in no bucket are counted as longer.
     pub(super) fn new(buckets: Vec<Bucket>, all: u64) -> Self {
         let counted: u64 = buckets.iter().map(|bucket| bucket.count).sum();
         Self { buckets, longer: all.saturating_sub(counted) }
     }
 
-    /// How many durations there are.
+    /// The total number of durations.
     pub(super) fn count(&self) -> u64 {
         self.buckets.iter().map(|bucket| bucket.count).sum::<u64>() + self.longer
     }
 
-    /// The duration that this share of what came since `before` did not exceed, in seconds: within its class as if all there
-    /// were spread evenly. `None` when nothing came. Of durations above all classes no more is known than the highest bound.
+    /// The `share` quantile, in seconds, of the durations recorded since `before`, interpolated linearly
+    /// within its bucket. Returns `None` if there are none. A quantile above all buckets is reported as the
+    /// highest bound.
     pub(super) fn quantile_since(&self, before: &Self, share: f64) -> Option<f64> {
         let count_before = |bucket: &Bucket| {
             let known = before.buckets.iter().find(|known| known.up_to_seconds == bucket.up_to_seconds);

@@ -1,20 +1,20 @@
-//! What the operating system tells of the machine; nothing where it tells nothing.
+//! Machine statistics from the operating system, where available.
 
 use std::path::Path;
 
-/// The machine at one moment.
+/// A snapshot of the machine's statistics.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Machine {
-    /// Time that its processors have worked, and all that has passed for them, in the same unit.
+    /// Busy and total CPU time, in the same unit.
     pub(crate) processors: Option<(f64, f64)>,
-    /// Bytes of memory that are in use, and all there are.
+    /// Used and total memory in bytes.
     pub(crate) memory: Option<(f64, f64)>,
-    /// Bytes that are in use where the data directory is, and all there are.
+    /// Used and total bytes on the file system of the data directory.
     pub(crate) disc: Option<(f64, f64)>,
 }
 
 impl Machine {
-    /// Looks at the machine. `directory`: the node's data directory.
+    /// Reads the statistics. `directory` is the node's data directory.
     pub(crate) fn read(directory: Option<&str>) -> Self {
         let read = |path: &str| std::fs::read_to_string(path).ok();
         Self {
@@ -25,7 +25,8 @@ impl Machine {
     }
 }
 
-/// The first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq, steal. What follows is part of user and nice.
+/// Parses the first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq, steal. The
+/// remaining fields are included in user and nice.
 fn processors(stat: &str) -> Option<(f64, f64)> {
     let line = stat.lines().next()?.strip_prefix("cpu ")?;
     let times: Vec<f64> = line.split_ascii_whitespace().take(8).map_while(|time| time.parse().ok()).collect();
@@ -46,7 +47,7 @@ fn memory(info: &str) -> Option<(f64, f64)> {
 fn disc(path: &Path) -> Option<(f64, f64)> {
     let found = rustix::fs::statvfs(path).ok()?;
     let bytes = |blocks: u64| blocks as f64 * found.f_frsize as f64;
-    // What only root may use counts neither as free nor as used, as `df` shows it.
+    // As in `df`, blocks reserved for root count as neither free nor used.
     let used = bytes(found.f_blocks.saturating_sub(found.f_bfree));
     Some((used, used + bytes(found.f_bavail)))
 }

@@ -1,14 +1,14 @@
-//! What is asked of a history, as the query of an address.
+//! Parses the query string of a history request.
 
 use crate::api::Failure;
 use crate::show::decoded;
 
-/// How far back is told unless the question says otherwise: an hour.
+/// The default range: the last hour.
 const BACK_MS: i64 = 3_600_000;
-/// Series in one answer.
+/// The maximum number of series per response.
 pub(super) const SERIES_MAX: usize = 32;
 
-/// Which values of which time.
+/// The requested series and time range.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Question {
     pub(super) series: Vec<String>,
@@ -18,7 +18,7 @@ pub(super) struct Question {
 
 impl Question {
     /// # Errors
-    /// What is wrong with the query.
+    /// Fails if the query is invalid.
     pub(super) fn read(query: &str, now_ms: u64) -> Result<Self, Failure> {
         let (mut series, mut from, mut to) = (Vec::new(), -BACK_MS, 0);
         for word in query.split('&').filter(|word| !word.is_empty()) {

@@ -1,4 +1,4 @@
-//! The history over HTTP: this node's, and through it that of any other node of its cluster.
+//! HTTP handlers for the history of this node or, by relay, of any other node in its cluster.
 
 use axum::extract::{RawQuery, State};
 use axum::response::Response;

@@ -1,4 +1,4 @@
-//! What a node counts at one moment. The values of series are made from two of these.
+//! A snapshot of a node's counters. Series values are computed from two snapshots.
 
 use std::collections::HashMap;
 
@@ -9,7 +9,7 @@ use super::machine::Machine;
 use crate::monitored_node::{Counts, DiscStatistics, Load, MonitoredNode};
 use crate::process;
 
-/// A table's share of the node.
+/// The size of a table on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct TableSize {
     pub(super) name: String,
@@ -17,8 +17,8 @@ pub(super) struct TableSize {
     pub(super) rows: u64,
 }
 
-/// Rows that were removed since the start, those of tables that are gone included: a sum over the tables there are would fall
-/// with each that is dropped.
+/// Rows removed since the start, including rows of dropped tables. A sum over the existing tables would
+/// decrease whenever one is dropped.
 #[derive(Debug, Default)]
 pub(super) struct Removed {
     /// Expired and evicted rows of each table that has any.
@@ -34,7 +34,7 @@ pub(super) struct Family {
     pub(super) seconds: f64,
 }
 
-/// The node at one moment; counters since its start.
+/// A snapshot of the node. Counters are cumulative since its start.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sample {
     pub(super) monotonic_ms: u64,
@@ -59,7 +59,7 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    /// Looks at the node, and at each table. O(tables × shards + processes + descriptors).
+    /// Samples the node and every table. O(tables × shards + processes + descriptors).
     pub(super) fn read(node: &dyn MonitoredNode, removed: &mut Removed) -> (Self, Vec<TableSize>) {
         let catalog = node.catalog();
         let mut tables = Vec::new();
@@ -77,7 +77,7 @@ impl Sample {
         }
         removed.known = known;
         let (mut counts, mut disc) = (node.counts(), node.disc());
-        // What is made of them here is not kept twice.
+        // Take the buckets out, so that they are not stored a second time next to the histograms.
         let latencies = counts.as_mut().map(|counts| std::mem::take(&mut counts.latencies));
         let syncs = disc.as_mut().map(|disc| (std::mem::take(&mut disc.sync_buckets), disc.syncs));
         let families = latencies.iter().flatten().map(|of| {

@@ -1,4 +1,4 @@
-//! The series that every node has: their names, units and meanings, and how a value is made.
+//! The series that every node has: their names, units, descriptions and computation.
 
 mod breakdown;
 
@@ -6,17 +6,17 @@ use super::histogram::Histogram;
 use super::sample::Sample;
 use breakdown::{BY_FAMILY, BY_LIMIT};
 
-/// How a value is made from what was counted. `None`: this node has no such thing.
+/// How a value is computed from samples. A function returns `None` if the node lacks the measurement.
 pub(super) enum Measure {
-    /// What there is.
+    /// A gauge.
     Level(fn(&Sample) -> Option<f64>),
-    /// How fast a counter grows, a second.
+    /// The increase of a counter per second.
     Rate(fn(&Sample) -> Option<f64>),
-    /// How much of what came since was of one sort, in percent: that sort, and all.
+    /// A percentage of the events since the previous sample. The function returns the part and the total.
     Share(fn(&Sample) -> Option<(f64, f64)>),
-    /// How much of what there is is in use, in percent: that, and all.
+    /// The percentage of a resource in use. The function returns the used amount and the total.
     Used(fn(&Sample) -> Option<(f64, f64)>),
-    /// The duration that this share of what came since did not exceed.
+    /// A quantile of the durations since the previous sample.
     Quantile(f64, fn(&Sample) -> Option<&Histogram>),
 }
 
@@ -30,7 +30,7 @@ pub(super) struct Series {
 }
 
 impl Series {
-    /// The value now; NaN where there is none. `before`: what most of them are compared with.
+    /// The current value, or NaN if there is none. `before` is the previous sample, which most measures need.
     pub(super) fn value(&self, now: &Sample, before: Option<&Sample>) -> f32 {
         let value = match self.measure {
             Measure::Level(read) => read(now),
@@ -38,7 +38,7 @@ impl Series {
             Measure::Rate(read) => before.and_then(|before| {
                 let passed_ms = now.monotonic_ms.checked_sub(before.monotonic_ms).filter(|ms| *ms > 0)?;
                 let more = read(now)? - read(before)?;
-                // It began anew.
+                // A decrease means that the counter was reset.
                 (more >= 0.0).then(|| more * 1e3 / passed_ms as f64)
             }),
             Measure::Share(read) => before.and_then(|before| {
@@ -52,7 +52,7 @@ impl Series {
         value.map_or(f32::NAN, |value| value as f32)
     }
 
-    /// Whether a longer step has the highest value of its parts: a mean of percentiles means nothing.
+    /// Whether downsampling takes the maximum instead of the mean. A mean of percentiles is meaningless.
     pub(super) fn is_highest_kept(&self) -> bool {
         matches!(self.measure, Measure::Quantile(..))
     }
@@ -75,10 +75,10 @@ const BYTES_PER_SECOND: &str = "bytes per second";
 const SECONDS: &str = "seconds";
 const PERCENT: &str = "percent";
 
-/// How many series a node has beside those of its tables.
+/// The number of series per node, excluding per-table series.
 pub(super) const NODE_SERIES: usize = TOTALS.len() + BY_FAMILY.len() + BY_LIMIT.len();
 
-/// In the order in which they are listed. A name that is given here stays: files of older versions have it.
+/// All series in display order. Names must never change, because files from older versions contain them.
 pub(super) fn all() -> impl Iterator<Item = &'static Series> {
     TOTALS.iter().chain(BY_FAMILY).chain(BY_LIMIT)
 }

@@ -1,31 +1,32 @@
-//! Which tables have series of their own: the largest ones. All others together are one more.
+//! Assigns separate series to the largest tables. All other tables share one more series.
 //!
-//! What must stay true: there are [`TABLES_MAX`] slots, however many tables there are. A table keeps its slot until a clearly larger
-//! one needs it, so that two of about the same size do not take each other's past away.
+//! Invariants: there are [`TABLES_MAX`] slots, regardless of the number of tables. A table keeps its slot
+//! until a clearly larger table needs it, so two tables of similar size do not keep evicting each other's
+//! history.
 
 use std::collections::HashMap;
 use std::ops::Range;
 
 use super::sample::TableSize;
 
-/// Tables with series of their own.
+/// The number of tables with separate series.
 pub(super) const TABLES_MAX: usize = 32;
 /// Values of each table: its bytes and its rows.
 pub(super) const OF_EACH: usize = 2;
-/// What the others are called, as no table can be.
+/// The name for all other tables together. It is not a valid table name.
 pub(super) const OTHER: &str = "(other)";
 
-/// The names of the tables, each at its slot.
+/// The table name in each slot.
 #[derive(Debug, Default)]
 pub(super) struct Slots([Option<String>; TABLES_MAX]);
 
 impl Slots {
-    /// The name at each slot; the last one is that of all other tables.
+    /// The name in each slot. The last slot stands for all other tables.
     pub(super) fn names(&self) -> impl Iterator<Item = Option<&str>> {
         self.0.iter().map(Option::as_deref).chain([Some(OTHER)])
     }
 
-    /// Gives a table that was noted earlier a slot, if there is one.
+    /// Assigns a slot to a table from a saved history, if one is available.
     pub(super) fn take(&mut self, name: &str) -> Option<usize> {
         if name == OTHER {
             return Some(TABLES_MAX);
@@ -36,7 +37,7 @@ impl Slots {
         Some(slot)
     }
 
-    /// Frees the slots of tables of which nothing is known any more.
+    /// Frees the slots of tables that have no values left in the history.
     pub(super) fn free(&mut self, is_known: impl Fn(usize) -> bool) {
         for (slot, name) in self.0.iter_mut().enumerate() {
             if name.is_some() && !is_known(slot) {
@@ -45,7 +46,8 @@ impl Slots {
         }
     }
 
-    /// The values of all slots. `vacate` is told which slot another table has taken. O(tables log tables).
+    /// The values of all slots. Calls `vacate` for each slot that is reassigned to another table. O(tables
+    /// log tables).
     pub(super) fn values(&mut self, tables: &mut [TableSize], mut vacate: impl FnMut(usize)) -> Vec<f32> {
         tables.sort_unstable_by(|a, b| b.bytes.cmp(&a.bytes).then_with(|| a.name.cmp(&b.name)));
         let all = tables.iter().fold((0, 0), |(bytes, rows), table| (bytes + table.bytes, rows + table.rows));
@@ -62,7 +64,7 @@ impl Slots {
         }
         for table in newcomers {
             let weakest = self.0.iter_mut().zip(&mut sizes).enumerate().min_by_key(|(_, (name, size))| {
-                // A free slot first, then that of a table that is gone, then that of the smallest.
+                // Prefer a free slot, then the slot of a dropped table, then the slot of the smallest table.
                 (name.is_some(), size.map(|(bytes, _)| bytes))
             });
             let Some((slot, (name, size))) = weakest else { break };
@@ -84,7 +86,7 @@ impl Slots {
     }
 }
 
-/// Where the values of a slot are, behind `first` others.
+/// The index range of a slot's values in a row, after `first` other values.
 pub(super) fn range(first: usize, slot: usize) -> Range<usize> {
     let from = first + slot * OF_EACH;
     from..from + OF_EACH
@@ -98,7 +100,7 @@ mod tests {
         TableSize { name: name.to_owned(), bytes, rows: 1 }
     }
 
-    /// The bytes of what has a name, and the slots that were taken from others.
+    /// Returns the bytes of each named slot, and the number of reassigned slots.
     fn look(slots: &mut Slots, mut tables: Vec<TableSize>) -> (HashMap<String, f32>, usize) {
         let mut vacated = 0;
         let values = slots.values(&mut tables, |_| vacated += 1);
@@ -116,7 +118,7 @@ mod tests {
         assert_eq!((found.len(), vacated), (TABLES_MAX + 1, 0));
         assert!(found["t10000"] == 10_000.0 && found.contains_key("t9969") && !found.contains_key("t9968"));
         assert_eq!(found[OTHER], (9_968 * 9_969 / 2) as f32);
-        // One that has grown by a little takes nobody's slot, and one that is clearly larger does.
+        // A slightly larger table does not take over a slot, but a clearly larger one does.
         let grown = |to: u64| tables().map(move |of| if of.name == "t1" { table("t1", to) } else { of });
         let (found, vacated) = look(&mut slots, grown(9_999).collect());
         assert!(vacated == 0 && !found.contains_key("t1"));

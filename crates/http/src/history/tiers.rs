@@ -1,18 +1,18 @@
-//! Values over time at four resolutions, each in a ring of its own: the finest is filled while somebody looks, the next once a
-//! minute, and the others are thinned out from the one before.
+//! Time series at four resolutions, each in a ring buffer. The finest ring is filled while a client is
+//! watching and the next once per minute. Each remaining ring is downsampled from the previous one.
 //!
-//! What must stay true: the memory is bounded by the sizes below; rows are kept in the order in which they came, and told in that of
-//! their times, so a clock that is set loses nothing and breaks nothing.
+//! Invariants: memory is bounded by the sizes below. Rows are stored in arrival order and returned in time
+//! order, so a clock change neither loses nor corrupts data.
 
 use std::collections::VecDeque;
 
 const MINUTE_MS: u64 = 60_000;
 
-/// The steps of the rings and how many rows each has: 10 minutes, an hour, a day, 7 days.
+/// The step and the capacity of each ring. They span 10 minutes, 1 hour, 1 day and 7 days.
 const SIZES: [(u64, usize); 4] = [(5_000, 120), (MINUTE_MS, 60), (5 * MINUTE_MS, 288), (15 * MINUTE_MS, 672)];
-/// The rows of all rings.
+/// The total capacity of all rings.
 pub(super) const ROWS_MAX: usize = SIZES[0].1 + SIZES[1].1 + SIZES[2].1 + SIZES[3].1;
-/// The rings that outlive the node.
+/// The rings that are persisted.
 const LASTING: std::ops::Range<usize> = 1..4;
 
 /// The values of all series at one moment; NaN where there is none.
@@ -22,7 +22,7 @@ pub(super) struct Row {
     pub(super) values: Box<[f32]>,
 }
 
-/// A ring.
+/// A ring buffer of rows at one resolution.
 #[derive(Debug)]
 pub(super) struct Tier {
     pub(super) step_ms: u64,
@@ -55,12 +55,12 @@ impl Tier {
 #[derive(Debug)]
 pub(super) struct Tiers([Tier; 4]);
 
-/// What was asked for.
+/// The result of a range query.
 #[derive(Debug)]
 pub(super) struct Points<'t> {
-    /// The step of most of them; the latest ones may have a finer one.
+    /// The step of most points. The most recent points may have a finer step.
     pub(super) step_ms: u64,
-    /// In the order of their times. `None`: nothing is known of this while.
+    /// Ordered by time. `None` marks a gap.
     pub(super) points: Vec<(u64, Option<&'t Row>)>,
 }
 
@@ -69,23 +69,23 @@ impl Tiers {
         Self(SIZES.map(|(step_ms, capacity)| Tier { step_ms, capacity, rows: VecDeque::new() }))
     }
 
-    /// The rings that outlive the node.
+    /// The rings that are persisted.
     pub(super) fn lasting(&self) -> &[Tier] {
         self.0.get(LASTING).unwrap_or_default()
     }
 
-    /// The ring of this step that outlives the node.
+    /// The persisted ring with this step.
     pub(super) fn lasting_of(&mut self, step_ms: u64) -> Option<&mut Tier> {
         self.0.get_mut(LASTING)?.iter_mut().find(|tier| tier.step_ms == step_ms)
     }
 
-    /// Whether the finest ring has no row of the step in which `time_ms` is.
+    /// Whether the finest ring has no row yet for the step that contains `time_ms`.
     pub(super) fn is_live_due(&self, time_ms: u64) -> bool {
         let [live, ..] = &self.0;
         live.last_ms().is_none_or(|last| last / live.step_ms != time_ms / live.step_ms)
     }
 
-    /// The minute that has ended last, if there is no row of it.
+    /// The end time of the last completed minute, unless it already has a row.
     pub(super) fn next_minute(&self, time_ms: u64) -> Option<u64> {
         let [_, minutes, ..] = &self.0;
         let ended = time_ms - time_ms % MINUTE_MS;
@@ -98,8 +98,8 @@ impl Tiers {
         live.push(row);
     }
 
-    /// Adds the row of a minute, and thins out what is complete by it. `is_highest`: for each value, whether the highest is kept, else
-    /// the mean is. Tells whether a coarser ring has grown.
+    /// Adds a minute's row and downsamples the steps that it completes. `is_highest` selects, per value, the
+    /// maximum instead of the mean. Returns whether a coarser ring gained a row.
     pub(super) fn push_minute(&mut self, row: Row, is_highest: &dyn Fn(usize) -> bool) -> bool {
         let [_, minutes, fives, quarters] = &mut self.0;
         minutes.push(row);
@@ -110,7 +110,7 @@ impl Tiers {
         has_grown
     }
 
-    /// Makes nothing of these values in all rows: another table has their place now.
+    /// Erases these values in all rows, because their slot now belongs to another table.
     pub(super) fn clear(&mut self, at: std::ops::Range<usize>) {
         for row in self.0.iter_mut().flat_map(|tier| &mut tier.rows) {
             row.values.get_mut(at.clone()).unwrap_or_default().fill(f32::NAN);
@@ -123,8 +123,8 @@ impl Tiers {
         rows.any(|row| row.values.get(at.clone()).unwrap_or_default().iter().any(|value| !value.is_nan()))
     }
 
-    /// What is known from one time to another, at the finest step that reaches back so far. What that has not yet is told by finer
-    /// ones, and what nobody has looked at live by the minutes.
+    /// The points in a time range, from the finest ring that reaches back far enough. Finer rings supply the
+    /// most recent points, and the minute ring fills periods without live samples.
     pub(super) fn points(&self, from_ms: u64, to_ms: u64, now_ms: u64) -> Points<'_> {
         let reach_ms = now_ms.saturating_sub(from_ms);
         let chosen = self.0.iter().position(|tier| reach_ms <= tier.span_ms()).unwrap_or(self.0.len() - 1);
@@ -145,7 +145,7 @@ impl Tiers {
         }
         rows.retain(|row| (from_ms..=to_ms).contains(&row.time_ms));
         rows.sort_by_key(|row| row.time_ms);
-        // Of two rows of one time, which a clock that was set back has made, the later one is right.
+        // Setting the clock back can produce two rows with the same time. The later row wins.
         let mut points: Vec<(u64, Option<&Row>)> = Vec::with_capacity(rows.len());
         let longest_ms = 2 * main.step_ms.max(MINUTE_MS);
         for row in rows {
@@ -166,8 +166,8 @@ impl Tiers {
     }
 }
 
-/// Adds to `coarse` the steps that the last row of `fine` has completed: its own, if it stands at the end of it, and that of the row
-/// before, if it is another.
+/// Downsamples into `coarse` the steps that the last row of `fine` completes: the row's own step if the row
+/// is at its end, and the previous row's step if that is a different one.
 fn thin(fine: &Tier, coarse: &mut Tier, is_highest: &dyn Fn(usize) -> bool) -> bool {
     let end_of = |time_ms: u64| time_ms.div_ceil(coarse.step_ms) * coarse.step_ms;
     let mut latest = fine.rows.iter().rev().map(|row| row.time_ms);
@@ -189,7 +189,7 @@ fn thin(fine: &Tier, coarse: &mut Tier, is_highest: &dyn Fn(usize) -> bool) -> b
     has_grown
 }
 
-/// One row of several. What is unknown in some is that of the others.
+/// Combines several rows into one, ignoring missing values.
 fn combine(rows: &[&Row], is_highest: &dyn Fn(usize) -> bool) -> Option<Box<[f32]>> {
     let width = rows.iter().map(|row| row.values.len()).max()?;
     let combined = (0..width).map(|at| {
@@ -197,7 +197,7 @@ fn combine(rows: &[&Row], is_highest: &dyn Fn(usize) -> bool) -> Option<Box<[f32
         if is_highest(at) {
             return known.copied().fold(f32::NAN, f32::max);
         }
-        // Sums of bytes need more digits than their mean.
+        // Sum in `f64`, because sums of byte counts need more precision than their mean.
         let (sum, count) =
             known.fold((0.0, 0.0), |(sum, count), value| (sum + f64::from(*value), count + 1.0));
         (sum / count) as f32
@@ -209,7 +209,7 @@ fn combine(rows: &[&Row], is_highest: &dyn Fn(usize) -> bool) -> Option<Box<[f32
 mod tests {
     use super::*;
 
-    /// 2026, at the beginning of an hour.
+    /// The start of an hour in 2026.
     const START_MS: u64 = 1_767_225_600_000;
     const HOUR_MS: u64 = 60 * MINUTE_MS;
 
@@ -217,7 +217,7 @@ mod tests {
         Row { time_ms, values: Box::new([value, value]) }
     }
 
-    /// The second value keeps its highest.
+    /// The second value is downsampled by maximum.
     fn push(tiers: &mut Tiers, time_ms: u64, value: f32) {
         tiers.push_minute(row(time_ms, value), &|at| at == 1);
     }
@@ -322,7 +322,7 @@ mod tests {
         let gap = (START_MS + MINUTE_MS, None);
         let last = (START_MS + 10 * MINUTE_MS, Some(2.0));
         assert_eq!(told(&tiers, START_MS, now_ms), [(START_MS, Some(1.0)), gap, last]);
-        // An hour ahead for a while, then back to where it was.
+        // The clock jumps an hour ahead, then returns.
         push(&mut tiers, START_MS + HOUR_MS, 3.0);
         push(&mut tiers, START_MS + 10 * MINUTE_MS, 4.0);
         push(&mut tiers, START_MS + 11 * MINUTE_MS, 5.0);

@@ -1,4 +1,4 @@
-//! The last log lines of a program, in memory.
+//! An in-memory buffer of the program's recent log lines.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -16,20 +16,21 @@ use super::event_text::text_of;
 use super::filter::{Direction, Filter};
 use super::{NodeLine, NodeLines, Position};
 
-/// Lines that are kept.
+/// The maximum number of retained lines.
 const LINES_MAX: usize = 10_000;
-/// Bytes that their texts may take together.
+/// The maximum total size of their text.
 const BYTES_MAX: usize = 2 << 20;
-/// Bytes of texts in one answer.
+/// The maximum size of the text in one reply.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
-/// Lines that are looked at while the lock is held, for which everybody waits who logs.
+/// The number of lines copied per lock acquisition. The lock blocks all logging.
 const BATCH: usize = 256;
 
-/// The last 10,000 log lines of this program, 2 MiB at most: a layer of `tracing`. A node that is given it shows them in its console, and to the
-/// other nodes of its cluster. Cheap to clone; all clones are the same buffer.
+/// A `tracing` layer that retains the program's last 10,000 log lines, up to 2 MiB. A node that is given the
+/// buffer shows the lines in its console and shares them with its cluster. Cloning is cheap, and all clones
+/// share the same buffer.
 ///
-/// It keeps what the filters of the subscriber let through. Values of fields that are named after a secret (`password`, `token`, …) are left
-/// out, and so are logins and queries of URLs.
+/// It retains the events that pass the subscriber's filters. It redacts the values of fields with sensitive
+/// names (`password`, `token`, …), and the credentials and queries of URLs.
 ///
 /// ```
 /// use mnemon_http::LogBuffer;
@@ -44,7 +45,7 @@ const BATCH: usize = 256;
 pub struct LogBuffer(Arc<Buffer>);
 
 struct Buffer {
-    /// A random number that stands for this run of the program.
+    /// A random ID for this run of the program.
     run: u64,
     clock: Box<dyn Clock>,
     lines: Mutex<Lines>,
@@ -53,7 +54,7 @@ struct Buffer {
 #[derive(Default)]
 struct Lines {
     kept: VecDeque<Arc<Line>>,
-    /// The number of the oldest line that is kept.
+    /// The number of the oldest retained line.
     first: u64,
     bytes: usize,
 }
@@ -86,7 +87,7 @@ impl LogBuffer {
         Self(Arc::new(Buffer { run, clock: Box::new(clock), lines: Mutex::default() }))
     }
 
-    /// How many lines are kept.
+    /// The number of retained lines.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.lines.lock().kept.len()
@@ -111,7 +112,7 @@ impl LogBuffer {
         }
     }
 
-    /// The lines that pass a filter, from its position on. O(lines kept) where few pass.
+    /// The lines that match a filter, starting at its position. O(retained lines) if few match.
     pub(super) fn find(&self, filter: &Filter) -> NodeLines {
         let run = self.0.run;
         let (now_ms, now) = (self.0.clock.now_ms(), self.0.clock.monotonic());
@@ -125,7 +126,7 @@ impl LogBuffer {
             Direction::Older => match filter.from {
                 None => end,
                 Some(from) if from.run == run => from.line.min(end),
-                // What this run has logged is younger.
+                // The position is from an earlier run, so all lines of this run are newer.
                 Some(_) => 0,
             },
             Direction::Newer => filter.from.filter(|from| from.run == run).map_or(0, |from| from.line),
@@ -161,7 +162,7 @@ impl LogBuffer {
         }
     }
 
-    /// The next lines in this direction, with their numbers; none at the end.
+    /// The next lines in this direction, with their numbers. Empty at the end.
     fn batch(&self, next: &mut u64, direction: Direction, end: u64) -> Vec<(u64, Arc<Line>)> {
         let lines = self.0.lines.lock();
         let place = |number: u64| usize::try_from(number.saturating_sub(lines.first)).unwrap_or(usize::MAX);

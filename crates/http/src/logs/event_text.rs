@@ -1,14 +1,15 @@
-//! An event of `tracing` as a line of text: its message, then its fields as `name=value`. Without secrets, and bounded.
+//! Formats a `tracing` event as one line: its message, then its fields as `name=value`. Secrets are redacted
+//! and the length is bounded.
 
 use std::fmt::{self, Write};
 
 use tracing::Event;
 use tracing::field::{Field, Visit};
 
-/// Bytes of a line.
+/// The maximum size of a line.
 const BYTES_MAX: usize = 4 << 10;
 
-/// Parts of the names of fields whose values are left out.
+/// A field is redacted if its name contains one of these.
 const SECRETS: [&str; 7] = ["password", "passwd", "secret", "token", "authorization", "cookie", "api_key"];
 
 /// The text of an event.
@@ -17,7 +18,7 @@ pub(super) fn text_of(event: &Event<'_>) -> String {
     event.record(&mut text);
     let EventText { message: Bounded(message), fields: Bounded(fields) } = text;
     let mut line = Bounded(message);
-    // It takes what fits.
+    // An error only means that the line was truncated.
     let _ = line.write_str(&fields);
     line.0
 }
@@ -40,7 +41,7 @@ impl Visit for EventText {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         let name = field.name();
         let mut written = Bounded::default();
-        // A text that is cut is no failure.
+        // Truncation is not an error.
         let _ = write!(written, "{value:?}");
         let value = without_logins(&written.0);
         let is_secret = SECRETS.iter().any(|secret| name.to_ascii_lowercase().contains(secret));
@@ -52,7 +53,7 @@ impl Visit for EventText {
     }
 }
 
-/// A text that stops growing.
+/// A string that truncates at the size limit.
 #[derive(Default)]
 struct Bounded(String);
 
@@ -71,7 +72,7 @@ impl Write for Bounded {
     }
 }
 
-/// A text whose URLs have neither a login nor a query, in which keys are sent.
+/// Removes the credentials and the query, which may contain API keys, from each URL in a text.
 fn without_logins(text: &str) -> String {
     let mut clean = String::with_capacity(text.len());
     let mut rest = text;

@@ -1,4 +1,4 @@
-//! Which lines are asked for: as the query of an address, and as one node asks another.
+//! Log queries, both from clients as URL parameters and between nodes.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use super::Position;
 use crate::api::Failure;
 use crate::show::decoded;
 
-/// Lines of an answer unless the question says otherwise.
+/// The default number of lines per response.
 const LINES: usize = 200;
-/// The most lines of an answer.
+/// The maximum number of lines per response.
 const LINES_MAX: usize = 1_000;
 
-/// Which way from a position.
+/// The direction in which to read from a position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Direction {
     /// Lines before it, the newest first.
@@ -24,17 +24,17 @@ pub(super) enum Direction {
     Newer,
 }
 
-/// What one node wants of another one's log.
+/// A query for one node's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Filter {
     pub(super) direction: Direction,
-    /// `None`: from the newest line, or from the oldest one.
+    /// `None` starts at the newest or the oldest line, depending on the direction.
     pub(super) from: Option<Position>,
     pub(super) limit: usize,
     /// The least severe level.
     pub(super) level: String,
-    /// What the line or its target has to contain, in whatever case.
+    /// A substring that the line or its target must contain, ignoring case.
     pub(super) text: String,
 }
 
@@ -46,7 +46,7 @@ impl Default for Filter {
 }
 
 impl Filter {
-    /// Whether a line is wanted.
+    /// Whether a line matches.
     pub(super) fn admits(&self, level: Level, target: &str, text: &str) -> bool {
         let least = self.level.parse().unwrap_or(Level::TRACE);
         if level > least {
@@ -62,7 +62,7 @@ impl Filter {
 pub(super) struct Cursor(pub(super) BTreeMap<String, Position>);
 
 impl Cursor {
-    /// As it stands in a URL. Names of nodes consist of letters, digits and `_-.@`.
+    /// Encodes the cursor for a URL. Node names consist of letters, digits and `_-.@`.
     pub(super) fn to_text(&self) -> String {
         let nodes = self.0.iter().map(|(node, at)| format!("{node}~{:x}~{}", at.run, at.line));
         nodes.collect::<Vec<_>>().join(",")
@@ -79,24 +79,24 @@ impl Cursor {
     }
 }
 
-/// What a client wants of all logs.
+/// A client's query for the merged log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Query {
-    /// The node whose lines are wanted; `None`: those of all.
+    /// Restricts the query to one node. `None` selects all nodes.
     pub(super) node: Option<String>,
     pub(super) cursor: Cursor,
-    /// Without a position.
+    /// The filter without a position.
     pub(super) filter: Filter,
 }
 
 impl Query {
     /// # Errors
-    /// `BADQUERY`, with what is wrong.
+    /// `BADQUERY`, with the reason.
     pub(super) fn read(query: &str) -> Result<Self, Failure> {
         let mut wanted = Self::default();
         for word in query.split('&').filter(|word| !word.is_empty()) {
             let (name, value) = word.split_once('=').unwrap_or((word, ""));
-            // Forms write a space as a plus sign.
+            // HTML forms encode a space as a plus sign.
             let value = decoded(&value.replace('+', " "));
             let value = value.ok_or_else(|| bad(&format!("the value of {name} is not encoded well")))?;
             let filter = &mut wanted.filter;
@@ -131,7 +131,7 @@ impl Query {
         Ok(wanted)
     }
 
-    /// What this node is asked for.
+    /// The filter to send to `node`.
     pub(super) fn of(&self, node: &str) -> Filter {
         Filter { from: self.cursor.0.get(node).copied(), ..self.filter.clone() }
     }

@@ -1,7 +1,7 @@
-//! One list out of the lines of several nodes.
+//! Merges the log lines from multiple nodes into one list (a k-way merge).
 //!
-//! The lines of a node stay in their order. Between nodes the time decides: that of a line's clock, or how long ago it was logged where that clock
-//! was set since, or is wrong.
+//! Each node's lines keep their order. Lines of different nodes are ordered by their timestamps, or by their
+//! age if the node's clock is wrong or has been set since.
 
 use std::collections::VecDeque;
 
@@ -9,13 +9,14 @@ use super::filter::{Cursor, Direction, Query};
 use super::{NodeLine, NodeLines, Position};
 use crate::api::{LogLine, Logs};
 
-/// How far a line's clock may be off before its age counts instead. Answers take some time on their way.
+/// How far a line's timestamp may be off before its age is used instead. This allows for the latency of
+/// replies.
 const TRUSTED_MS: u64 = 5_000;
 
-/// What a node has answered.
+/// A node's reply.
 pub(super) struct Reply {
     pub(super) node: String,
-    /// The clock of this node when the answer was here.
+    /// This node's clock when the reply arrived.
     pub(super) now_ms: u64,
     pub(super) lines: NodeLines,
 }
@@ -26,7 +27,7 @@ struct Source {
     end: Position,
     lines: VecDeque<NodeLine>,
     has_more: bool,
-    /// Where the next page goes on.
+    /// The position at which the next page continues.
     next: Position,
 }
 
@@ -45,7 +46,7 @@ pub(super) fn merge(query: &Query, replies: Vec<Reply>) -> Logs {
     let mut sources: Vec<Source> = replies.into_iter().map(|reply| source(query, reply)).collect();
     let mut lines = Vec::new();
     while lines.len() < query.filter.limit {
-        // Lines that a node has not sent may come before those of others.
+        // This node's unsent lines might sort before the other nodes' lines.
         if sources.iter().any(|source| source.lines.is_empty() && source.has_more) {
             break;
         }
@@ -65,13 +66,13 @@ pub(super) fn merge(query: &Query, replies: Vec<Reply>) -> Logs {
         lines.push(LogLine { node: source.node.clone(), time_ms, level, target, text });
     }
     if !is_older {
-        // All that these have logged was looked at.
+        // All lines of these nodes have been examined.
         let done = sources.iter_mut().filter(|source| source.lines.is_empty() && !source.has_more);
         done.for_each(|source| source.next = source.end);
     }
     let has_more = sources.iter().any(|source| source.has_more || !source.lines.is_empty());
     let cursor = |position: fn(&Source) -> Position| {
-        // A node that does not answer now goes on where it was.
+        // A node that did not reply keeps its previous position.
         let mut cursor = query.cursor.clone();
         cursor.0.extend(sources.iter().map(|source| (source.node.clone(), position(source))));
         Cursor::to_text(&cursor)
@@ -112,7 +113,7 @@ mod tests {
     use super::super::LogBuffer;
     use super::*;
 
-    /// A clock that can be set, beside one that cannot.
+    /// A settable wall clock together with a monotonic clock.
     struct Settable {
         start: Instant,
         passed_ms: AtomicU64,
@@ -167,7 +168,7 @@ mod tests {
             merge(&query, (0..self.0.len()).filter(|number| !silent.contains(number)).map(reply).collect())
         }
 
-        /// All pages, and what is logged between them.
+        /// Reads all pages, and logs new lines between them.
         fn read_all(&self, more: &str) -> Vec<String> {
             let (mut texts, mut page) = (Vec::new(), self.ask(more, &[]));
             for round in 0..1_000 {

@@ -1,4 +1,4 @@
-//! The log over HTTP, and as one node tells another.
+//! Handlers for log queries over HTTP and between nodes.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::monitored_node::MonitoredNode;
 use crate::peers::{self, Asked};
 use crate::route::{Shared, json};
 
-/// Answers the question of a node that merges. O(lines kept).
+/// Handles a query from the merging node. O(retained lines).
 pub(crate) fn answer(node: &dyn MonitoredNode, question: &str) -> Result<String, Failure> {
     let Some(log) = node.logs() else {
         let message = "this program keeps no log lines for its node; give it a LogBuffer".to_owned();
@@ -22,7 +22,7 @@ pub(crate) fn answer(node: &dyn MonitoredNode, question: &str) -> Result<String,
     };
     let filter: Filter = serde_json::from_str(question)
         .map_err(|cause| Failure { error: "BADQUERY".to_owned(), message: cause.to_string() })?;
-    // Numbers, texts and lists: this cannot fail.
+    // Serialising numbers, strings and lists cannot fail.
     Ok(serde_json::to_string(&log.find(&filter)).unwrap_or_default())
 }
 
@@ -42,11 +42,11 @@ pub(crate) async fn list(State(shared): State<Shared>, RawQuery(query): RawQuery
 /// The last warnings and errors of all nodes.
 pub(crate) async fn warnings(node: Arc<dyn MonitoredNode>, limit: usize) -> Logs {
     let filter = Filter { level: "warn".to_owned(), limit, ..Filter::default() };
-    // Only a node that is named may be absent.
+    // This can fail only for a query that names a node.
     collect(node, Query { filter, ..Query::default() }).await.unwrap_or_default()
 }
 
-/// Asks all nodes at once.
+/// Queries all nodes concurrently.
 ///
 /// # Errors
 /// `NONODE`.
@@ -59,7 +59,7 @@ async fn collect(node: Arc<dyn MonitoredNode>, query: Query) -> Result<Logs, Fai
         }
         names.retain(|name| name == wanted);
     }
-    // Numbers, texts and lists: this cannot fail.
+    // Serialising numbers, strings and lists cannot fail.
     let question =
         |name: &str| format!("logs?{}", serde_json::to_string(&query.of(name)).unwrap_or_default());
     let (mut replies, mut missing) = (Vec::new(), Vec::new());

@@ -60,7 +60,7 @@ fn about_syncs(facts: &DiscStatistics, text: &mut Exposition) {
         total += bucket.count;
         metric.sample("_bucket", &[("le", &bucket.up_to_seconds.to_string())], total);
     }
-    // Counted one after the other, so a sync that ends just now may be in one and not in the other.
+    // The counters are not updated atomically, so a sync that has just finished may be in only one of them.
     let syncs = facts.syncs.max(total);
     metric.sample("_bucket", &[("le", "+Inf")], syncs);
     metric.sample("_sum", &[], facts.sync_seconds);

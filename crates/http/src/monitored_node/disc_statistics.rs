@@ -1,48 +1,48 @@
-//! What a node tells of its data directory.
+//! Statistics of a node's data directory.
 
 use super::Bucket;
 
-/// How the data directory is doing; counters since the start.
+/// Statistics of the data directory. Counters are cumulative since the start.
 #[derive(Clone, Debug, Default)]
 pub struct DiscStatistics {
-    /// Where it is.
+    /// The path of the directory.
     pub directory: String,
-    /// Bytes of the log as it lies on the disc.
+    /// The size of the log on disk.
     pub log_bytes: u64,
     /// Entries handed to the operating system.
     pub log_entries: u64,
-    /// Bytes handed to it.
+    /// Bytes handed to the operating system.
     pub log_written_bytes: u64,
     /// Bytes that are reserved or wait to be written.
     pub waiting_bytes: u64,
     /// Syncs of the log.
     pub syncs: u64,
-    /// Entries that those made durable: divided by `syncs`, the size of a group.
+    /// Entries made durable by these syncs. Divide by `syncs` for the mean group commit size.
     pub synced_entries: u64,
     /// The most entries that one sync made durable.
     pub largest_group: u64,
-    /// How long syncs took, without the longest ones.
+    /// A histogram of sync durations. Syncs above the highest bucket are not included.
     pub sync_buckets: Vec<Bucket>,
-    /// All syncs together.
+    /// The total duration of all syncs.
     pub sync_seconds: f64,
-    /// The longest one.
+    /// The duration of the longest sync.
     pub longest_sync_seconds: f64,
-    /// How long loading all tables took; `None` while it goes on.
+    /// How long it took to load all tables, or `None` while loading.
     pub load_seconds: Option<f64>,
-    /// Entries of the log that were read at the start.
+    /// Log entries replayed at startup.
     pub replayed_entries: u64,
-    /// Checkpoints made.
+    /// Completed checkpoints.
     pub checkpoints: u64,
-    /// Checkpoints that could not be made.
+    /// Failed checkpoints.
     pub failed_checkpoints: u64,
-    /// The last one that was made.
+    /// The last completed checkpoint.
     pub last_checkpoint: Option<CheckpointStatistics>,
 }
 
 /// A checkpoint.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CheckpointStatistics {
-    /// How long ago it was done.
+    /// Time since it completed.
     pub age_s: u64,
     /// How long it took.
     pub took_seconds: f64,

@@ -25,7 +25,7 @@ pub(crate) fn entries() -> Vec<Entry> {
     parts.into_iter().flatten().collect()
 }
 
-/// The node by itself.
+/// The paths for the node itself.
 fn own() -> Vec<Entry> {
     vec![
         open("/livez", |state, query| route::probe(Probe::Live, state, query))
@@ -69,7 +69,7 @@ fn own() -> Vec<Entry> {
     ]
 }
 
-/// The console, and what its pages ask beside the API.
+/// The console and the endpoints that its pages need in addition to the API.
 fn of_console() -> Vec<Entry> {
     vec![
         open("/", console::index).says("The console.").answers_text("text/html"),
@@ -92,7 +92,7 @@ fn of_console() -> Vec<Entry> {
                 "A path as it stands behind `/api/v1/`, encoded; given once for each, up to 16.",
             )])
             .answers_text("text/event-stream"),
-        // Commands that change something need more; see there.
+        // The handler requires a higher role for mutating commands.
         act("/api/v1/command", Viewer, "", console::command)
             .says("Runs a command as Redis clients send it. One that changes something is for admins.")
             .takes::<api::Command>()

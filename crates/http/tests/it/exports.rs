@@ -1,4 +1,4 @@
-//! Tables as streams of text that break off.
+//! Table exports that fail midway.
 
 use std::io::{ErrorKind, Read, Write};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use mnemon_term::{Record, Term};
 
 use crate::stand_in::{Site, StandIn};
 
-/// Two pages of rows, each longer than what the sockets hold.
+/// Two pages of rows, each larger than the socket buffers.
 const ROWS: i64 = 512;
 const VALUE: usize = 64 << 10;
 
@@ -26,7 +26,7 @@ fn an_export_that_breaks_off_does_not_look_complete() {
     for key in 0..ROWS {
         table.dirty_write(Record::new([&Term::from(key), &value]).unwrap().as_ref()).unwrap();
     }
-    // The end of the connection is the end of a body in HTTP/1.0.
+    // In HTTP/1.0, closing the connection marks the end of the body.
     for version in ["1.0", "1.1"] {
         let mut stream = site.connect();
         let head = format!("GET /api/v1/tables/t/export HTTP/{version}\r\nhost: localhost\r\n\r\n");
@@ -35,7 +35,7 @@ fn an_export_that_breaks_off_does_not_look_complete() {
         let mut begin = [0; 4096];
         stream.read_exact(&mut begin).unwrap();
         assert!(begin.starts_with(format!("HTTP/{version} 200").as_bytes()), "{version}");
-        // Snapshots do not live for so long.
+        // Advance past the snapshot's lifetime.
         clock.advance(25 * 3_600_000);
         node.catalog.close_snapshots();
         let cause = stream.read_to_end(&mut Vec::new()).unwrap_err();

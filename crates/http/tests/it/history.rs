@@ -1,4 +1,4 @@
-//! Metrics with their past: what minutes become, what a restart leaves, and how it is asked for.
+//! The metrics history: downsampling, restarts and queries.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ const MINUTE_MS: u64 = 60_000;
 /// The beginning of a quarter of an hour.
 const START_MS: u64 = 1_767_225_600_000;
 
-/// A node that has just started at this time, with what it noted before.
+/// A node that starts at `at_ms` with its previously saved history.
 fn node(at_ms: u64, directory: Option<&PathBuf>) -> StandIn {
     let mut node = StandIn::new();
     node.clock.advance(at_ms - 1_000_000);
@@ -28,7 +28,7 @@ fn note(node: &StandIn) {
     node.history.as_ref().expect("a history").record(node);
 }
 
-/// A minute in which clients send so many commands.
+/// Advances one minute, during which clients send `commands` commands.
 fn pass_minute(node: &StandIn, commands: u64) {
     node.commands.fetch_add(commands, Relaxed);
     node.clock.advance(MINUTE_MS);
@@ -39,7 +39,7 @@ fn ask(node: &StandIn, question: &str) -> Result<String, Failure> {
     node.history.as_ref().expect("a history").answer(node, question)
 }
 
-/// The minutes since [`START_MS`], and what was known in them.
+/// The values of a series, by minute since [`START_MS`].
 fn told(node: &StandIn, series: &str, minutes: u64) -> Vec<(u64, Option<f32>)> {
     let question = format!("history?series={series}&from=-{}", minutes * MINUTE_MS);
     let answer = ask(node, &question).expect("an answer");
@@ -76,7 +76,7 @@ fn a_restart_keeps_what_was_and_is_a_gap() {
     for _ in 0..7 {
         pass_minute(&first, 600);
     }
-    // A part of a minute is noted, too.
+    // A partial minute is recorded too.
     first.commands.fetch_add(60, Relaxed);
     first.clock.advance(30_000);
     first.history.as_ref().expect("a history").close(&first);
@@ -87,7 +87,7 @@ fn a_restart_keeps_what_was_and_is_a_gap() {
     rates.extend([(7, Some(2.0)), (9, None), (10, Some(1.0))]);
     assert_eq!(told(&second, "commands", 30), rates);
 
-    // Killed: what was written last is there, and what was being written does no harm.
+    // After a kill, the last complete file is intact and the partial draft is harmless.
     std::fs::write(directory.join("metrics-history.draft"), "half of").expect("a file");
     let third = node(START_MS + 12 * MINUTE_MS, Some(&directory));
     assert_eq!(told(&third, "commands", 30).iter().filter(|(_, rate)| rate.is_some()).count(), 9);
@@ -141,7 +141,7 @@ fn the_largest_tables_are_told_by_name() {
 fn a_week_is_told_whole_from_bounded_memory() {
     let node = node(START_MS, None);
     for _ in 0..8 * 24 * 60 / 15 {
-        // One look in a quarter of an hour is enough for it to be noted.
+        // One sample per quarter of an hour is enough to record it.
         node.clock.advance(15 * MINUTE_MS);
         note(&node);
     }

@@ -1,4 +1,4 @@
-//! What is refused, and who is cut off.
+//! Rejected requests and disconnected clients.
 
 use std::io::{Read, Write};
 use std::time::Duration;
@@ -113,7 +113,7 @@ fn who_says_nothing_is_sent_away() {
     {
         let mut stream = site.connect();
         stream.write_all(said.as_bytes()).unwrap();
-        // Ends only because the server hangs up: the client asks for nothing of the kind.
+        // This returns only because the server closes the connection. The client did not request that.
         let mut told = String::new();
         stream.read_to_string(&mut told).unwrap();
         assert_eq!(told.starts_with("HTTP/1.1 200"), said.ends_with("\r\n\r\n"), "{told}");
@@ -138,13 +138,13 @@ fn connections_are_bounded_and_their_places_come_back() {
     assert!(asked(&mut first));
     assert!(asked(&mut second));
     let mut told = String::new();
-    // It may be reset instead, when more was sent than was read; here nothing was sent.
+    // The connection could be reset instead if the client had sent unread data, but it sent nothing.
     site.connect().read_to_string(&mut told).unwrap();
     assert!(told.starts_with("HTTP/1.1 503"), "{told}");
     drop(first);
     let freed = (0..10_000).find(|_| {
         std::thread::yield_now();
-        // Until then a refusal may come as a reset: a request was sent that nobody reads.
+        // Until a permit is free, the rejection may arrive as a reset, because the request is never read.
         let mut stream = site.connect();
         let asked = stream.write_all(b"GET /livez HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
         let mut text = String::new();

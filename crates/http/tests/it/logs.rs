@@ -1,4 +1,4 @@
-//! The log lines of a node and of others, as a browser asks for them.
+//! The log lines of a node and its peers, as requested by a browser.
 
 use mnemon_http::api::{Failure, Logs};
 use mnemon_http::{HttpConfig, LogBuffer};

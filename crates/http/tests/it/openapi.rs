@@ -1,4 +1,4 @@
-//! The OpenAPI document: it names every path, and what the paths answer is as it says.
+//! The OpenAPI document lists every path, and the responses match its schemas.
 
 use mnemon_http::{HttpConfig, LogBuffer, routes};
 use mnemon_table::schema::Schema;
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::stand_in::{Site, StandIn};
 
-/// How a value departs from its schema, if it does: a field that is unknown or missing, or of another type.
+/// Describes how a value violates its schema, if it does: an unknown or missing field, or a wrong type.
 fn departure(document: &Value, schema: &Value, value: &Value) -> Option<String> {
     if value.is_null() && schema["nullable"] == true {
         return None;

@@ -1,4 +1,4 @@
-//! What each path answers.
+//! The response of each path.
 
 use mnemon_http::api::{Clients, Failure, Status, Table, Tables};
 use mnemon_http::{HttpConfig, TABLE_LABELS_MAX};
@@ -47,7 +47,7 @@ fn probes_say_what_is_wrong() {
 #[test]
 fn a_change_of_a_table_is_told_by_verbose_probes_and_by_the_table() {
     let (site, node) = site();
-    // As long as this is held no other change gets its turn.
+    // While this is held, other changes are queued.
     let held = site.runtime.block_on(node.catalog.bulk_load_in_place("users")).expect("a refill");
     let catalog = node.catalog.clone();
     let changing = site.runtime.spawn(async move { catalog.add_table_index("users", "id").await });

@@ -1,4 +1,4 @@
-//! Who may ask what: roles, rights on tables, passwords that are guessed, and what is noted of changes.
+//! Access control: roles, table permissions, password throttling and the audit log.
 
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use mnemon_table::schema::Schema;
 
 use crate::stand_in::{Answer, Site, StandIn};
 
-/// Which role each path needs. A new path has to be added here as well, with a thought on who may ask it.
+/// The role that each path requires. Add every new path here, after deciding who may access it.
 const EXPECTED: &str = "
     GET /livez -
     GET /readyz -
@@ -94,7 +94,7 @@ fn every_path_refuses_users_without_its_role() {
             .replace("{pid}", "1");
         let status = |user| site.ask(route.method, &path, user, "").status;
         let Some(needed) = route.role else {
-            // They ask for nothing; but logging in takes a right password.
+            // These paths are public, but logging in requires the right password.
             assert_eq!(status(None), if path.ends_with("login") { 401 } else { 200 }, "{path}");
             continue;
         };
@@ -177,7 +177,7 @@ fn a_page_from_elsewhere_changes_nothing_whatever_it_knows() {
     }
 }
 
-/// A file that goes with the test.
+/// A file that is removed when the test ends.
 struct Kept(PathBuf);
 
 impl Drop for Kept {

@@ -1,4 +1,4 @@
-//! HTTPS: the same pages through TLS, and what is said to those who speak plainly.
+//! HTTPS: the same pages over TLS, and the response to plaintext clients.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -12,7 +12,7 @@ use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, Stream
 
 use crate::stand_in::{DEADLINE, Site, StandIn, is_closed};
 
-/// A certificate for `localhost`, in files of its own.
+/// A certificate for `localhost` in temporary files.
 struct Identity {
     directory: PathBuf,
     roots: RootCertStore,
@@ -42,7 +42,7 @@ impl Identity {
             .unwrap()
             .with_root_certificates(self.roots.clone())
             .with_no_client_auth();
-        // As browsers do, which would rather have version 2.
+        // Prefer HTTP/2, as browsers do.
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let name = ServerName::try_from("localhost").unwrap();
         let connection = ClientConnection::new(Arc::new(config), name).unwrap();
@@ -116,7 +116,7 @@ fn connections_that_shake_no_hands_take_places_and_give_them_back() {
     let silent = TcpStream::connect(site.addr).unwrap();
     let mut refused = TcpStream::connect(site.addr).unwrap();
     refused.set_read_timeout(Some(DEADLINE)).unwrap();
-    // Closed without a word: it would have to be encrypted.
+    // Closed without a response, which would have to be encrypted.
     assert!(is_closed(&mut refused));
     drop(silent);
     let freed = (0..10_000).find(|_| {

@@ -1,4 +1,4 @@
-//! A node with real tables, whose other parts say what a test wants, and a client of its server.
+//! A stand-in node with real tables and otherwise test-controlled values, and a client for its server.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -28,7 +28,8 @@ pub(crate) struct StandIn {
     pub(crate) logs: Option<LogBuffer>,
 }
 
-/// Users beside `default`, whose names are their passwords: their roles, and the one table that each may read.
+/// The users other than `default`, each with a role and the one table that it may read. The password equals
+/// the name.
 pub(crate) const USERS: [(&str, Option<Role>, &str); 4] = [
     ("nobody", None, "orders"),
     ("vera", Some(Role::Viewer), "orders"),
@@ -135,14 +136,14 @@ impl MonitoredNode for StandIn {
     }
 }
 
-/// A server in a runtime of its own thread, and what asks it.
+/// A server on a separate runtime, with methods to send it requests.
 pub(crate) struct Site {
     pub(crate) addr: SocketAddr,
     pub(crate) runtime: tokio::runtime::Runtime,
     pub(crate) server: HttpServer,
 }
 
-/// An answer: its status, its head in lower case, its body.
+/// A response: its status, its head in lower case, and its body.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -150,9 +151,9 @@ pub(crate) struct Answer {
     pub(crate) body: String,
 }
 
-/// Whether the server closes the connection, in order or by a reset, and says nothing before.
+/// Whether the server closes or resets the connection without sending anything.
 pub(crate) fn is_closed(stream: &mut TcpStream) -> bool {
-    // Unlike `read`, it goes on when the process is paused meanwhile.
+    // Unlike `read`, this retries if it is interrupted because the process was paused.
     match stream.read_to_end(&mut Vec::new()) {
         Ok(count) => count == 0,
         Err(cause) => cause.kind() == ErrorKind::ConnectionReset,
@@ -190,7 +191,7 @@ impl Site {
         self.raw(&format!("GET {path} HTTP/1.1\r\nhost: {}\r\nconnection: close\r\n{headers}\r\n", self.addr))
     }
 
-    /// A request as this user, whose name is its password; without one it says nothing of itself.
+    /// Sends a request as this user, whose password equals the name. Without a user, sends no credentials.
     pub(crate) fn ask(&self, method: &str, path: &str, user: Option<&str>, body: &str) -> Answer {
         let pair = user.map(|user| STANDARD.encode(format!("{user}:{user}")));
         let login = pair.map_or_else(String::new, |pair| format!("authorization: Basic {pair}\r\n"));
