@@ -1,6 +1,6 @@
-//! Connections that listen: subscribers of a channel, and idle ones that only are there.
+//! Passive connections: channel subscribers and idle clients.
 //!
-//! One thread reads for all of them, as the servers under measurement need the other processors.
+//! One thread reads for all of them, which leaves the other CPUs to the servers under test.
 
 use std::io;
 use std::thread::JoinHandle;
@@ -15,10 +15,10 @@ use crate::error::Error;
 
 /// The channel that subscribers listen to.
 pub(crate) const CHANNEL: &str = "news";
-/// What is published.
+/// The published payload.
 pub(crate) const MESSAGE: [u8; 40] = [b'm'; 40];
 
-/// How long all of it may take.
+/// The timeout for the whole run.
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Subscribers that wait for a number of messages.
@@ -27,10 +27,10 @@ pub(crate) struct Audience {
 }
 
 impl Audience {
-    /// Subscribes so many clients, and returns when all of them are told that they are.
+    /// Subscribes `subscribers` clients and returns when all subscriptions are confirmed.
     ///
     /// # Errors
-    /// When a client cannot connect or is not subscribed.
+    /// Fails if a client cannot connect or subscribe.
     pub(crate) fn gather(port: u16, subscribers: u64, messages: u64) -> Result<Self, Error> {
         let runtime = runtime(port)?;
         let clients = runtime.block_on(async {
@@ -44,16 +44,16 @@ impl Audience {
         Ok(Self { thread: std::thread::spawn(move || runtime.block_on(listen(port, clients, whole))) })
     }
 
-    /// Waits until each subscriber has got every message.
+    /// Waits until every subscriber has received every message.
     ///
     /// # Errors
-    /// When a connection breaks, or not all have come in time.
+    /// Fails if a connection breaks or the messages do not arrive in time.
     pub(crate) fn wait(self) -> Result<(), Error> {
         self.thread.join().unwrap_or_else(|_| Err(Error::Embedded("a subscriber panicked".to_owned())))
     }
 }
 
-/// A message as RESP2 has it.
+/// The RESP2 encoding of a message.
 fn frame() -> Vec<u8> {
     let head = format!("*3\r\n$7\r\nmessage\r\n${}\r\n{CHANNEL}\r\n${}\r\n", CHANNEL.len(), MESSAGE.len());
     [head.as_bytes(), &MESSAGE, b"\r\n"].concat()
@@ -81,7 +81,7 @@ async fn listen(port: u16, clients: Vec<TcpStream>, whole: u64) -> Result<(), Er
         let last = last.clone();
         reading.spawn(async move {
             let end = read(&client, whole).await?;
-            // Whole frames of the right length ended here, so the last bytes are those of a message.
+            // The expected number of bytes has arrived, so the data must end with the end of a message.
             let tail = end.len().min(last.len());
             if end.ends_with(last.get(last.len() - tail..).unwrap_or_default()) {
                 Ok(())
@@ -99,18 +99,18 @@ async fn listen(port: u16, clients: Vec<TcpStream>, whole: u64) -> Result<(), Er
     tokio::time::timeout(LIMIT, all).await.unwrap_or_else(|_| Err(failed(io::ErrorKind::TimedOut.into())))
 }
 
-/// Connections that say nothing until they are dropped.
+/// Connections that stay idle until they are dropped.
 pub(crate) struct Idle {
-    // Dropped first: the streams belong to it.
+    // Dropped first, because the streams belong to the runtime.
     _streams: Vec<TcpStream>,
     _runtime: Runtime,
 }
 
 impl Idle {
-    /// Opens so many; each has been answered a `PING`, so that the server has taken it.
+    /// Opens `count` connections. Each completes a `PING`, which ensures that the server has accepted it.
     ///
     /// # Errors
-    /// When one cannot be opened; a process may have too few file descriptors.
+    /// Fails if a connection cannot be opened, for example because the file descriptor limit is too low.
     pub(crate) fn open(port: u16, count: u64) -> Result<Self, Error> {
         let runtime = runtime(port)?;
         let failed = |source| Error::Network { port, what: "cannot keep an idle connection", source };

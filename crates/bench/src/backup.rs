@@ -1,7 +1,8 @@
-//! A backup of a million records of 56 bytes: how long it takes, and what a writer feels of it.
+//! A backup of a million 56-byte records: its duration and its effect on a writer's latency.
 //!
-//! Mnemon's `T.BACKUP` beside Redis's `BGSAVE`, which forks, each with one client that writes and waits; and beside Mnesia,
-//! whose writer is a process next to the table. The writer's figures are of wall time, alone and beside the backup.
+//! Compares Mnemon's `T.BACKUP` with Redis's `BGSAVE`, which forks, each with one synchronous writing client.
+//! It also compares with Mnesia, whose writer is a process on the table's node. The writer's latency is
+//! wall-clock time, measured without and during a backup.
 
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -24,13 +25,13 @@ use crate::statistics::median;
 /// How long one backup may take.
 const BACKUP_LIMIT: Duration = Duration::from_secs(120);
 
-/// How a server is told to take a backup; returns when it is there.
+/// Makes a server take a backup and returns when it is complete.
 type Take = fn(&mut Client, u32) -> Result<(), Error>;
 
-/// Measures and reports.
+/// Runs the benchmark and reports the results.
 ///
 /// # Errors
-/// When a server fails, or results cannot be written.
+/// Fails if a server fails or the results cannot be written.
 pub(crate) fn run(
     options: &Options,
     report: &mut Report<impl Write>,
@@ -39,7 +40,7 @@ pub(crate) fn run(
     erlang: &Presence<Erlang>,
 ) -> Result<(), Error> {
     let mut own = mnemon.clone();
-    // In the directory that the server is started in, which goes with it.
+    // The path is relative to the server's scratch directory, which is removed with the server.
     own.arguments.extend(["--backup-dir", "backups"].map(str::to_owned));
     server(options, report, "mnemon", &own, take_backup)?;
     match redis {
@@ -93,7 +94,7 @@ fn server(
     report.add(line(name, rows, "beside a backup", &beside, median(&seconds)))
 }
 
-/// One client that writes a record and waits for the answer, again and again.
+/// One client that repeatedly writes a record and waits for the reply.
 fn writer(
     port: u16,
     rows: u64,
@@ -128,7 +129,7 @@ fn save(client: &mut Client, _: u32) -> Result<(), Error> {
     if !answer.iter().all(|line| line.starts_with('+')) {
         return Err(Error::Embedded(answer.join(" ")));
     }
-    // The time of the last save has whole seconds, so the flag is asked, too.
+    // `LASTSAVE` has a resolution of one second, so poll the status flags.
     let saved = Deadline::after(BACKUP_LIMIT).wait_for(|| {
         let info = client.ask_bulk(&["INFO", "persistence"])?;
         let ended = info.contains("rdb_bgsave_in_progress:0") && info.contains("rdb_last_bgsave_status:ok");

@@ -1,5 +1,5 @@
-//! The least of a RESP client: `PING`, and pipelined `SET`s to fill a server. Measuring with a client of either side would
-//! measure that client too.
+//! A minimal RESP client, mainly for `PING` and for pipelined `SET`s that fill a server. Using either side's
+//! own client would include that client in the measurement.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -8,16 +8,16 @@ use std::time::Duration;
 use crate::audience::{CHANNEL, MESSAGE};
 use crate::error::Error;
 
-/// How long a server may keep silent; a backup is answered when it is there.
+/// The reply timeout. The reply to a backup comes only when the backup is complete.
 const REPLY_LIMIT: Duration = Duration::from_secs(60);
 
-/// `SET`s sent before their replies are read: few enough for both sides' socket buffers.
+/// The number of `SET`s per pipeline, small enough to fit in both sides' socket buffers.
 const BATCH: u64 = 256;
 
-/// A longer reply line than this is no reply to what is asked here.
+/// The maximum length of a reply line. No request sent here has a longer one.
 const MAX_LINE: u64 = 4096;
 
-/// The bytes of a value that [`Client::fill`] writes.
+/// The size of a value that [`Client::fill`] writes.
 pub(crate) const VALUE_LEN: usize = 40;
 
 /// A connection to a server on a loopback port.
@@ -28,10 +28,10 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Connects.
+    /// Connects to the server.
     ///
     /// # Errors
-    /// When nobody listens there.
+    /// Fails if nothing listens on the port.
     pub(crate) fn connect(port: u16) -> Result<Self, Error> {
         let failed = |source| Error::Network { port, what: "cannot connect", source };
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
@@ -42,10 +42,10 @@ impl Client {
         Ok(Self { stream: BufReader::with_capacity(64 * 1024, stream), port })
     }
 
-    /// Asks whether the server is there.
+    /// Checks that the server responds.
     ///
     /// # Errors
-    /// When it answers anything but `PONG`.
+    /// Fails on any reply other than `PONG`.
     pub(crate) fn ping(&mut self) -> Result<(), Error> {
         self.send(b"*1\r\n$4\r\nPING\r\n")?;
         self.expect("PING", "+PONG")
@@ -54,7 +54,7 @@ impl Client {
     /// Sets the keys numbered `keys`, 16 bytes each, to values of 40 bytes.
     ///
     /// # Errors
-    /// At the first reply that is not `OK`.
+    /// Fails at the first reply that is not `OK`.
     pub(crate) fn fill(&mut self, keys: std::ops::Range<u64>) -> Result<(), Error> {
         let mut requests = Vec::new();
         let mut next = keys.start;
@@ -73,20 +73,20 @@ impl Client {
         Ok(())
     }
 
-    /// Sets the fields numbered `fields` of a hash, named as the load generator names them, to values of 40 bytes.
+    /// Sets the hash fields numbered `fields` to values of 40 bytes, using the load generator's field names.
     ///
     /// # Errors
-    /// At the first reply that is not 1.
+    /// Fails at the first reply that is not 1.
     pub(crate) fn fill_hash(&mut self, key: &str, fields: std::ops::Range<u64>) -> Result<(), Error> {
         self.fill_collection("HSET", key, fields, |field| {
             vec![format!("field:{field:012}").into_bytes(), vec![b'v'; VALUE_LEN]]
         })
     }
 
-    /// Adds elements to a collection, one a command; `words` makes what stands behind the key.
+    /// Adds elements to a collection, one per command. `words` returns the arguments after the key.
     ///
     /// # Errors
-    /// At the first reply that is no integer.
+    /// Fails at the first reply that is not the expected integer.
     pub(crate) fn fill_collection(
         &mut self,
         command: &'static str,
@@ -107,7 +107,7 @@ impl Client {
             }
             self.send(&requests)?;
             for _ in next..end {
-                // A list answers with its length, all others with 1.
+                // `RPUSH` replies with the list's length. The other commands reply 1.
                 let reply = self.line()?;
                 if reply != ":1" && !(command == "RPUSH" && reply.starts_with(':')) {
                     return Err(Error::Reply { port: self.port, request: command, expected: ":1", reply });
@@ -118,10 +118,10 @@ impl Client {
         Ok(())
     }
 
-    /// Sends a command and reads so many lines of its answer.
+    /// Sends a command and reads `lines` lines of its reply. An error reply is a single line.
     ///
     /// # Errors
-    /// When the server is silent or hangs up. An answer of an error is one line.
+    /// Fails if the server times out or disconnects.
     pub(crate) fn ask(&mut self, words: &[&str], lines: usize) -> Result<Vec<String>, Error> {
         let mut request = Vec::new();
         let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
@@ -139,10 +139,10 @@ impl Client {
         Ok(answer)
     }
 
-    /// Sends a command and reads its answer, a bulk string of lines.
+    /// Sends a command and reads its reply, a multi-line bulk string.
     ///
     /// # Errors
-    /// As `ask`.
+    /// See `ask`.
     pub(crate) fn ask_bulk(&mut self, words: &[&str]) -> Result<String, Error> {
         let head = self.ask(words, 1)?;
         let length = head.first().and_then(|head| head.strip_prefix('$')?.parse::<usize>().ok());
@@ -158,10 +158,10 @@ impl Client {
         Ok(text)
     }
 
-    /// How many bytes a request is answered with.
+    /// The size in bytes of the reply to a request.
     ///
     /// # Errors
-    /// When it is an error, or none comes.
+    /// Fails if the reply is an error or does not arrive.
     pub(crate) fn answer_length(&mut self, request: &[u8]) -> Result<u64, Error> {
         self.send(request)?;
         self.send(b"*1\r\n$4\r\nPING\r\n")?;
@@ -179,7 +179,7 @@ impl Client {
             reading = line != "+PONG";
             answer.push(line);
         }
-        // Without `PONG`; each line had an end of two bytes.
+        // Exclude `PONG`, and count two bytes for each line's CRLF.
         Ok(answer.iter().rev().skip(1).map(|line| line.len() as u64 + 2).sum())
     }
 
@@ -194,10 +194,10 @@ impl Client {
         Ok(String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned())
     }
 
-    /// One step of a walk over the keys: the next cursor, and how many keys came.
+    /// Runs one `SCAN` step. Returns the next cursor and the number of keys received.
     ///
     /// # Errors
-    /// When the reply is no page of `SCAN`.
+    /// Fails if the reply is not a `SCAN` page.
     pub(crate) fn scan(&mut self, cursor: &str, step: u64) -> Result<(String, u64), Error> {
         let mut request = Vec::new();
         push_command(&mut request, &[b"SCAN", cursor.as_bytes(), b"COUNT", step.to_string().as_bytes()]);
@@ -214,7 +214,7 @@ impl Client {
     /// Reads one of the keys that [`Client::fill`] wrote.
     ///
     /// # Errors
-    /// When its value does not come.
+    /// Fails if no value is returned.
     pub(crate) fn get(&mut self, key: u64) -> Result<(), Error> {
         let mut request = Vec::new();
         push_command(&mut request, &[b"GET", format!("key:{key:012}").as_bytes()]);
@@ -222,10 +222,10 @@ impl Client {
         self.bulk("GET").map(drop)
     }
 
-    /// Publishes so many messages, some at once, each of which so many subscribers get.
+    /// Publishes `messages` messages in pipelines of `pipeline`. Each must reach `subscribers` subscribers.
     ///
     /// # Errors
-    /// At the first reply that is another number of subscribers.
+    /// Fails at the first reply with a different subscriber count.
     pub(crate) fn publish(&mut self, messages: u64, pipeline: u64, subscribers: u64) -> Result<(), Error> {
         let mut one = Vec::new();
         push_command(&mut one, &[b"PUBLISH", CHANNEL.as_bytes(), &MESSAGE]);
@@ -250,10 +250,10 @@ impl Client {
         Ok(())
     }
 
-    /// Lets the server have so many clients.
+    /// Sets the server's `maxclients`.
     ///
     /// # Errors
-    /// When it refuses.
+    /// Fails if the server rejects the setting.
     pub(crate) fn allow_clients(&mut self, clients: u64) -> Result<(), Error> {
         let mut request = Vec::new();
         push_command(&mut request, &[b"CONFIG", b"SET", b"maxclients", clients.to_string().as_bytes()]);
@@ -261,7 +261,7 @@ impl Client {
         self.expect("CONFIG SET", "+OK")
     }
 
-    /// A number behind the sign of its type.
+    /// Reads a number that follows the type prefix `sign`.
     fn number(&mut self, request: &'static str, sign: char) -> Result<u64, Error> {
         let text = self.line()?;
         let number = text.strip_prefix(sign).and_then(|number| number.parse().ok());

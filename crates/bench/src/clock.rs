@@ -1,12 +1,12 @@
-//! The one place where a benchmark reads the clock and waits. A wait always has a deadline and looks at a condition.
+//! The only place where benchmarks read the clock and wait. Every wait polls a condition and has a deadline.
 
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-/// How long a condition is left alone before it is looked at again.
+/// The polling interval.
 const POLL: Duration = Duration::from_millis(5);
 
-/// The time now, for measuring how long something took.
+/// The current monotonic time, for measuring durations.
 #[expect(
     clippy::disallowed_methods,
     reason = "a benchmark measures real time; this is its only reading of it"
@@ -15,7 +15,7 @@ pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// The time of day, by which answers of HTTP services go stale.
+/// The wall-clock time, which determines the freshness of HTTP responses.
 #[expect(clippy::disallowed_methods, reason = "a benchmark serves real time; this is its only reading of it")]
 pub(crate) fn time_of_day() -> SystemTime {
     SystemTime::now()
@@ -34,15 +34,16 @@ impl Deadline {
         Self { end: now() + limit, limit }
     }
 
-    /// How long was given in all.
+    /// The total time allowed.
     pub(crate) fn limit(&self) -> Duration {
         self.limit
     }
 
-    /// Looks at `condition` until it yields a value; `None` when the deadline passes first. It is looked at at least once.
+    /// Polls `condition`, at least once, until it yields a value. Returns `None` if the deadline passes
+    /// first.
     ///
     /// # Errors
-    /// The first error of `condition` ends the wait.
+    /// Returns the first error of `condition`.
     pub(crate) fn wait_for<T, E>(
         &self,
         mut condition: impl FnMut() -> Result<Option<T>, E>,
@@ -54,7 +55,7 @@ impl Deadline {
             let Some(left) = self.end.checked_duration_since(now()) else {
                 return Ok(None);
             };
-            // A spurious wake-up only means one look more.
+            // A spurious wake-up only causes one extra poll.
             thread::park_timeout(POLL.min(left));
         }
     }

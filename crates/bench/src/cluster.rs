@@ -1,4 +1,4 @@
-//! Three nodes that share a database, beside three of others: Redis with replicas, etcd, Mnesia.
+//! A three-node Mnemon cluster, compared with three nodes of Redis (with replicas), etcd and Mnesia.
 
 mod etcd;
 mod failover;
@@ -24,15 +24,15 @@ use writers::{KEYS, Work, rate};
 
 const CLIENTS: usize = 50;
 const PIPELINES: [usize; 2] = [1, 16];
-/// Tasks that commit at once.
+/// The numbers of concurrently committing tasks.
 const TASKS: [usize; 3] = [1, 16, 64];
 /// Threads of the program's runtime, and schedulers of each of Mnesia's nodes.
 const THREADS: usize = 2;
 
-/// Measures what needs three nodes.
+/// Runs the three-node benchmarks.
 ///
 /// # Errors
-/// When something fails, or results cannot be written.
+/// Fails if a measurement fails or the results cannot be written.
 pub(crate) fn run(
     options: &Options,
     report: &mut Report<impl Write>,
@@ -92,7 +92,7 @@ fn add(
     )
 }
 
-/// Commits of one record, each answered when most nodes have it: one after the other, by several tasks at once.
+/// Single-record commits, each acknowledged by a quorum. Each of the concurrent tasks commits sequentially.
 fn commits(
     options: &Options,
     report: &mut Report<impl Write>,
@@ -125,10 +125,10 @@ fn commits(
     Ok(())
 }
 
-/// The same on a table in RAM, with one thread and with two.
+/// Measures commits to a table in RAM, with one thread and with two.
 ///
 /// # Errors
-/// When something fails, or results cannot be written.
+/// Fails if a measurement fails or the results cannot be written.
 pub(crate) fn commits_in_ram(
     options: &Options,
     report: &mut Report<impl Write>,
@@ -150,7 +150,8 @@ pub(crate) fn commits_in_ram(
     Ok(())
 }
 
-/// Transactions a second of so many processes on such copies, if Erlang is installed. Sets the `name` of the peer.
+/// Mnesia's transactions per second for this configuration, if Erlang is installed. Sets `name` to the peer's
+/// name.
 fn mnesia_rate(
     options: &Options,
     erlang: &Presence<Erlang>,

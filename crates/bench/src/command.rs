@@ -1,4 +1,4 @@
-//! Programs as data: where they are, how they are called, and how one is run to its end within a deadline.
+//! External programs: locating them, building their command lines, and running them with a deadline.
 
 use std::env;
 use std::ffi::OsStr;
@@ -13,7 +13,7 @@ use crate::clock::Deadline;
 use crate::error::{Error, tail};
 use crate::scratch::Scratch;
 
-/// A program and its arguments; displayed as a shell would take it, so that a reader can repeat a measurement.
+/// A program and its arguments. It is displayed in shell syntax, so that a reader can repeat a measurement.
 #[derive(Clone, Debug)]
 pub(crate) struct CommandLine {
     program: PathBuf,
@@ -29,10 +29,10 @@ impl CommandLine {
         Self { program: program.into(), arguments: arguments.into_iter().map(Into::into).collect() }
     }
 
-    /// Starts it in `directory` with its output, standard and error, going to the file `log`.
+    /// Starts the program in `directory`, with stdout and stderr redirected to the file `log`.
     ///
     /// # Errors
-    /// When the log cannot be made or the program cannot be started.
+    /// Fails if the log cannot be created or the program cannot be started.
     pub(crate) fn spawn(&self, directory: &Path, log: &Path) -> Result<Child, Error> {
         let failed = |source| Error::File { what: "cannot create", path: log.to_owned(), source };
         let output = File::create(log).map_err(failed)?;
@@ -47,19 +47,19 @@ impl CommandLine {
             .map_err(|source| Error::Spawn { command: self.to_string(), source })
     }
 
-    /// Runs it to its end in a directory of its own and returns what it printed, standard output and errors together.
-    /// It is killed when it takes longer than `limit`.
+    /// Runs the program to completion in a scratch directory and returns its combined stdout and stderr.
+    /// Kills it after `limit`.
     ///
     /// # Errors
-    /// When it cannot be started, fails, or is late.
+    /// Fails if the program cannot be started, fails, or times out.
     pub(crate) fn run(&self, limit: Duration) -> Result<String, Error> {
         self.run_in(&Scratch::new("run")?, limit)
     }
 
-    /// As [`run`](Self::run), in `scratch`.
+    /// Like [`run`](Self::run), but in `scratch`.
     ///
     /// # Errors
-    /// When it cannot be started, fails, or is late.
+    /// Fails if the program cannot be started, fails, or times out.
     pub(crate) fn run_in(&self, scratch: &Scratch, limit: Duration) -> Result<String, Error> {
         let log = scratch.path().join("output");
         let mut child = Running(self.spawn(scratch.path(), &log)?);
@@ -87,7 +87,7 @@ impl fmt::Display for CommandLine {
     }
 }
 
-/// `word` as a POSIX shell takes it for one word.
+/// Quotes `word` for a POSIX shell.
 fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=+,".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
@@ -96,13 +96,13 @@ fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', "'\\''"))
 }
 
-/// A child that ends with the value that holds it.
+/// A child process that is killed on drop.
 #[derive(Debug)]
 pub(crate) struct Running(pub(crate) Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // Both fail only when it has ended already.
+        // Both calls fail only if it has already exited.
         drop(self.0.kill());
         drop(self.0.wait());
     }

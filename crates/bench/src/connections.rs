@@ -1,4 +1,4 @@
-//! Many connections on one thread: the servers under measurement need the other processors.
+//! Many connections on one thread, which leaves the other CPUs to the servers under test.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -8,10 +8,10 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::error::Error;
 
-/// Bytes read at once.
+/// The size of the read buffer.
 const PIECE: usize = 64 << 10;
 
-/// What the connections to a port run on.
+/// The runtime for the connections to a port.
 pub(crate) fn runtime(port: u16) -> Result<Runtime, Error> {
     let failed = |source| Error::Network { port, what: "cannot start clients", source };
     Builder::new_current_thread().enable_all().build().map_err(failed)
@@ -26,7 +26,7 @@ pub(crate) async fn connect(port: u16) -> Result<TcpStream, Error> {
     Ok(stream)
 }
 
-/// Writes all of it.
+/// Writes all bytes.
 pub(crate) async fn write(stream: &TcpStream, mut bytes: &[u8]) -> io::Result<()> {
     while !bytes.is_empty() {
         stream.writable().await?;
@@ -39,10 +39,10 @@ pub(crate) async fn write(stream: &TcpStream, mut bytes: &[u8]) -> io::Result<()
     Ok(())
 }
 
-/// Reads so many bytes, and gives the last of them that came at once.
+/// Reads exactly `whole` bytes and returns the data of the last read.
 ///
 /// # Errors
-/// `InvalidData`: more came.
+/// `InvalidData` if more bytes arrive.
 pub(crate) async fn read(stream: &TcpStream, whole: u64) -> io::Result<Vec<u8>> {
     let mut piece = vec![0; PIECE];
     let last = read_into(stream, whole, &mut piece).await?;
@@ -50,10 +50,11 @@ pub(crate) async fn read(stream: &TcpStream, whole: u64) -> io::Result<Vec<u8>> 
     Ok(piece)
 }
 
-/// Reads so many bytes through `piece`; how many of them, at its beginning, came last.
+/// Reads exactly `whole` bytes through the buffer `piece`. Returns the length of the last read, whose data is
+/// at the start of `piece`.
 ///
 /// # Errors
-/// `InvalidData`: more came.
+/// `InvalidData` if more bytes arrive.
 pub(crate) async fn read_into(stream: &TcpStream, whole: u64, piece: &mut [u8]) -> io::Result<usize> {
     let mut left = whole;
     let mut last = 0;

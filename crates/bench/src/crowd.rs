@@ -1,6 +1,7 @@
-//! Clients that ask the same again and again and only count the bytes of the answers.
+//! Clients that repeat one request and only count the bytes of the replies.
 //!
-//! A generator that takes large answers apart is slower than the servers that send them, and would measure itself.
+//! A generator that parses large replies is slower than the servers that send them, and would be the
+//! bottleneck.
 
 use std::io;
 use std::time::Duration;
@@ -13,9 +14,9 @@ use crate::client::{Client, push_command};
 use crate::connections::{connect, read_into, runtime, write};
 use crate::error::Error;
 
-/// How long all of it may take.
+/// The timeout for the whole run.
 const LIMIT: Duration = Duration::from_secs(120);
-/// Bytes read at once.
+/// The size of the read buffer.
 const PIECE: usize = 64 << 10;
 
 /// Connected clients.
@@ -24,15 +25,16 @@ pub(crate) struct Crowd {
     runtime: Runtime,
     port: u16,
     request: Vec<u8>,
-    /// Bytes of an answer.
+    /// The size of one reply in bytes.
     answer: u64,
 }
 
 impl Crowd {
-    /// Connects so many, which will ask for `words`; asked now, to know how long the answer is.
+    /// Connects `clients` clients that will send `words`. Sends the request once to learn the size of the
+    /// reply.
     ///
     /// # Errors
-    /// When one cannot connect, or the answer is an error.
+    /// Fails if a client cannot connect or the reply is an error.
     pub(crate) fn gather(port: u16, clients: u32, words: &[&str]) -> Result<Self, Error> {
         let mut request = Vec::new();
         push_command(&mut request, &words.iter().map(|word| word.as_bytes()).collect::<Vec<_>>());
@@ -48,10 +50,11 @@ impl Crowd {
         Ok(Self { streams, runtime, port, request, answer })
     }
 
-    /// Each client asks so many times, with so many questions under way.
+    /// Each client sends `batches` batches of `pipeline` requests.
     ///
     /// # Errors
-    /// When a connection breaks, answers are longer than the first was, or not all have come in time.
+    /// Fails if a connection breaks, a reply is longer than the first one, or the replies do not arrive in
+    /// time.
     pub(crate) fn ask(self, batches: u64, pipeline: u32) -> Result<(), Error> {
         let Self { streams, runtime, port, request, answer } = self;
         let failed = |source| Error::Network { port, what: "an answer did not come", source };

@@ -1,5 +1,5 @@
-//! What is kept on disc: how fast it is loaded and written inside one process, beside Mnesia's `disc_copies`, and over RESP,
-//! beside Redis with an append-only file.
+//! Load and write speed of disk tables: embedded, compared with Mnesia's `disc_copies`, and over RESP,
+//! compared with Redis with an append-only file.
 
 pub(crate) mod alone;
 mod kept;
@@ -15,10 +15,10 @@ use crate::report::{Record, Report};
 use crate::statistics::{median, ratios};
 use kept::Kept;
 
-/// Measures what needs no server.
+/// Runs the embedded measurements.
 ///
 /// # Errors
-/// When something fails, or results cannot be written.
+/// Fails if a measurement fails or the results cannot be written.
 pub(crate) fn run(
     options: &Options,
     report: &mut Report<impl Write>,

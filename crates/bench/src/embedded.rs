@@ -1,4 +1,4 @@
-//! Operations inside one process, beside ETS and Mnesia: each run takes both sides in turns.
+//! Embedded operations, compared with ETS and Mnesia. Each run measures both sides in turn.
 
 mod contention;
 mod load;
@@ -13,10 +13,10 @@ use crate::peer::erlang::{Erlang, EtsResults, MnesiaResults};
 use crate::report::{Record, Report};
 use crate::statistics::{median, ratios};
 
-/// Measures all of it; what fails is reported, and the rest is measured all the same.
+/// Runs all embedded benchmarks. A failure is reported, and the remaining benchmarks still run.
 ///
 /// # Errors
-/// When results cannot be written.
+/// Fails if the results cannot be written.
 pub(crate) fn run(
     options: &Options,
     report: &mut Report<impl Write>,
@@ -34,7 +34,7 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// Reads and writes at random keys of a large table, two threads, beside ETS.
+/// Random reads and writes on a large table with two threads, compared with ETS.
 fn records(
     options: &Options,
     report: &mut Report<impl Write>,
@@ -59,7 +59,7 @@ fn records(
     report.add(beside("write", &writes, name.as_deref(), &inserts))
 }
 
-/// Read-modify-write of rows that the tasks do not share, in transactions and dirty, beside Mnesia.
+/// Uncontended read-modify-write operations, transactional and dirty, compared with Mnesia.
 fn transactions(
     options: &Options,
     report: &mut Report<impl Write>,
@@ -85,7 +85,7 @@ fn transactions(
     let their_dirty: Vec<f64> = peer.iter().map(|figures| figures.dirty).collect();
     report.add(beside("transaction", &transactions, name.as_deref(), &theirs))?;
     report.add(beside("dirty", &dirty, name.as_deref(), &their_dirty))?;
-    // How many dirty operations a transaction costs.
+    // The cost of a transaction, measured in dirty operations.
     let costs = ratios(&dirty, &transactions);
     let their_costs = ratios(&their_dirty, &theirs);
     report.add(

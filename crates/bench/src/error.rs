@@ -1,105 +1,105 @@
-//! What can go wrong while measuring. An absent peer is no error: it is reported and the rest goes on.
+//! Benchmark errors. A missing peer is not an error: it is reported, and the run continues.
 
 use std::io;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 
-/// Why a measurement could not be made, and what to try.
+/// The reason why a measurement failed, with a suggested remedy.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub(crate) enum Error {
     /// A file or directory could not be read or written.
     #[error("{what} {path}: {source}")]
     File {
-        /// What was being done, as a verb: `cannot read`.
+        /// The failed operation, such as `cannot read`.
         what: &'static str,
-        /// The file it was done to.
+        /// The affected file.
         path: PathBuf,
-        /// The system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
     /// A program could not be started.
     #[error("cannot start `{command}`: {source}; is it installed and executable?")]
     Spawn {
-        /// The command line as a shell would take it.
+        /// The command line in shell syntax.
         command: String,
-        /// The system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// The embedded engine refused what a benchmark asked of it.
+    /// A table operation of the embedded engine failed.
     #[error(transparent)]
     Table(#[from] mnemon_table::TableError),
-    /// A process of a benchmark was refused what it asked for.
+    /// A process operation failed.
     #[error(transparent)]
     Otp(#[from] mnemon_otp::Error),
-    /// As `Table`, one layer below.
+    /// An operation of the store, the layer below tables, failed.
     #[error(transparent)]
     Store(#[from] mnemon_store::StoreError),
-    /// An embedded measurement did not work out.
+    /// An embedded measurement failed.
     #[error("{0}")]
     Embedded(String),
-    /// A program ended with a failure.
+    /// A program exited with a failure.
     #[error("`{command}` ended with {status}: {output}")]
     Failed {
-        /// The command line as a shell would take it.
+        /// The command line in shell syntax.
         command: String,
-        /// How it ended.
+        /// Its exit status.
         status: ExitStatus,
-        /// The end of what it printed.
+        /// The end of its output.
         output: String,
     },
-    /// A program did not come to its end, or to readiness, in time.
+    /// A program did not finish or become ready in time.
     #[error("`{command}` was not {awaited} within {limit_ms} ms: {output}")]
     Late {
-        /// The command line as a shell would take it.
+        /// The command line in shell syntax.
         command: String,
-        /// What was awaited: `ready`, `done`.
+        /// The awaited state: `ready` or `done`.
         awaited: &'static str,
-        /// How long it was waited for.
+        /// The timeout.
         limit_ms: u128,
-        /// The end of what it printed.
+        /// The end of its output.
         output: String,
     },
-    /// A program's output is not what this benchmark knows how to read.
+    /// A program's output cannot be parsed.
     #[error("`{command}` printed what cannot be read as {expected}: {output}")]
     Output {
-        /// The command line as a shell would take it.
+        /// The command line in shell syntax.
         command: String,
-        /// What was expected.
+        /// The expected format.
         expected: &'static str,
-        /// What came instead.
+        /// The actual output.
         output: String,
     },
-    /// The talk with a server broke.
+    /// Communication with a server failed.
     #[error("server at 127.0.0.1:{port}: {what}: {source}")]
     Network {
         /// The server's port.
         port: u16,
-        /// What was being done.
+        /// The failed operation.
         what: &'static str,
-        /// The system's answer.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// A server answered something else than a benchmark of it can go on with.
+    /// A server sent an unexpected reply.
     #[error("server at 127.0.0.1:{port} answered {reply:?} to {request}; expected {expected:?}")]
     Reply {
         /// The server's port.
         port: u16,
         /// The command sent.
         request: &'static str,
-        /// What a working server answers.
+        /// The expected reply.
         expected: &'static str,
-        /// What it answered.
+        /// The actual reply.
         reply: String,
     },
-    /// `/proc` does not say what it should.
+    /// A value is missing from `/proc`.
     #[error(
         "cannot read {what} from {path}: measurements of a process need Linux's /proc, and the process alive"
     )]
     Proc {
-        /// The figure.
+        /// The name of the value.
         what: &'static str,
-        /// The file it should stand in.
+        /// The file that should contain it.
         path: PathBuf,
     },
     /// Results could not be written.
@@ -107,7 +107,7 @@ pub(crate) enum Error {
     Results(#[from] io::Error),
 }
 
-/// The last of `text`, so that a message with a program's output stays readable.
+/// The end of `text`, so that a message with a program's output stays readable.
 pub(crate) fn tail(text: &[u8]) -> String {
     const LIMIT: usize = 1000;
     let start = text.len().saturating_sub(LIMIT);

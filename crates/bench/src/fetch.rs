@@ -1,4 +1,5 @@
-//! Twenty documents of a slow HTTP service, through the cache over each of its stores, and through one of `moka`.
+//! Fetches twenty documents from a slow HTTP service, through the cache with each of its stores and through a
+//! `moka` cache.
 
 mod origin;
 mod team;
@@ -20,10 +21,10 @@ use crate::scratch::Scratch;
 use crate::statistics::{median, ratios};
 
 const DOCUMENTS: usize = 20;
-/// How many are fetched at a time where that is bounded.
+/// The concurrency of the bounded strategies.
 const AT_ONCE: usize = 5;
 
-/// The strategies, and how many times the origin's latency they take at least.
+/// The strategies, each with its minimum duration as a multiple of the origin's latency.
 const STRATEGIES: [(&str, Strategy, usize); 4] = [
     ("one by one", Strategy::OneByOne, DOCUMENTS),
     ("together", Strategy::Together, 1),
@@ -31,10 +32,10 @@ const STRATEGIES: [(&str, Strategy, usize); 4] = [
     ("as they come", Strategy::AsTheyCome(AT_ONCE), DOCUMENTS / AT_ONCE),
 ];
 
-/// Measures each store with each strategy; both sides take turns.
+/// Measures each store with each strategy, alternating between both sides.
 ///
 /// # Errors
-/// When a side cannot be started or does not get the documents, or results cannot be written.
+/// Fails if a side cannot be started or cannot fetch the documents, or if the results cannot be written.
 pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<(), Error> {
     let failed = |cause: &dyn std::fmt::Display| Error::Embedded(cause.to_string());
     let runtime = Runtime::new().map_err(|cause| failed(&cause))?;
@@ -84,7 +85,7 @@ pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<
     Ok(())
 }
 
-/// Seconds that the list takes, over as many times as fit into this time, once at least.
+/// The mean time in seconds to fetch the list. Repeats for `within`, and runs at least once.
 fn measure(runtime: &Runtime, within: Duration, list: &impl AsyncFn() -> bool) -> Result<f64, Error> {
     runtime.block_on(async {
         let (began, mut times) = (now(), 0.0);

@@ -1,4 +1,4 @@
-//! Setting a field of a hash: what it costs in a large hash beside a small one, alone and under an open snapshot.
+//! The cost of setting a field in a large hash compared with a small one, with and without an open snapshot.
 
 pub(crate) mod over_resp;
 
@@ -18,10 +18,10 @@ const LARGE: u64 = 1_000_000;
 const SETS: u64 = 100_000;
 const SNAPSHOT_TTL_MS: u64 = 600_000;
 
-/// Measures and reports.
+/// Runs the benchmark and reports the results.
 ///
 /// # Errors
-/// When a hash cannot be written, or results cannot be.
+/// Fails if a hash or the results cannot be written.
 pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<(), Error> {
     let large = if options.quick { LARGE / 10 } else { LARGE };
     let store = Store::new(StoreConfig::new(Box::new(SystemClock)));
@@ -55,7 +55,7 @@ pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<
     Ok(())
 }
 
-/// Nanoseconds a field, at random fields of a hash.
+/// The mean time in nanoseconds to set a random field of a hash.
 fn sets(store: &Store, copy: &TableReplica, key: &[u8], fields: u64) -> Result<f64, Error> {
     let mut number = 1u64;
     let started = clock::now();

@@ -1,4 +1,4 @@
-//! What figures were measured on: without it they compare with nothing.
+//! A description of the machine, without which results cannot be compared.
 
 use std::fs;
 use std::thread;
@@ -6,7 +6,7 @@ use std::thread;
 /// The machine a benchmark runs on.
 #[derive(Clone, Debug)]
 pub(crate) struct Machine {
-    /// The processor's name as the kernel gives it.
+    /// The CPU model as reported by the kernel.
     pub(crate) cpu: String,
     /// Cores this process may use.
     pub(crate) cores: usize,
@@ -15,7 +15,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Describes this machine; what the system does not tell is `unknown`.
+    /// Describes this machine. Unavailable values are `unknown`.
     pub(crate) fn describe() -> Self {
         let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
         let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();

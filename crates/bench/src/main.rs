@@ -1,8 +1,8 @@
-//! `mnemon-bench`: measures Mnemon beside its peers on this machine and prints what it found.
+//! `mnemon-bench`: compares Mnemon with its peers on this machine and prints the results.
 //!
-//! It installs nothing and leaves nothing behind. A peer that is absent is reported as absent; a measurement that fails is
-//! reported as failed, the others go on, and the exit status says so in the end. What is measured stands in one module
-//! each; here they are chosen and called.
+//! It installs nothing and leaves nothing behind. A missing peer is reported as absent. A failed measurement
+//! is reported and reflected in the exit status, and the remaining measurements still run. Each benchmark is
+//! one module; this file selects and runs them.
 
 mod audience;
 mod backup;
@@ -46,7 +46,7 @@ use crate::report::{Format, Record, Report};
 use crate::resp::Peer;
 use crate::server::Launch;
 
-/// What was found on this machine.
+/// The peers found on this machine.
 struct Peers {
     redis: Presence<Redis>,
     generator: Presence<LoadGenerator>,
@@ -61,14 +61,14 @@ fn main() -> ExitCode {
         Ok(0) => ExitCode::SUCCESS,
         Ok(_) => ExitCode::FAILURE,
         Err(error) => {
-            // The results cannot be written, so say it where it may be seen; a failure of that is the end of means.
+            // The results cannot be written, so use stderr. If that fails too, nothing more can be done.
             drop(writeln!(io::stderr(), "mnemon-bench: {error}"));
             ExitCode::FAILURE
         }
     }
 }
 
-/// Measures what was asked for and returns how much of it failed.
+/// Runs the selected benchmarks and returns the number of failures.
 fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, Error> {
     let peers = Peers { redis: Redis::find(), generator: LoadGenerator::find(), erlang: Erlang::find() };
     let over_resp = Bench::OVER_RESP.iter().any(|(bench, _)| options.wants(*bench));
@@ -98,7 +98,7 @@ fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, E
         Some(Err(error)) => report.failed("server", "start", &error)?,
         None => {}
     }
-    // Before the others of this process: it measures memory.
+    // Runs before the other in-process benchmarks, because it measures memory.
     if options.wants(Bench::Otp)
         && let Err(error) = otp::run(options, &mut report, &peers.erlang)
     {

@@ -1,7 +1,7 @@
-//! Memory over RESP: what a key of 16 bytes with a value of 40 costs a server, in resident bytes.
+//! Memory per key over RESP: a server's resident bytes for a 16-byte key with a 40-byte value.
 //!
-//! A hash table grows in leaps, so one count of keys flatters or slanders: three are taken, around a million. Each run has
-//! fresh servers, as an allocator does not give back what it once held.
+//! Hash tables grow in steps, so a single key count could be misleading. Three counts around a million are
+//! measured. Each run uses fresh servers, because allocators do not return freed memory.
 
 use std::io::Write;
 
@@ -15,13 +15,13 @@ use crate::statistics::{median, ratios};
 /// Counts of keys at which memory is read, ascending.
 const COUNTS: [u64; 3] = [900_000, 1_000_000, 1_200_000];
 
-/// Bytes a key at each of the counts, run by run.
+/// Bytes per key at each count, with one value per run.
 type Side = [Vec<f64>; COUNTS.len()];
 
-/// Measures both sides in turns and reports one line for each count of keys.
+/// Measures both sides in turn and reports one line per key count.
 ///
 /// # Errors
-/// When a server cannot be started or filled, or results cannot be written.
+/// Fails if a server cannot be started or filled, or if the results cannot be written.
 pub(crate) fn run(
     report: &mut Report<impl Write>,
     mnemon: &Launch,
@@ -54,7 +54,7 @@ pub(crate) fn run(
 fn measure(launch: &Launch, counts: [u64; COUNTS.len()], side: &mut Side) -> Result<(), Error> {
     let server = Server::start(launch)?;
     let mut client = Client::connect(server.port())?;
-    // One key first: buffers and the table itself are not the price of a key.
+    // Write one key first, so that the baseline includes the buffers and the table itself.
     client.fill(0..1)?;
     let empty = server.resident_bytes()?;
     let mut filled = 1;

@@ -1,4 +1,4 @@
-//! Mnemon's own server: where its binary is, and how it is started.
+//! Locating and launching the Mnemon server.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -8,14 +8,14 @@ use crate::command::CommandLine;
 use crate::error::Error;
 use crate::server::Launch;
 
-/// How long building the server from nothing may take.
+/// The timeout for a clean build of the server.
 const BUILD_LIMIT: Duration = Duration::from_secs(30 * 60);
 
-/// How to start the server: the one at `given`, else the release build beside this benchmark, which is built if it is
-/// missing.
+/// The launch command for the server at `given`. The default is the release build next to this benchmark,
+/// which is built if it is missing.
 ///
 /// # Errors
-/// When `given` does not exist, or the build fails.
+/// Fails if `given` does not exist or the build fails.
 pub(crate) fn launch(given: Option<&Path>) -> Result<Launch, Error> {
     let program = match given {
         Some(path) => absolute(path)?,
@@ -39,7 +39,8 @@ fn built() -> Result<PathBuf, Error> {
     let missing =
         |source| Error::File { what: "cannot locate", path: "the benchmark's own binary".into(), source };
     let own = env::current_exe().map_err(missing)?;
-    // TARGET/release/mnemon-bench, or TARGET/debug/… of a run without --release: the server is a release build always.
+    // This binary is in TARGET/release, or in TARGET/debug without --release. The server is always a release
+    // build.
     let target = own.ancestors().nth(2).unwrap_or(Path::new("target"));
     let server = target.join("release").join("mnemon");
     if !server.exists() {

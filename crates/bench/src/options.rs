@@ -1,4 +1,4 @@
-//! What the command line asks for.
+//! The command-line options.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -75,7 +75,7 @@ pub(crate) enum Bench {
 }
 
 impl Bench {
-    /// Those that need the server, in the order they are run, with their names in results.
+    /// The benchmarks that need the server, in execution order, with their names in results.
     pub(crate) const OVER_RESP: [(Self, &'static str); 10] = [
         (Self::Resp, "resp"),
         (Self::Answers, "answers"),
@@ -96,7 +96,7 @@ impl Options {
         self.only.is_empty() || self.only.contains(&bench)
     }
 
-    /// How much is sent to servers.
+    /// The amount of load to send to servers.
     pub(crate) fn plan(&self) -> Plan {
         Plan { runs: self.runs, quick: self.quick }
     }
@@ -106,7 +106,7 @@ impl Options {
         Duration::from_millis(if self.quick { 300 } else { 3000 })
     }
 
-    /// Servers that are to live at once.
+    /// The number of server processes that are alive at once.
     pub(crate) fn processes(&self) -> u32 {
         if self.quick { 20_000 } else { 200_000 }
     }

@@ -1,5 +1,5 @@
-//! Processes, beside Erlang's: calls, casts, spawning, restarts, memory. Each run takes both sides in turns, but our memory
-//! is measured once.
+//! Processes compared with Erlang's: calls, casts, spawning, restarts and memory. Each run measures both
+//! sides in turn, except that Mnemon's memory is measured only once.
 
 mod load;
 
@@ -12,26 +12,26 @@ use crate::peer::erlang::Erlang;
 use crate::report::{Record, Report};
 use crate::statistics::{median, ratios};
 
-/// What one side was measured to do.
+/// The results of one side.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct OtpResults {
-    /// Round trips of calls a second, one caller.
+    /// Call round trips per second with one caller.
     pub(crate) calls_1: f64,
-    /// The same, eight callers of one server together.
+    /// Total call round trips per second with eight callers of one server.
     pub(crate) calls_8: f64,
-    /// Casts a second, each taken by the server.
+    /// Casts handled by the server per second.
     pub(crate) casts: f64,
-    /// Processes a second that are started, end and are seen to have ended.
+    /// Processes per second that are spawned, exit, and are observed to have exited.
     pub(crate) spawns: f64,
-    /// µs from the kill of a child to the `init` of the next, at the median.
+    /// The median time in µs from killing a child to the `init` of its replacement.
     pub(crate) restart_us: f64,
-    /// Servers that lived at once.
+    /// The number of servers alive at once.
     pub(crate) live: f64,
-    /// Bytes a server that waits.
+    /// Bytes per idle server.
     pub(crate) process_bytes: f64,
 }
 
-/// What is reported: its name, its figure, and whether more is better.
+/// A reported metric: its name, its accessor, and whether higher is better.
 type Line = (&'static str, fn(&OtpResults) -> f64, bool);
 
 const LINES: &[Line] = &[
@@ -44,10 +44,10 @@ const LINES: &[Line] = &[
     ("bytes a server", |figures| figures.process_bytes, false),
 ];
 
-/// Measures and reports.
+/// Runs the benchmark and reports the results.
 ///
 /// # Errors
-/// When a side cannot be measured, or results cannot be written.
+/// Fails if a side cannot be measured or the results cannot be written.
 pub(crate) fn run(
     options: &Options,
     report: &mut Report<impl Write>,
@@ -72,7 +72,7 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// A ratio above one is in our favour, whatever is counted.
+/// Builds a result line. For every metric, a ratio above one favours Mnemon.
 fn beside(
     (command, figure, more_is_better): &Line,
     ours: &[OtpResults],

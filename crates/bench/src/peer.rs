@@ -1,20 +1,20 @@
-//! The peers: other people's stores that Mnemon is measured beside. What is special about each is known here and nowhere
-//! else. Nothing is installed; an absent peer is a result.
+//! The peers: third-party stores that Mnemon is compared with. Peer-specific code belongs in this module.
+//! Nothing is installed, and a missing peer is reported as a result.
 
 pub(crate) mod erlang;
 pub(crate) mod redis;
 
-/// A peer that can be measured, or why it cannot.
+/// An available peer, or the reason why it is unavailable.
 #[derive(Clone, Debug)]
 pub(crate) enum Presence<T> {
-    /// It is here.
+    /// The peer is available.
     Present(T),
-    /// It is not; what is missing.
+    /// The peer is unavailable, for this reason.
     Absent(String),
 }
 
 impl<T> Presence<T> {
-    /// The peer, if it is here.
+    /// The peer, if it is available.
     pub(crate) fn present(&self) -> Option<&T> {
         match self {
             Self::Present(peer) => Some(peer),

@@ -1,17 +1,18 @@
-//! What Linux says about a running process: the CPU time it has used and the memory it holds.
+//! The CPU time and resident memory of a running process, from Linux's `/proc`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::error::Error;
 
-/// The unit of `/proc/PID/stat`: a constant of the kernel's interface, whatever the timer of the machine.
+/// The time unit of `/proc/PID/stat`. It is fixed by the kernel's interface, regardless of the timer
+/// frequency.
 const TICKS_PER_SECOND: u64 = 100;
 
-/// CPU time, user and system, that all threads of process `pid` have used, in µs; its step is 10,000 µs.
+/// The user and system CPU time of all threads of process `pid`, in µs, with a resolution of 10,000 µs.
 ///
 /// # Errors
-/// When the process is gone or the system has no `/proc`.
+/// Fails if the process has exited or the system has no `/proc`.
 pub(crate) fn cpu_us(pid: u32) -> Result<u64, Error> {
     let (path, text) = read(pid, "stat")?;
     parse_cpu_us(&text).ok_or(Error::Proc { what: "CPU time", path })
@@ -20,7 +21,7 @@ pub(crate) fn cpu_us(pid: u32) -> Result<u64, Error> {
 /// Resident memory of process `pid`, in bytes.
 ///
 /// # Errors
-/// When the process is gone or the system has no `/proc`.
+/// Fails if the process has exited or the system has no `/proc`.
 pub(crate) fn resident_bytes(pid: u32) -> Result<u64, Error> {
     let (path, text) = read(pid, "status")?;
     parse_resident_bytes(&text).ok_or(Error::Proc { what: "resident memory", path })
@@ -35,8 +36,8 @@ fn read(pid: u32, file: &str) -> Result<(PathBuf, String), Error> {
 }
 
 fn parse_cpu_us(stat: &str) -> Option<u64> {
-    // The second field is the program's name in brackets and may hold spaces and brackets itself, so count from its end:
-    // the state (field 3) is the first after it, user time is field 14 and system time field 15.
+    // The second field is the program name in parentheses and may itself contain spaces and parentheses, so
+    // count from its end. The state (field 3) follows it, user time is field 14 and system time is field 15.
     let (_, after_name) = stat.rsplit_once(')')?;
     let mut fields = after_name.split_ascii_whitespace().skip(11);
     let user: u64 = fields.next()?.parse().ok()?;

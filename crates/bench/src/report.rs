@@ -1,6 +1,7 @@
-//! Results: one JSON object a line, or a table for the eye. Whatever is measured, is absent or failed goes through here.
+//! Result output, as JSON Lines or as human-readable tables. All measurements, absent peers and failures are
+//! reported through this module.
 //!
-//! A record is an ordered list of fields. Records with the same fields that follow one another share one table.
+//! A record is an ordered list of fields. Consecutive records with the same fields share one table.
 
 use std::io::{self, Write};
 
@@ -11,7 +12,7 @@ use crate::error::Error;
 /// How results are shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// One object a line, written at once.
+    /// One object per line, written immediately.
     Json,
     /// Aligned columns, written when the columns change; lists are left out.
     Table,
@@ -33,12 +34,12 @@ impl Record {
         self
     }
 
-    /// Adds a figure, cut to three decimals: more would be noise. `None` becomes `null`.
+    /// Adds a number, rounded to three decimals because further digits are noise. `None` becomes `null`.
     pub(crate) fn figure(self, name: &'static str, figure: Option<f64>) -> Self {
         self.with(name, figure.map_or(Value::Null, rounded))
     }
 
-    /// Adds a list of figures.
+    /// Adds a list of numbers.
     pub(crate) fn figures(self, name: &'static str, figures: &[f64]) -> Self {
         self.with(name, figures.iter().copied().map(rounded).collect::<Vec<_>>())
     }
@@ -70,7 +71,7 @@ fn rounded(figure: f64) -> Value {
     Number::from_f64((figure * 1000.0).round() / 1000.0).map_or(Value::Null, Value::Number)
 }
 
-/// Where results go.
+/// The writer of results.
 #[derive(Debug)]
 pub(crate) struct Report<W> {
     out: W,
@@ -85,10 +86,10 @@ impl<W: Write> Report<W> {
         Self { out, format, table: Vec::new(), failures: 0 }
     }
 
-    /// Writes the facts all results share: the machine, versions, commands.
+    /// Writes the information common to all results: the machine, versions and commands.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// Fails if the output cannot be written.
     pub(crate) fn header(&mut self, record: &Record) -> Result<(), Error> {
         if self.format == Format::Json {
             return self.add(record.clone());
@@ -102,7 +103,7 @@ impl<W: Write> Report<W> {
     /// Adds a result.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// Fails if the output cannot be written.
     pub(crate) fn add(&mut self, record: Record) -> Result<(), Error> {
         if self.format == Format::Json {
             writeln!(self.out, "{}", record.to_json())?;
@@ -115,27 +116,27 @@ impl<W: Write> Report<W> {
         Ok(())
     }
 
-    /// Says that `peer` cannot be compared with, and why.
+    /// Reports that `peer` is unavailable, and why.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// Fails if the output cannot be written.
     pub(crate) fn absent(&mut self, bench: &'static str, peer: &str, reason: &str) -> Result<(), Error> {
         self.add(Record::new(bench).with("peer", peer).with("absent", reason))
     }
 
-    /// Says that a measurement could not be made.
+    /// Reports a failed measurement.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// Fails if the output cannot be written.
     pub(crate) fn failed(&mut self, bench: &'static str, what: &str, error: &Error) -> Result<(), Error> {
         self.failures += 1;
         self.add(Record::new(bench).with("failed", what).with("error", error.to_string()))
     }
 
-    /// Writes what is still held back and returns how many measurements failed.
+    /// Flushes buffered results and returns the number of failed measurements.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// Fails if the output cannot be written.
     pub(crate) fn finish(mut self) -> Result<usize, Error> {
         self.write_table()?;
         self.out.flush()?;

@@ -1,7 +1,9 @@
-//! Commands over RESP: requests a second and the server's CPU time a request, beside a peer, under the same generator.
+//! Commands over RESP: requests per second and server CPU time per request, compared with a peer under the
+//! same load generator.
 //!
-//! Both servers run all the time and take turns, pair after pair; a ratio is of one pair, so that a machine that slows
-//! down slows both sides of it. Each command has a run of its own, as CPU time cannot be split afterwards.
+//! Both servers stay running and are measured in alternating pairs of runs. Each ratio comes from one pair,
+//! so a slowdown of the machine affects both of its sides. Each command has a separate run, because CPU time
+//! cannot be attributed afterwards.
 
 pub(crate) mod answers;
 pub(crate) mod fields;
@@ -20,7 +22,8 @@ use crate::report::{Record, Report};
 use crate::server::{Launch, Server};
 use crate::statistics::{median, ratios};
 
-/// What is sent, in this order: `get` and `mget` find what `set` wrote, `hgetall` what [`prepare`] did.
+/// The commands, in execution order. `get` and `mget` read the keys that `set` wrote, and `hgetall` reads the
+/// hash from [`prepare`].
 const COMMANDS: [(&str, &[&str]); 6] = [
     ("set", &[]),
     ("get", &[]),
@@ -34,30 +37,30 @@ const KEY: &str = "key:__rand_int__";
 const MGET: [&str; 11] = ["MGET", KEY, KEY, KEY, KEY, KEY, KEY, KEY, KEY, KEY, KEY];
 /// A hash of a hundred fields.
 const HUNDRED: &str = "hundred";
-/// Connections of the load generator, its own default.
+/// The number of connections, which is the load generator's default.
 pub(crate) const CLIENTS: u32 = 50;
-/// Random keys and fields are below this.
+/// The exclusive upper bound of random keys and fields.
 const RANGE: u64 = 100_000;
 
-/// Commands that a client sends before it reads the answers.
+/// The pipeline depths.
 pub(crate) const PIPELINES: [u32; 2] = [1, 16];
 
-/// How much is sent.
+/// The amount of load.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
     /// Pairs of runs.
     pub(crate) runs: u32,
-    /// A first look instead of a measurement.
+    /// A short trial run instead of a full measurement.
     pub(crate) quick: bool,
 }
 
 impl Plan {
-    /// The load of one run: about two seconds of it, or a tenth of that for a first look.
+    /// The load for one run: about two seconds' worth, or a tenth of that in quick mode.
     pub(crate) fn load(self, command: &'static str, words: &'static [&'static str], pipeline: u32) -> Load {
         let requests = match (words.len(), pipeline) {
             (0, 1) => 200_000,
             (0, _) => 1_000_000,
-            // Its answers are large or many.
+            // These commands have large or multiple results.
             _ => 100_000,
         };
         let requests = if self.quick { requests / 10 } else { requests };
@@ -65,7 +68,7 @@ impl Plan {
     }
 }
 
-/// What is measured beside Mnemon.
+/// The server that Mnemon is compared with.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Peer<'a> {
     /// Its name in results.
@@ -74,7 +77,7 @@ pub(crate) struct Peer<'a> {
     pub(crate) launch: &'a Launch,
 }
 
-/// The figures of one side, run by run.
+/// The results of one side, with one value per run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Side {
     pub(crate) ops: Vec<f64>,
@@ -82,10 +85,10 @@ pub(crate) struct Side {
 }
 
 impl Side {
-    /// Puts a load on a server and notes its rate and what it cost the server.
+    /// Applies a load to a server and records its throughput and CPU cost.
     ///
     /// # Errors
-    /// When the generator fails or the server is gone.
+    /// Fails if the generator fails or the server has exited.
     pub(crate) fn measure(
         &mut self,
         server: &Server,
@@ -101,10 +104,11 @@ impl Side {
     }
 }
 
-/// Measures every command and pipeline; a command that fails is reported and the others go on.
+/// Measures every command at every pipeline depth. A failed command is reported, and the remaining commands
+/// still run.
 ///
 /// # Errors
-/// When a server cannot be started, or results cannot be written.
+/// Fails if a server cannot be started or the results cannot be written.
 pub(crate) fn run(
     report: &mut Report<impl Write>,
     generator: &LoadGenerator,
@@ -138,12 +142,12 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// Makes what the commands read and do not write.
+/// Creates the data that the commands read but do not write.
 fn prepare(server: &Server) -> Result<(), Error> {
     Client::connect(server.port())?.fill_hash(HUNDRED, 0..100)
 }
 
-/// The figures of both sides, or the side that failed and why.
+/// The results of both sides, or the side that failed and its error.
 pub(crate) fn measure(
     generator: &LoadGenerator,
     ours: &Server,
@@ -152,7 +156,7 @@ pub(crate) fn measure(
     runs: u32,
 ) -> Result<(Side, Side), (&'static str, Error)> {
     let (mut our_side, mut their_side) = (Side::default(), Side::default());
-    // A short run first, uncounted: it makes the keys and grows buffers.
+    // An unmeasured warm-up run creates the keys and grows the buffers.
     let warm_up = Load { requests: load.requests / 10, ..load };
     generator.run(ours.port(), warm_up).map_err(|error| ("mnemon", error))?;
     if let Some(server) = theirs {

@@ -1,13 +1,14 @@
-//! Ten million rows: how long an operation ever takes, and what writers feel of an open scan.
+//! Ten million rows: worst-case operation latency, and the effect of an open scan on writers.
 //!
-//! The first histograms are of processor time, which a busy machine blurs little: an operation's lock is held for at
-//! most that long, growth of the table included. A thread that touches memory first waits for the operating system, and in a
-//! virtual machine for the one below it, which gives out 2 MiB at a time and takes milliseconds to clear them; so operations
-//! that met a page fault are in histograms of their own. The others are of wall time, without and with a scan.
+//! The first histograms record CPU time, which a busy machine distorts little. It is an upper bound on how
+//! long an operation holds its lock, including table growth. The first access to a memory page waits for the
+//! operating system, and in a virtual machine also for the host, which allocates 2 MiB at a time and takes
+//! milliseconds to zero them. Operations with a page fault therefore have separate histograms. The remaining
+//! histograms record wall-clock time, without and with a scan.
 //!
-//! A virtual machine is stopped now and then in the middle of anything, and counts that as processor time. So plain arithmetic,
-//! which no lock and no memory can hold up, is timed in turns with the operations: what its histogram has above a
-//! millisecond is the machine's.
+//! A virtual machine is occasionally paused at arbitrary points, and counts the pause as CPU time. As a
+//! control, plain arithmetic, which no lock or memory access can delay, is timed alternately with the
+//! operations. Anything above a millisecond in its histogram is caused by the machine.
 
 use std::hint::black_box;
 use std::io::Write;
@@ -28,15 +29,15 @@ use crate::options::Options;
 use crate::report::{Record, Report};
 
 const SNAPSHOT_TTL_MS: u64 = 600_000;
-/// Steps of arithmetic at a time: about as long as a page of a scan.
+/// Arithmetic steps per sample, which take about as long as one page of a scan.
 const STEPS: u64 = 60_000;
-/// Inserts between two times of arithmetic: about as long.
+/// Inserts between two arithmetic samples, which take about as long as one sample.
 const INSERTS_A_TURN: u64 = 128;
 
-/// Measures and reports.
+/// Runs the benchmark and reports the results.
 ///
 /// # Errors
-/// When the table cannot be filled or scanned, or results cannot be written.
+/// Fails if the table cannot be filled or scanned, or if the results cannot be written.
 pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<(), Error> {
     for kind in [Kind::Set, Kind::OrderedSet] {
         measure(options, report, kind)?;
@@ -60,13 +61,13 @@ fn measure(options: &Options, report: &mut Report<impl Write>, kind: Kind) -> Re
     report.add(line("write under a scan, wall time", kind, rows, &scanned))
 }
 
-/// How long operations took of the processor.
+/// Histograms of the operations' CPU time.
 struct Times {
-    /// Those that found their memory there.
+    /// Operations without a page fault.
     plain: Histogram<u64>,
-    /// Those during which the operating system had to find memory.
+    /// Operations with a page fault.
     faulting: Histogram<u64>,
-    /// Arithmetic in turns with them.
+    /// The interleaved arithmetic samples.
     machine: Histogram<u64>,
     /// Page faults of this thread before the next operation.
     faults: Option<i64>,
@@ -78,7 +79,7 @@ impl Times {
         Ok(Self { plain, faulting, machine, faults: page_faults() })
     }
 
-    /// Runs one operation, and notes its time.
+    /// Runs one operation and records its time.
     fn of<T>(&mut self, operation: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
         let before = cpu_time();
         let answer = operation()?;
@@ -119,14 +120,14 @@ fn scanned(store: &Store, copy: &TableReplica) -> Result<Times, Error> {
     Ok(times)
 }
 
-/// Processor time of some plain arithmetic.
+/// The CPU time of some plain arithmetic.
 fn arithmetic() -> u64 {
     let before = cpu_time();
     (0..STEPS).fold(before, |number, step| black_box(number.wrapping_mul(6_364_136_223_846_793_005) ^ step));
     cpu_time().saturating_sub(before)
 }
 
-/// Wall times of a writer, alone or beside a thread that scans a snapshot again and again.
+/// The wall-clock latencies of a writer, alone or while another thread repeatedly scans a snapshot.
 fn writes(
     store: &Store,
     copy: &TableReplica,
@@ -183,13 +184,14 @@ fn put(store: &Store, copy: &TableReplica, number: u64) -> Result<(), Error> {
     outcome.map(drop).map_err(|refused| Error::Embedded(refused.to_string()))
 }
 
-/// Processor time of this thread, in nanoseconds.
+/// The CPU time of this thread, in nanoseconds.
 fn cpu_time() -> u64 {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     u64::try_from(time.tv_sec).unwrap_or(0) * 1_000_000_000 + u64::try_from(time.tv_nsec).unwrap_or(0)
 }
 
-/// Page faults of this thread so far. `None`, so equal to what it was, where the system does not count them.
+/// The page faults of this thread so far. Always `None` if the system does not count them, so no fault is
+/// detected.
 fn page_faults() -> Option<i64> {
     let usage = getrusage(UsageWho::RUSAGE_THREAD).ok()?;
     Some(usage.minor_page_faults() + usage.major_page_faults())

@@ -1,4 +1,4 @@
-//! A directory that lives as long as one measurement: servers keep their data and logs in it, programs are compiled in it.
+//! A scratch directory for one measurement. It holds the servers' data and logs, and compiled programs.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -7,17 +7,17 @@ use std::process;
 
 use crate::error::Error;
 
-/// An empty directory of our own below the system's temporary directory, removed with all it holds on drop.
+/// A new, empty directory in the system's temporary directory. It is removed with its contents on drop.
 #[derive(Debug)]
 pub(crate) struct Scratch {
     path: PathBuf,
 }
 
 impl Scratch {
-    /// Makes the directory; `purpose` becomes part of its name.
+    /// Creates the directory. `purpose` becomes part of its name.
     ///
     /// # Errors
-    /// When the system's temporary directory cannot be written.
+    /// Fails if the system's temporary directory is not writable.
     pub(crate) fn new(purpose: &str) -> Result<Self, Error> {
         let base = std::env::temp_dir();
         let mut attempt = 0_u32;
@@ -33,15 +33,15 @@ impl Scratch {
         }
     }
 
-    /// Where it is.
+    /// The path of the directory.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Writes a file into it, and says where.
+    /// Writes a file in the directory and returns its path.
     ///
     /// # Errors
-    /// When the file cannot be written.
+    /// Fails if the file cannot be written.
     pub(crate) fn write(&self, name: &str, text: &str) -> Result<PathBuf, Error> {
         let path = self.path.join(name);
         match fs::write(&path, text) {
@@ -53,7 +53,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // Nothing to do about a failure, and the system clears its temporary directory by itself.
+        // A failure cannot be handled, and the system eventually cleans its temporary directory.
         drop(fs::remove_dir_all(&self.path));
     }
 }

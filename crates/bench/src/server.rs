@@ -1,7 +1,7 @@
-//! A server under measurement: any program that speaks RESP on a loopback port. Started, awaited, observed, stopped.
+//! Starts, monitors and stops a server under test, which can be any program that serves RESP on a loopback
+//! port.
 //!
-//! Which program it is and how it is called stands in [`Launch`]; the measurements know no difference between Mnemon and a
-//! peer.
+//! [`Launch`] holds the program and its arguments, so the measurements treat Mnemon and its peers alike.
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
@@ -15,34 +15,35 @@ use crate::error::{Error, tail};
 use crate::process;
 use crate::scratch::Scratch;
 
-/// How long a server may take until it answers.
+/// The timeout for a server to start responding.
 const START_LIMIT: Duration = Duration::from_secs(15);
 
-/// Another process may take the free port between its choice and the server's start; then another port is tried.
+/// Another process may take the chosen port before the server binds it. The start is then retried with a new
+/// port.
 const START_ATTEMPTS: u32 = 3;
 
-/// How a server is started; the port is put in where an argument holds `PORT`.
+/// How a server is started. `PORT` in an argument is replaced by the port.
 #[derive(Clone, Debug)]
 pub(crate) struct Launch {
-    /// The program; an absolute path, as it is started in a directory of its own.
+    /// The program. The path must be absolute, because it is started in a scratch directory.
     pub(crate) program: PathBuf,
     /// Its arguments.
     pub(crate) arguments: Vec<String>,
 }
 
 impl Launch {
-    /// The call with `port` put in; a word instead of a number makes a description.
+    /// The command line with `port` substituted. Pass a placeholder word to get a description.
     pub(crate) fn command(&self, port: &str) -> CommandLine {
         CommandLine::new(&self.program, self.arguments.iter().map(|argument| argument.replace("PORT", port)))
     }
 }
 
-/// A running server that answers; it is killed when the value is dropped.
+/// A running, responsive server. It is killed on drop.
 #[derive(Debug)]
 pub(crate) struct Server {
     child: Running,
     port: u16,
-    // Dropped after the child, so that the server has ended when its directory goes.
+    // Dropped after the child, so that the server has exited before its directory is removed.
     _scratch: Scratch,
 }
 
@@ -50,7 +51,8 @@ impl Server {
     /// Starts a server on a free loopback port and returns once it answers `PING`.
     ///
     /// # Errors
-    /// When it cannot be started, ends by itself or does not answer in time; the error carries the end of its output.
+    /// Fails if the server cannot be started, exits, or does not respond in time. The error includes the end
+    /// of its output.
     pub(crate) fn start(launch: &Launch) -> Result<Self, Error> {
         let mut attempt = 1;
         loop {
@@ -75,7 +77,7 @@ impl Server {
                 let output = tail(&fs::read(&log).unwrap_or_default());
                 return Err(Error::Failed { command: command.to_string(), status, output });
             }
-            // Refused or answered otherwise: not ready yet.
+            // A refused connection or any other reply means that it is not ready yet.
             Ok(Client::connect(port).and_then(|mut client| client.ping()).ok())
         })?;
         if ready.is_none() {
@@ -86,7 +88,7 @@ impl Server {
         Ok(Self { child, port, _scratch: scratch })
     }
 
-    /// The port it answers on.
+    /// The port it listens on.
     pub(crate) fn port(&self) -> u16 {
         self.port
     }
@@ -94,7 +96,7 @@ impl Server {
     /// CPU time its threads have used so far, in µs.
     ///
     /// # Errors
-    /// When it has ended.
+    /// Fails if it has exited.
     pub(crate) fn cpu_us(&self) -> Result<u64, Error> {
         process::cpu_us(self.child.0.id())
     }
@@ -102,13 +104,13 @@ impl Server {
     /// Its resident memory, in bytes.
     ///
     /// # Errors
-    /// When it has ended.
+    /// Fails if it has exited.
     pub(crate) fn resident_bytes(&self) -> Result<u64, Error> {
         process::resident_bytes(self.child.0.id())
     }
 }
 
-/// A port that nobody listens at now.
+/// A currently unused port.
 pub(crate) fn free_port() -> Result<u16, Error> {
     let failed = |source| Error::Network { port: 0, what: "cannot find a free port", source };
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;

@@ -1,6 +1,7 @@
-//! The few figures drawn from repeated runs.
+//! Statistics over repeated runs.
 
-/// The median; the mean of the two in the middle for an even count, `None` without values or with one that is no number.
+/// The median, which for an even count is the mean of the two middle values. `None` if the slice is empty or
+/// contains NaN.
 pub(crate) fn median(values: &[f64]) -> Option<f64> {
     if values.iter().any(|value| value.is_nan()) {
         return None;
@@ -15,8 +16,8 @@ pub(crate) fn median(values: &[f64]) -> Option<f64> {
     Some(f64::midpoint(lower, upper))
 }
 
-/// `ours / theirs` pair by pair: what was measured one after the other met the same mood of the machine. A pair without a
-/// meaningful quotient is left out.
+/// The pairwise ratios `ours / theirs`. Consecutive runs experience similar machine load. Ratios that are not
+/// finite are omitted.
 pub(crate) fn ratios(ours: &[f64], theirs: &[f64]) -> Vec<f64> {
     ours.iter().zip(theirs).map(|(a, b)| a / b).filter(|ratio| ratio.is_finite()).collect()
 }

@@ -1,4 +1,4 @@
-//! etcd as a peer: three members, asked through their JSON gateway over connections that stay.
+//! etcd as a peer: three members, accessed through their JSON gateway over persistent connections.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -14,10 +14,10 @@ use crate::scratch::Scratch;
 use crate::server::free_port;
 
 const READY_WITHIN: Duration = Duration::from_secs(30);
-/// An answer without a value is shorter.
+/// The maximum line length. A response without a value is shorter than this.
 const LONGEST_LINE: u64 = 4_096;
 
-/// The program.
+/// The etcd executable.
 pub(super) struct Etcd(PathBuf);
 
 /// A cluster of three.
@@ -73,7 +73,7 @@ impl Etcd {
 }
 
 impl Members {
-    /// Waits until a write is answered by one of them.
+    /// Waits until some member acknowledges a write.
     pub(super) fn wait(&self) -> Result<(), Error> {
         let answered = Deadline::after(READY_WITHIN).wait_for(|| {
             let answers = |port: u16| Connection::open(port).and_then(|mut to| to.put("ready")).is_ok();
@@ -82,7 +82,7 @@ impl Members {
         answered.ok_or_else(|| Error::Embedded("etcd answers no write in time".to_owned()))
     }
 
-    /// Writes that are answered a second, by so many clients of the first member.
+    /// Acknowledged writes per second from `clients` clients of the first member.
     pub(super) fn rate(&self, clients: usize, phase: Duration) -> Result<f64, Error> {
         let port = self.members.first().map_or(0, |(_, port)| *port);
         let (done, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
@@ -111,7 +111,7 @@ impl Members {
         })
     }
 
-    /// Kills the member that leads, and gives how long no other one answers a write.
+    /// Kills the leader and returns the time until another member acknowledges a write.
     pub(super) fn outage(mut self) -> Result<Duration, Error> {
         let leader = self
             .members
@@ -137,7 +137,7 @@ impl Connection {
     }
 
     fn put(&mut self, key: &str) -> std::io::Result<()> {
-        // Base64 of any text that has its characters is good enough for a key.
+        // The gateway expects base64. Any text in the base64 alphabet works as a key.
         let body = format!(r#"{{"key":"{}","value":"{}"}}"#, padded(key), "dmFs".repeat(13));
         let answer = self.ask("/v3/kv/put", &body)?;
         if answer.contains("revision") { Ok(()) } else { Err(std::io::Error::other(answer)) }
@@ -177,7 +177,7 @@ impl Connection {
     }
 }
 
-/// A text that may be read as base64.
+/// Turns a text into valid base64 by replacing and padding characters.
 fn padded(text: &str) -> String {
     let mut text = text.replace('-', "+");
     while !text.len().is_multiple_of(4) {

@@ -1,4 +1,4 @@
-//! How long nobody answers writes after the node that leads was killed.
+//! Failover time: how long writes are unavailable after the leader is killed.
 
 use std::io::Write;
 use std::time::Duration;

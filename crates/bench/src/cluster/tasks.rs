@@ -1,4 +1,4 @@
-//! Tasks of a program that is itself one of three nodes: their commits, each of one record.
+//! Single-record commits by the tasks of a program that embeds one of the three nodes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -17,13 +17,13 @@ use crate::error::Error;
 use crate::scratch::Scratch;
 use crate::server::{Launch, Server};
 
-/// A cluster whose first node is this program; it leads.
+/// A cluster whose first node, the leader, runs in this program.
 pub(super) struct Embedded {
     runtime: Runtime,
     node: Option<Node>,
-    /// In RAM and on disc, and in RAM only.
+    /// A `disc` table and a RAM-only table.
     tables: [Arc<Table>; 2],
-    /// The others, and where the first one keeps its data.
+    /// The other two nodes, and the first node's data directory.
     _others: (Vec<Server>, Scratch),
 }
 
@@ -32,7 +32,8 @@ fn failed(cause: impl std::fmt::Display) -> Error {
 }
 
 impl Embedded {
-    /// With so many threads in the program's runtime. The other nodes have one, as every server has.
+    /// Starts the cluster with `threads` threads in this program's runtime. The other nodes have one thread,
+    /// like every server.
     pub(super) fn start(launch: &Launch, threads: usize) -> Result<Self, Error> {
         let scratch = Scratch::new("tasks")?;
         let runtime =
@@ -55,7 +56,7 @@ impl Embedded {
                 .storage(storage)
                 .build()?;
             runtime.block_on(async {
-                // The others join first.
+                // Retry until the other nodes have joined.
                 let made = async {
                     loop {
                         match node.catalog().create(schema.clone()).await {
@@ -73,7 +74,7 @@ impl Embedded {
         Ok(Self { runtime, node: Some(node), tables, _others: (others, scratch) })
     }
 
-    /// Commits a second to a table in RAM only, or to one that is on disc, too.
+    /// Commits per second to the RAM-only table or to the `disc` table.
     pub(super) fn rate(&self, in_ram: bool, tasks: usize, phase: Duration) -> Result<f64, Error> {
         let (done, is_over) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
         self.runtime.block_on(async {

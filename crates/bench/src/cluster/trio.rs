@@ -1,4 +1,4 @@
-//! Three servers that have the same data.
+//! Three servers that replicate the same data.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::command::CommandLine;
 use crate::error::Error;
 use crate::server::{Launch, Server, free_port};
 
-/// How long three nodes may take until all have the data.
+/// The timeout for all three nodes to have the data.
 pub(super) const JOINED_WITHIN: Duration = Duration::from_secs(30);
 
 pub(super) struct Trio {
@@ -24,7 +24,7 @@ pub(super) fn with(launch: &Launch, more: &[&str]) -> Launch {
 }
 
 impl Trio {
-    /// A cluster of Mnemon, with `db0` on all nodes; the first one leads.
+    /// A Mnemon cluster with `db0` on all nodes. The first node is the leader.
     pub(super) fn mnemon(launch: &Launch) -> Result<Self, Error> {
         let founder = format!("127.0.0.1:{}", free_port()?);
         let mut ports = Vec::new();
@@ -40,7 +40,7 @@ impl Trio {
             nodes.push(node(name, &["--cluster", "127.0.0.1:0", "--join", &founder])?);
         }
         let trio = Self { nodes };
-        // When it is ready it votes.
+        // A node that is ready is a voter.
         for port in ports {
             let target = format!("http://127.0.0.1:{port}");
             let check = CommandLine::new(&launch.program, ["check", "ready", "--connect", &target]);
@@ -73,7 +73,7 @@ impl Trio {
         self.nodes[node].port()
     }
 
-    /// Ends a node at once.
+    /// Kills a node.
     pub(super) fn kill(&mut self, node: usize) {
         drop(self.nodes.remove(node));
     }

@@ -1,4 +1,4 @@
-//! Clients that do one thing over and over; the same for all servers that speak RESP.
+//! A load generator that repeats one command. It is the same for all RESP servers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -12,7 +12,7 @@ use crate::error::Error;
 
 pub(super) const KEYS: u64 = 100_000;
 
-/// What clients do.
+/// The workload.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Work {
     pub(super) clients: usize,
@@ -20,11 +20,11 @@ pub(super) struct Work {
     /// `SET` or `GET` of random keys.
     pub(super) command: &'static str,
     pub(super) database: u8,
-    /// Asks after each batch for one replica to have it.
+    /// Whether to send `WAIT` for one replica after each batch.
     pub(super) waits: bool,
 }
 
-/// Commands that are answered a second.
+/// Completed commands per second.
 pub(super) fn rate(port: u16, work: Work, phase: Duration) -> Result<f64, Error> {
     let failed = |source| Error::Network { port, what: "the clients have failed", source };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
@@ -36,7 +36,7 @@ pub(super) fn rate(port: u16, work: Work, phase: Duration) -> Result<f64, Error>
             stream.set_nodelay(true).map_err(failed)?;
             clients.push(tokio::spawn(talk(stream, work, client as u64 + 1, done.clone(), is_over.clone())));
         }
-        // The first tenth is for the connections to come up to speed.
+        // Warm up for a tenth of the phase.
         tokio::time::sleep(phase / 10).await;
         let (began, before) = (clock::now(), done.load(Relaxed));
         tokio::time::sleep(phase).await;
@@ -77,7 +77,7 @@ async fn talk(
             request.extend_from_slice(b"*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n");
         }
         stream.write_all(&request).await?;
-        // A value has two lines, everything else one.
+        // A value reply has two lines. All other replies have one.
         let lines = if work.command == "GET" { 2 } else { 1 };
         let mut expected = work.pipeline * lines + usize::from(work.waits);
         while expected > 0 {

@@ -1,4 +1,4 @@
-//! A table on disc alone that is many times as large as the memory it may take: filled, scanned, read at random.
+//! A disk-only table many times larger than its memory limit: filling, scanning and random reads.
 
 use std::io::Write;
 
@@ -21,10 +21,10 @@ fn failed(cause: impl std::fmt::Display) -> Error {
     Error::Embedded(cause.to_string())
 }
 
-/// Measures and reports one line.
+/// Runs the benchmark and reports one line.
 ///
 /// # Errors
-/// When the node fails, or results cannot be written.
+/// Fails if the node fails or the results cannot be written.
 pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<(), Error> {
     let cache_bytes: u64 = if options.quick { 16 << 20 } else { 128 << 20 };
     let rows = TIMES_THE_MEMORY * cache_bytes / BODY_BYTES as u64;
@@ -66,14 +66,14 @@ pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<
     })
 }
 
-/// How many seconds something takes, and what it gives.
+/// Returns the duration of `work` in seconds, and its result.
 async fn timed<T>(work: impl Future<Output = Result<T, Error>>) -> Result<(f64, T), Error> {
     let began = clock::now();
     let done = work.await?;
     Ok((began.elapsed().as_secs_f64(), done))
 }
 
-/// Keys all over the table.
+/// Scatters keys across the table.
 fn key(number: u64, rows: u64) -> i64 {
     i64::try_from(number.wrapping_mul(2_654_435_761) % rows).unwrap_or(0)
 }

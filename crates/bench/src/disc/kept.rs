@@ -1,4 +1,4 @@
-//! A node with a data directory inside this process: a large table and a small one, started, written and stopped.
+//! An embedded node with a data directory and a large and a small table: startup time and write rates.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,18 +19,19 @@ use crate::scratch::Scratch;
 const WRITERS: u32 = 64;
 /// Threads that write without waiting, as many as the peer's schedulers.
 const THREADS: u32 = 2;
-/// Keys that are written over, as many as the peer's.
+/// The number of keys that are overwritten, the same as for the peer.
 const OVER: u32 = 100_000;
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A directory with a table of many records of 16 and 40 bytes, one of a thousand, and an empty one that is synced at once.
+/// A data directory with three tables: a large one (16-byte keys, 40-byte values), one with a thousand
+/// records, and an empty one that syncs on every commit.
 pub(crate) struct Kept {
     runtime: Runtime,
     scratch: Scratch,
     records: u32,
 }
 
-/// One run.
+/// The results of one run.
 pub(crate) struct Figures {
     pub(crate) load_ms: f64,
     pub(crate) first_read_ms: f64,
@@ -91,7 +92,7 @@ impl Kept {
         node.start().await.map_err(failed)
     }
 
-    /// Starts twice, and writes.
+    /// Starts the node twice, with background and with foreground loading, then measures writes.
     pub(crate) fn measure(&self, phase: Duration) -> Result<Figures, Error> {
         self.runtime.block_on(async {
             let began = clock::now();
@@ -118,7 +119,7 @@ impl Kept {
     }
 }
 
-/// Writes a second over keys that exist, without waiting for the disc.
+/// Overwrites of existing keys per second, without waiting for the disk.
 fn write_over(table: &Table, phase: Duration, keys: u32) -> Result<f64, Error> {
     let began = clock::now();
     let write = |thread: u32| {
@@ -143,7 +144,7 @@ fn write_over(table: &Table, phase: Duration, keys: u32) -> Result<f64, Error> {
     Ok(sum as f64 / began.elapsed().as_secs_f64())
 }
 
-/// Commits a second that are durable when they are answered, and how many shared a sync.
+/// Durable commits per second, and the mean number of commits per sync.
 async fn commit(node: &Node, phase: Duration) -> Result<(f64, f64), Error> {
     let table = node.catalog().table("durable")?;
     let before = node.disc_facts().unwrap_or_default();

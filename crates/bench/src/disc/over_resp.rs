@@ -1,4 +1,5 @@
-//! `SET` over RESP on databases that are kept on disc, beside Redis with an append-only file that is synced as often.
+//! `SET` over RESP on disk-backed databases, compared with Redis with an append-only file and the same sync
+//! policy.
 
 use std::io::Write;
 
@@ -10,13 +11,13 @@ use crate::server::{Launch, Server};
 use crate::statistics::{median, ratios};
 
 const CLIENTS: u32 = 64;
-/// How often both sides sync: ours, and Redis's word for it.
+/// The sync policies: Mnemon's setting and the Redis equivalent.
 const SYNCS: [(&str, &str); 2] = [("commit", "always"), ("interval:1000", "everysec")];
 
-/// Measures both ways of syncing.
+/// Measures both sync policies.
 ///
 /// # Errors
-/// When a server cannot be started, or results cannot be written.
+/// Fails if a server cannot be started or the results cannot be written.
 pub(crate) fn run(
     report: &mut Report<impl Write>,
     generator: &LoadGenerator,
@@ -60,7 +61,7 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// The server with its data in the directory it is started in.
+/// Launches the server with a data directory inside its working directory.
 fn kept(launch: &Launch, durability: &str) -> Launch {
     let mut arguments: Vec<String> =
         launch.arguments.iter().filter(|argument| *argument != "--ram").cloned().collect();
@@ -70,7 +71,7 @@ fn kept(launch: &Launch, durability: &str) -> Launch {
 
 fn appending(launch: &Launch, fsync: &str) -> Launch {
     let mut arguments = launch.arguments.clone();
-    // What is said last holds.
+    // Later arguments override earlier ones.
     arguments.extend(["--appendonly", "yes", "--appendfsync", fsync].map(str::to_owned));
     Launch { program: launch.program.clone(), arguments }
 }

@@ -1,4 +1,5 @@
-//! Everybody wants one row: transactions that all add to the same counter. None may abort, and the sum must be right.
+//! Contention on one row: all transactions increment the same counter. None may abort, and the sum must be
+//! correct.
 
 use std::io::Write;
 
@@ -13,10 +14,10 @@ use crate::report::{Record, Report};
 /// Increments of each of the eight tasks.
 const INCREMENTS: u64 = 10_000;
 
-/// Runs it once and reports it.
+/// Runs the benchmark once and reports the result.
 ///
 /// # Errors
-/// When a transaction is aborted, the sum is wrong, or results cannot be written.
+/// Fails if a transaction aborts, the sum is wrong, or the results cannot be written.
 pub(crate) fn run(report: &mut Report<impl Write>) -> Result<(), Error> {
     let ours = Ours::start()?;
     let table = ours.table(&["key", "value"])?;

@@ -20,7 +20,7 @@ const THREADS: u64 = 2;
 const TASKS: i64 = 8;
 /// Rows of each task.
 const ROWS: i64 = 1_000;
-/// Operations between two looks at the clock.
+/// The number of operations between clock reads.
 const BATCH: u64 = 1_000;
 
 /// A catalog with the runtime its transactions run on.
@@ -46,7 +46,7 @@ impl Ours {
         Ok(table.and_then(|table| table)?)
     }
 
-    /// Runs a task for each number below `TASKS` and adds up what they give.
+    /// Runs a task for each number below `TASKS` and sums their results.
     pub(crate) fn tasks<F>(&self, task: impl Fn(i64) -> F) -> Result<u64, Error>
     where
         F: Future<Output = Result<u64, TableError>> + Send + 'static,
@@ -62,7 +62,8 @@ impl Ours {
     }
 }
 
-/// A pseudo-random walk like the peers': cheap, and no better than it takes to miss the cache.
+/// A linear congruential generator like the peers'. It is cheap, and just random enough to miss the CPU
+/// cache.
 #[derive(Clone, Copy)]
 pub(crate) struct Walk(u64);
 
@@ -96,7 +97,7 @@ impl RecordsPhase {
         Ok(Self { table, records })
     }
 
-    /// Reads a second at random keys.
+    /// Random reads per second.
     pub(crate) fn reads(&self, phase: Duration) -> Result<f64, Error> {
         self.rate(phase, |table, key| {
             let found = table.dirty_read(&Term::Int(key))?;
@@ -105,7 +106,7 @@ impl RecordsPhase {
         })
     }
 
-    /// Writes a second over records that exist.
+    /// Overwrites of existing records per second.
     pub(crate) fn writes(&self, phase: Duration) -> Result<f64, Error> {
         self.rate(phase, |table, key| table.dirty_write(record(key, key)?.as_ref()))
     }
@@ -136,7 +137,7 @@ impl RecordsPhase {
     }
 }
 
-/// Rows that tasks count in, each in its own thousand.
+/// Counter rows. Each task uses a separate range of a thousand.
 pub(crate) struct TransactionsPhase<'o> {
     ours: &'o Ours,
     table: Arc<Table>,
@@ -159,12 +160,12 @@ impl<'o> TransactionsPhase<'o> {
         Ok(Self { ours, table })
     }
 
-    /// Read-modify-write transactions a second.
+    /// Read-modify-write transactions per second.
     pub(crate) fn transactions(&self, phase: Duration) -> Result<f64, Error> {
         self.rate(phase, true)
     }
 
-    /// The same without transactions.
+    /// Read-modify-write operations per second without transactions.
     pub(crate) fn dirty(&self, phase: Duration) -> Result<f64, Error> {
         self.rate(phase, false)
     }

@@ -1,4 +1,4 @@
-//! An HTTP service that takes its time.
+//! A slow HTTP origin.
 
 use std::io;
 use std::time::Duration;
@@ -6,12 +6,12 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-/// How long each answer takes.
+/// The latency of each response.
 pub(super) const LATENCY: Duration = Duration::from_millis(50);
 /// Entries of a document, which make it 8 KiB long.
 const ENTRIES: usize = 160;
 
-/// Starts it; the addresses of its documents.
+/// Starts the origin and returns the URLs of its documents.
 pub(super) async fn start(documents: usize) -> io::Result<Vec<String>> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;

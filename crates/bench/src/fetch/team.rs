@@ -1,4 +1,5 @@
-//! The same cache as a team would write it in a day: `moka`, the same HTTP client, and the same crate for the rules of RFC 9111.
+//! A baseline cache such as a team would write in a day: `moka`, with the same HTTP client and the same RFC
+//! 9111 crate.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use tokio_rustls::rustls::crypto::ring;
 
 use crate::clock::time_of_day;
 
-/// An answer with the rules for its use.
+/// A response with its caching policy.
 struct Kept {
     policy: CachePolicy,
     body: Bytes,
@@ -27,7 +28,7 @@ pub(super) struct Team {
 
 impl Team {
     pub(super) fn start() -> Result<Self, reqwest::Error> {
-        // The client needs one, also for addresses without TLS. There may be one already.
+        // The client needs a crypto provider even without TLS. One may already be installed.
         let _ = ring::default_provider().install_default();
         let weigh =
             |url: &String, kept: &Arc<Kept>| u32::try_from(url.len() + kept.body.len()).unwrap_or(u32::MAX);
@@ -60,7 +61,7 @@ impl Team {
         }
     }
 
-    /// Whether all documents were there.
+    /// Fetches all URLs and returns whether every fetch succeeded.
     pub(super) async fn get_all(&self, urls: &[String], strategy: Strategy) -> bool {
         let all = iter(urls).map(|url| self.get(url));
         let answers: Vec<_> = match strategy {

@@ -1,5 +1,5 @@
-//! `HSET` as a client sees it: into a hash of a million fields beside one of a thousand, on our server and on the peer's, and on
-//! ours while a snapshot is open.
+//! `HSET` over RESP on a hash of a million fields compared with a hash of a thousand. Measured on Mnemon, on
+//! the peer, and on Mnemon with an open snapshot.
 
 use std::io::Write;
 
@@ -15,12 +15,12 @@ use crate::server::{Launch, Server};
 use crate::statistics::{median, ratios};
 
 const SNAPSHOT_TTL_MS: u64 = 600_000;
-/// I/O threads of our server, as many as it takes here by itself.
+/// The I/O threads of Mnemon's server, equal to its default on the benchmark machine.
 const THREADS: usize = 2;
 const VALUE: &str = "vvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvv";
 const FIELD: &str = "field:__rand_int__";
 
-/// A hash of so many fields.
+/// A hash and its number of fields.
 struct Hash {
     key: &'static str,
     fields: u64,
@@ -30,10 +30,10 @@ struct Hash {
 const SMALL: Hash = Hash { key: "small", fields: 1_000, words: &["HSET", "small", FIELD, VALUE] };
 const LARGE: Hash = Hash { key: "large", fields: 1_000_000, words: &["HSET", "large", FIELD, VALUE] };
 
-/// Measures and reports.
+/// Runs the benchmark and reports the results.
 ///
 /// # Errors
-/// When a server or the generator fails, or results cannot be written.
+/// Fails if a server or the generator fails, or if the results cannot be written.
 pub(crate) fn run(
     report: &mut Report<impl Write>,
     generator: &LoadGenerator,
@@ -53,7 +53,7 @@ pub(crate) fn run(
                 small.measure(&server, generator, load(plan, &SMALL, pipeline))?;
                 large.measure(&server, generator, load(plan, &LARGE, pipeline))?;
             }
-            // How many times as long, so that above 1 is worse.
+            // The slowdown factor: above 1 is worse.
             let costs = ratios(&small.ops, &large.ops);
             let cpu_costs = ratios(&large.cpu_us, &small.cpu_us);
             report.add(
@@ -80,8 +80,9 @@ fn fill(port: u16) -> Result<(), Error> {
     })
 }
 
-/// The same on our server, each run under a snapshot of its own that sees all fields as they were: what is written first has to be
-/// kept for it. No client can hold a snapshot open for so long, so the server runs in this process.
+/// Repeats the measurement on Mnemon with a fresh snapshot per run, so the first write to each field must
+/// preserve its old value. A client cannot hold a snapshot open that long, so the server runs in this
+/// process.
 fn under_snapshots(
     report: &mut Report<impl Write>,
     generator: &LoadGenerator,

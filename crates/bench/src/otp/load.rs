@@ -14,15 +14,15 @@ use crate::error::Error;
 use crate::process::resident_bytes;
 use crate::statistics::median;
 
-/// Threads, as many as the runtime beside it has schedulers.
+/// The number of threads, equal to the Erlang runtime's schedulers.
 const THREADS: usize = 2;
 
-/// Operations between two looks at the clock.
+/// The number of operations between clock reads.
 const BATCH: u64 = 1000;
 
 const RESTARTS: usize = 2000;
 
-/// Longer than anything here waits for.
+/// Longer than any expected wait.
 const LIMIT: Duration = Duration::from_secs(60);
 
 struct Echo(u64);
@@ -48,7 +48,7 @@ impl GenServer for Echo {
     }
 }
 
-/// A server that tells when it has started.
+/// A server that reports when it has started.
 struct Telling;
 
 impl GenServer for Telling {
@@ -70,18 +70,18 @@ impl GenServer for Telling {
     }
 }
 
-/// Servers at once.
+/// The memory use of many concurrent servers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Memory {
     live: f64,
     process_bytes: f64,
 }
 
-/// Has `processes` servers live at once. To be asked once and first: memory that was used before and is free would be
-/// used again, and these servers would seem to take less.
+/// Starts `processes` servers and measures their memory. Call it only once and before other measurements:
+/// reusing freed memory would make the servers appear smaller.
 ///
 /// # Errors
-/// When there is no runtime, or a server does not start.
+/// Fails if the runtime or a server cannot be started.
 pub(super) fn memory(processes: u32) -> Result<Memory, Error> {
     let runtime = runtime()?;
     let system = System::with(Settings::default(), runtime.handle().clone());
@@ -100,10 +100,10 @@ fn runtime() -> Result<tokio::runtime::Runtime, Error> {
         .map_err(|error| Error::Embedded(format!("no runtime for the processes: {error}")))
 }
 
-/// Measures everything else once: four phases of `phase` each, and restarts.
+/// Measures everything except memory once: four phases of `phase` each, and restarts.
 ///
 /// # Errors
-/// When there is no runtime, or a process does not do what it should.
+/// Fails if the runtime cannot be started or a process misbehaves.
 pub(super) fn measure(phase: Duration, memory: Memory) -> Result<OtpResults, Error> {
     let runtime = runtime()?;
     let system = System::with(Settings::default(), runtime.handle().clone());
@@ -122,7 +122,7 @@ pub(super) fn measure(phase: Duration, memory: Memory) -> Result<OtpResults, Err
     })
 }
 
-/// Operations a second of `workers` processes, each running `batch` until `phase` is over.
+/// Operations per second of `workers` processes, each running `batch` until `phase` is over.
 async fn rate<F, Fut>(system: &System, phase: Duration, workers: usize, batch: F) -> Result<f64, Error>
 where
     F: Fn(Context) -> Fut + Clone + Send + 'static,
@@ -170,7 +170,7 @@ async fn calls(system: &System, phase: Duration, callers: usize) -> Result<f64, 
     .await
 }
 
-/// A call ends each batch: the server has taken all casts before it.
+/// Each batch ends with a call, which ensures that the server has handled all preceding casts.
 async fn casts(system: &System, phase: Duration) -> Result<f64, Error> {
     let echo = ServerRef::<Echo>::start(system, ()).await?;
     rate(system, phase, 1, move |me| {
@@ -197,7 +197,7 @@ async fn spawns(system: &System, phase: Duration) -> Result<f64, Error> {
     .await
 }
 
-/// Kills a child again and again. It runs in a process, as a caller on one of the two threads would.
+/// Kills a child repeatedly. The loop runs in a process on one of the two threads, as a real caller would.
 async fn restarts(system: &System) -> Result<f64, Error> {
     let (whom, mut told) = unbounded_channel();
     let top = SupervisorSpec::new(Strategy::OneForOne)

@@ -1,6 +1,7 @@
-//! ETS and Mnesia: programs in Erlang, kept beside this file, that measure themselves and print one line of JSON.
+//! ETS and Mnesia, measured by the Erlang programs next to this file. Each program times itself and prints
+//! one line of JSON.
 //!
-//! A call measures once, so that a comparison can take turns with the other side.
+//! Each call measures once, so that a comparison can alternate between the two sides.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,10 +14,12 @@ use crate::error::{Error, tail};
 use crate::otp::OtpResults;
 use crate::scratch::Scratch;
 
-/// Schedulers of the runtime, whatever the machine has: figures of two machines then differ by the machine only.
+/// The number of schedulers. It is fixed, so that results from different machines differ only by the
+/// hardware.
 const SCHEDULERS: u32 = 2;
 
-/// Time beyond the measured phases: start, compilation, one million inserts, on a busy machine.
+/// The time allowed in addition to the measured phases, for startup, compilation and one million inserts on a
+/// busy machine.
 const OVERHEAD: Duration = Duration::from_secs(60);
 
 /// Records in the ETS table.
@@ -25,7 +28,7 @@ pub(crate) const ETS_RECORDS: u32 = 1_000_000;
 /// Processes that use the ETS table at once.
 pub(crate) const ETS_PROCESSES: u32 = 2;
 
-/// Processes that use the Mnesia table at once, each on rows of its own.
+/// Processes that use the Mnesia table concurrently, each on separate rows.
 pub(crate) const MNESIA_PROCESSES: u32 = 8;
 
 /// One measurement of ETS.
@@ -33,9 +36,9 @@ pub(crate) const MNESIA_PROCESSES: u32 = 8;
 pub(crate) struct EtsResults {
     /// Runtime: `ets-otp25`.
     pub(crate) name: String,
-    /// Lookups of random keys a second, all processes together.
+    /// Random lookups per second, summed over all processes.
     pub(crate) lookups: f64,
-    /// Inserts over random existing keys a second, all processes together.
+    /// Overwrites of random existing keys per second, summed over all processes.
     pub(crate) inserts: f64,
 }
 
@@ -44,26 +47,26 @@ pub(crate) struct EtsResults {
 pub(crate) struct MnesiaResults {
     /// Version and runtime: `mnesia-4.21.3-otp25`.
     pub(crate) name: String,
-    /// Read-modify-write transactions a second.
+    /// Read-modify-write transactions per second.
     pub(crate) transactions: f64,
-    /// Dirty reads, each followed by a dirty write, a second.
+    /// Pairs of a dirty read and a dirty write per second.
     pub(crate) dirty: f64,
 }
 
-/// A backup of Mnesia and what its writer felt.
+/// The duration of a Mnesia backup and the latency of a concurrent writer.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct MnesiaBackup {
     /// Version and runtime.
     pub(crate) name: String,
     /// How long the backup took.
     pub(crate) backup_ms: f64,
-    /// Writes meanwhile.
+    /// The number of writes during the backup.
     pub(crate) writes: u64,
-    /// Half of them took less.
+    /// The median write latency.
     pub(crate) p50_us: f64,
-    /// All but one in a thousand took less.
+    /// The 99.9th percentile write latency.
     pub(crate) p999_us: f64,
-    /// The longest.
+    /// The maximum write latency.
     pub(crate) max_us: f64,
 }
 
@@ -72,9 +75,9 @@ pub(crate) struct MnesiaBackup {
 pub(crate) struct MnesiaDiscResults {
     /// Version and runtime.
     pub(crate) name: String,
-    /// How long a start took that loaded the table.
+    /// The startup time, including loading the table.
     pub(crate) load_ms: f64,
-    /// Dirty writes a second.
+    /// Dirty writes per second.
     pub(crate) writes: f64,
 }
 
@@ -96,27 +99,28 @@ impl Erlang {
     /// Measures ETS once: two phases of `phase` each, after filling the table with `records` records.
     ///
     /// # Errors
-    /// When the program fails, is late, or prints no figures.
+    /// Fails if the program fails, times out, or prints no results.
     pub(crate) fn ets(&self, phase: Duration, records: u32) -> Result<EtsResults, Error> {
         let command = self.ets_command(phase, records);
         let output = run(&command, "mnemon_bench_ets.erl", include_str!("ets.erl"), phase)?;
         parse_ets(&output).ok_or_else(|| unreadable(&command, &output))
     }
 
-    /// Measures Mnesia once: two phases of `phase` each. Absent where the runtime comes without Mnesia.
+    /// Measures Mnesia once: two phases of `phase` each. Absent if the runtime lacks Mnesia.
     ///
     /// # Errors
-    /// When the program fails, is late, or prints no figures.
+    /// Fails if the program fails, times out, or prints no results.
     pub(crate) fn mnesia(&self, phase: Duration) -> Result<Presence<MnesiaResults>, Error> {
         let command = self.mnesia_command(phase);
         let output = run(&command, "mnemon_bench_mnesia.erl", include_str!("mnesia.erl"), phase)?;
         parse_mnesia(&output).ok_or_else(|| unreadable(&command, &output))
     }
 
-    /// Takes one backup of `records` rows of Mnesia beside a writer. Absent where the runtime comes without Mnesia.
+    /// Takes one Mnesia backup of `records` rows with a concurrent writer. Absent if the runtime lacks
+    /// Mnesia.
     ///
     /// # Errors
-    /// When the program fails, is late, or prints no figures.
+    /// Fails if the program fails, times out, or prints no results.
     pub(crate) fn mnesia_backup(&self, records: u32) -> Result<Presence<MnesiaBackup>, Error> {
         let command = self.command("mnemon_bench_mnesia_backup", &records.to_string());
         let source = include_str!("mnesia_backup.erl");
@@ -124,10 +128,10 @@ impl Erlang {
         parse_mnesia_backup(&output).ok_or_else(|| unreadable(&command, &output))
     }
 
-    /// Measures Mnesia's `disc_copies` once: a phase of writes, and a start that loads `records` records.
+    /// Measures Mnesia's `disc_copies` once: a phase of writes, and a startup that loads `records` records.
     ///
     /// # Errors
-    /// When the program fails, is late, or prints no figures.
+    /// Fails if the program fails, times out, or prints no results.
     pub(crate) fn mnesia_disc(
         &self,
         phase: Duration,
@@ -140,11 +144,12 @@ impl Erlang {
         parse_mnesia_disc(&output).ok_or_else(|| unreadable(&command, &output))
     }
 
-    /// Measures transactions once on a table that three nodes have as `disc_copies`, by so many processes: the version and runtime, and
-    /// commits a second. Absent where the runtime comes without Mnesia.
+    /// Measures transactions by `processes` processes once, on a table with the storage type `copies` on
+    /// three nodes. Returns the version and runtime, and the commits per second. Absent if the runtime lacks
+    /// Mnesia.
     ///
     /// # Errors
-    /// When the program fails, is late, or prints no figures.
+    /// Fails if the program fails, times out, or prints no results.
     pub(crate) fn mnesia_cluster(
         &self,
         phase: Duration,
@@ -163,35 +168,35 @@ impl Erlang {
         parsed.ok_or_else(|| unreadable(&command, &output))
     }
 
-    /// Measures processes once: four phases of `phase` each, restarts, and `processes` servers at once. The runtime's name
-    /// comes along: `otp25`.
+    /// Measures processes once: four phases of `phase` each, restarts, and `processes` concurrent servers.
+    /// Also returns the runtime's name, such as `otp25`.
     ///
     /// # Errors
-    /// When the program fails, is late, or prints no figures.
+    /// Fails if the program fails, times out, or prints no results.
     pub(crate) fn otp(&self, phase: Duration, processes: u32) -> Result<(String, OtpResults), Error> {
         let command = self.otp_command(phase, processes);
         let output = run(&command, "mnemon_bench_otp.erl", include_str!("otp.erl"), phase * 2)?;
         parse_otp(&output).ok_or_else(|| unreadable(&command, &output))
     }
 
-    /// The call that measures processes.
+    /// The command that measures processes.
     pub(crate) fn otp_command(&self, phase: Duration, processes: u32) -> CommandLine {
         self.command("mnemon_bench_otp", &format!("{}, {processes}", phase.as_millis()))
     }
 
-    /// The call that measures ETS.
+    /// The command that measures ETS.
     pub(crate) fn ets_command(&self, phase: Duration, records: u32) -> CommandLine {
         let arguments = format!("{}, {records}, {ETS_PROCESSES}", phase.as_millis());
         self.command("mnemon_bench_ets", &arguments)
     }
 
-    /// The call that measures Mnesia.
+    /// The command that measures Mnesia.
     pub(crate) fn mnesia_command(&self, phase: Duration) -> CommandLine {
         self.command("mnemon_bench_mnesia", &format!("{}, {MNESIA_PROCESSES}", phase.as_millis()))
     }
 
-    /// Compiles `module` from the current directory and calls its `main`. The runtime compiles by itself, as packages
-    /// exist that have `erl` without `erlc`.
+    /// Compiles `module` from the current directory and calls its `main`. Compilation runs inside the
+    /// runtime, because some packages have `erl` without `erlc`.
     fn command(&self, module: &str, arguments: &str) -> CommandLine {
         let expression =
             format!("{{ok, M}} = compile:file({module}, [report]), M:main({arguments}), halt(0).");
@@ -211,7 +216,7 @@ fn unreadable(command: &CommandLine, output: &str) -> Error {
     Error::Output { command: command.to_string(), expected: "a line of JSON with its figures", output }
 }
 
-/// The first line that is a JSON object: the runtime may warn before it.
+/// The first line that is a JSON object. The runtime may print warnings before it.
 fn figures(output: &str) -> Option<Value> {
     output.lines().find_map(|line| serde_json::from_str(line).ok().filter(Value::is_object))
 }

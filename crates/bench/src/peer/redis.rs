@@ -8,10 +8,10 @@ use crate::command::{CommandLine, find_program};
 use crate::error::{Error, tail};
 use crate::server::Launch;
 
-/// A server and what to call it in results.
+/// A Redis server and its name in results.
 #[derive(Clone, Debug)]
 pub(crate) struct Redis {
-    /// How to start it: in memory only, as that is what it is compared for.
+    /// Its launch command. Persistence is off, because the comparison is in-memory.
     pub(crate) launch: Launch,
     /// Name and version: `redis-7.0.15`.
     pub(crate) name: String,
@@ -45,17 +45,17 @@ fn name(version: &str) -> String {
 /// One call of the load generator, with 40-byte values.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
-    /// A test of `redis-benchmark`, such as `set`; or, when there are `words`, what to call it in results.
+    /// A `redis-benchmark` test such as `set`. If `words` is not empty, this is only the name in results.
     pub(crate) command: &'static str,
-    /// A command of one's own; `__rand_int__` stands for a random number of twelve digits.
+    /// A custom command. `__rand_int__` is replaced by a random twelve-digit number.
     pub(crate) words: &'static [&'static str],
-    /// Random keys or fields are below this.
+    /// The exclusive upper bound of random keys or fields.
     pub(crate) range: u64,
     /// Connections.
     pub(crate) clients: u32,
     /// Requests a connection sends before it reads replies.
     pub(crate) pipeline: u32,
-    /// Requests in all.
+    /// The total number of requests.
     pub(crate) requests: u64,
 }
 
@@ -74,7 +74,7 @@ impl LoadGenerator {
         }
     }
 
-    /// The call that puts `load` on the server at `port`.
+    /// The command that applies `load` to the server at `port`.
     pub(crate) fn command(&self, port: &str, load: Load) -> CommandLine {
         let (requests, pipeline) = (load.requests.to_string(), load.pipeline.to_string());
         let (range, clients) = (load.range.to_string(), load.clients.to_string());
@@ -87,10 +87,10 @@ impl LoadGenerator {
         CommandLine::new(&self.program, arguments)
     }
 
-    /// Puts `load` on the server at `port` and returns the requests it served a second.
+    /// Applies `load` to the server at `port` and returns the requests served per second.
     ///
     /// # Errors
-    /// When the generator fails (as it does when the server answers an error), is late, or prints what is no result.
+    /// Fails if the generator fails (as it does on an error reply), times out, or prints no result.
     pub(crate) fn run(&self, port: u16, load: Load) -> Result<f64, Error> {
         let command = self.command(&port.to_string(), load);
         let output = command.run(Duration::from_secs(120))?;

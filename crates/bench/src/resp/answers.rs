@@ -1,4 +1,4 @@
-//! Large answers, read by clients that only count their bytes.
+//! Large replies, read by clients that only count their bytes.
 
 use std::io::Write;
 
@@ -10,15 +10,15 @@ use crate::resp::sides::Sides;
 use crate::resp::{CLIENTS, HUNDRED, PIPELINES, Peer, Plan, prepare};
 use crate::server::{Launch, Server};
 
-/// Answers of one run.
+/// The number of replies per run.
 const ANSWERS: u64 = 200_000;
 const NAMES: [[&str; 2]; 2] =
     [["mnemon_answers_per_second", "peer_answers_per_second"], ["mnemon_cpu_us", "peer_cpu_us"]];
 
-/// Measures `HGETALL` of a hundred fields, and reports a line for each pipeline.
+/// Measures `HGETALL` of a hundred fields, and reports one line per pipeline depth.
 ///
 /// # Errors
-/// When a server fails, or results cannot be written.
+/// Fails if a server fails or the results cannot be written.
 pub(crate) fn run(
     report: &mut Report<impl Write>,
     mnemon: &Launch,
@@ -37,7 +37,7 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// Answers a second, and CPU time of the server for each.
+/// Replies per second, and server CPU time per reply.
 fn ask(server: &Server, answers: u64, pipeline: u32) -> Result<Vec<f64>, Error> {
     let crowd = Crowd::gather(server.port(), CLIENTS, &["HGETALL", HUNDRED])?;
     let batches = answers / u64::from(CLIENTS) / u64::from(pipeline);

@@ -1,5 +1,6 @@
-//! Memory of collections of a million elements, in resident bytes an element: a hash with fields of 18 bytes and values of 40; sets, sorted sets and
-//! lists with members of 16 bytes; and sets of integers. Each run has fresh servers, as an allocator does not give back what it once held.
+//! Resident bytes per element in collections of a million elements: a hash with 18-byte fields and 40-byte
+//! values; sets, sorted sets and lists with 16-byte members; and sets of integers. Each run uses fresh
+//! servers, because allocators do not return freed memory.
 
 use std::io::Write;
 
@@ -16,10 +17,10 @@ const FIELDS: u64 = 1_000_000;
 const KINDS: [(&str, &str); 5] =
     [("hash", "HSET"), ("set", "SADD"), ("integers", "SADD"), ("sorted set", "ZADD"), ("list", "RPUSH")];
 
-/// Measures both sides in turns and reports.
+/// Measures both sides in turn and reports the results.
 ///
 /// # Errors
-/// When a server cannot be started or filled, or results cannot be written.
+/// Fails if a server cannot be started or filled, or if the results cannot be written.
 pub(crate) fn run(
     report: &mut Report<impl Write>,
     mnemon: &Launch,
@@ -58,7 +59,7 @@ fn measure(launch: &Launch, (kind, command): (&str, &'static str), fields: u64) 
         "hash" => client.fill_hash("large", fields),
         _ => client.fill_collection(command, "large", fields, |member| match kind {
             "integers" => vec![member.to_string().into_bytes()],
-            // Scores in another order than the members have.
+            // The score order differs from the member order.
             "sorted set" => {
                 vec![
                     (member * 7_919 % 1_000_003).to_string().into_bytes(),
@@ -68,7 +69,7 @@ fn measure(launch: &Launch, (kind, command): (&str, &'static str), fields: u64) 
             _ => vec![format!("{member:016}").into_bytes()],
         }),
     };
-    // One first: buffers and the collection itself are not the price of an element.
+    // Add one element first, so that the baseline includes the buffers and the collection itself.
     fill(0..1)?;
     let empty = server.resident_bytes()?;
     fill(1..fields)?;

@@ -1,4 +1,4 @@
-//! `GET` while ten thousand other connections are open and say nothing: what the slowest in a thousand take.
+//! The 99.9th percentile latency of `GET` while ten thousand idle connections are open.
 
 use std::io::Write;
 
@@ -16,7 +16,7 @@ const CONNECTIONS: u64 = 10_000;
 const DESCRIPTORS: u64 = CONNECTIONS + 1_000;
 /// Keys that are read.
 const KEYS: u64 = 1_000;
-/// One after the other, by one client: what is measured is the server and not a queue of clients.
+/// One client sends the reads sequentially, so that the latency is the server's and includes no queueing.
 const READS: u64 = 100_000;
 const NAMES: [[&str; 2]; 3] = [
     ["mnemon_p999_us", "peer_p999_us"],
@@ -24,10 +24,10 @@ const NAMES: [[&str; 2]; 3] = [
     ["mnemon_bytes_per_connection", "peer_bytes_per_connection"],
 ];
 
-/// Measures and reports.
+/// Runs the benchmark and reports the results.
 ///
 /// # Errors
-/// When a server fails, connections cannot be opened, or results cannot be written.
+/// Fails if a server fails, connections cannot be opened, or the results cannot be written.
 pub(crate) fn run(
     report: &mut Report<impl Write>,
     mnemon: &Launch,
@@ -42,7 +42,7 @@ pub(crate) fn run(
     let sides = Sides { mnemon, peer, runs: plan.runs, names: &NAMES };
     let prepare = |server: &Server| {
         let mut client = Client::connect(server.port())?;
-        // Both allow ten thousand, this client included, unless they are told otherwise.
+        // Both servers default to ten thousand clients, and this client counts too.
         client.allow_clients(CONNECTIONS + 100)?;
         client.fill(0..KEYS)
     };

@@ -1,4 +1,5 @@
-//! `PUBLISH` to a hundred subscribers: messages delivered a second, until the last subscriber has the last one.
+//! `PUBLISH` to a hundred subscribers: messages delivered per second, timed until every subscriber has the
+//! last message.
 
 use std::io::Write;
 
@@ -17,10 +18,10 @@ const MESSAGES: u64 = 20_000;
 const NAMES: [[&str; 2]; 2] =
     [["mnemon_delivered_per_second", "peer_delivered_per_second"], ["mnemon_cpu_us", "peer_cpu_us"]];
 
-/// Measures and reports, a line for each pipeline of the publisher.
+/// Runs the benchmark and reports one line per pipeline depth of the publisher.
 ///
 /// # Errors
-/// When a server fails or loses a message, or results cannot be written.
+/// Fails if a server fails or loses a message, or if the results cannot be written.
 pub(crate) fn run(
     report: &mut Report<impl Write>,
     mnemon: &Launch,
@@ -40,7 +41,7 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// Messages delivered a second, and CPU time of the server for each.
+/// Messages delivered per second, and server CPU time per message.
 fn publish(server: &Server, messages: u64, pipeline: u64) -> Result<Vec<f64>, Error> {
     let audience = Audience::gather(server.port(), SUBSCRIBERS, messages)?;
     let mut publisher = Client::connect(server.port())?;

@@ -1,4 +1,5 @@
-//! What a generator of commands cannot measure: both sides in turns, a few figures of each run.
+//! A harness for measurements that the load generator cannot make. It alternates between both sides and
+//! collects a few values per run.
 
 use std::io::Write;
 
@@ -15,16 +16,17 @@ pub(super) struct Sides<'a> {
     pub(super) peer: Option<Peer<'a>>,
     /// Pairs of runs.
     pub(super) runs: u32,
-    /// What a figure is called in results, of Mnemon and of its peer; the ratio is that of the first.
+    /// The result names of each value, for Mnemon and for its peer. The ratio is computed from the first
+    /// value.
     pub(super) names: &'a [[&'static str; 2]],
 }
 
 impl Sides<'_> {
-    /// Starts and prepares both servers, measures each in turns, and adds the medians to `record`. A measurement gives one
-    /// figure for each name.
+    /// Starts and prepares both servers, measures them in turn, and adds the medians to `record`. `measure`
+    /// returns one value per name.
     ///
     /// # Errors
-    /// When a server cannot be started, prepared or measured, or results cannot be written.
+    /// Fails if a server cannot be started, prepared or measured, or if the results cannot be written.
     pub(super) fn compare(
         &self,
         report: &mut Report<impl Write>,
@@ -48,7 +50,7 @@ impl Sides<'_> {
         report.add(self.summed(record, &sides))
     }
 
-    /// The record with the figures of both sides, each a list of runs.
+    /// Adds the results of both sides to the record. Each side is a list of runs.
     fn summed(&self, record: Record, sides: &[Vec<Vec<f64>>]) -> Record {
         let figures = |side: usize, place: usize| -> Vec<f64> {
             let runs = sides.get(side).map_or(&[][..], Vec::as_slice);

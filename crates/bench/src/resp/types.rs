@@ -1,4 +1,5 @@
-//! Lists, sorted sets, streams and scripts in pipelines, beside a peer: requests a second and the server's CPU time a request.
+//! Pipelined list, sorted set, stream and script commands, compared with a peer: requests per second and
+//! server CPU time per request.
 
 use std::io::Write;
 
@@ -10,13 +11,13 @@ use crate::resp::sides::Sides;
 use crate::resp::{CLIENTS, KEY, Peer, Plan, RANGE, Side};
 use crate::server::{Launch, Server};
 
-/// How the clients of locks release them.
+/// The script that lock clients use to release a lock.
 const RELEASE: &str =
     "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0";
 const RELEASE_DIGEST: &str = "2e47b373b4dbd63ee966d2eb9fe24ed6a138ad4e";
 
-/// What is measured, and what is sent before each run, uncounted, so that there is something to take away. Of the locks, which have
-/// random names, two of three are held.
+/// Each measured command, with an unmeasured setup command that provides data for it to remove. The locks
+/// have random names, and two out of three are held.
 const COMMANDS: [(&str, &[&str], &[&str]); 4] = [
     ("lpop", &["LPOP", "queue"], &["RPUSH", "queue", "element-16-bytes"]),
     ("zadd", &["ZADD", "scores", "__rand_int__", "member:__rand_int__"], &[]),
@@ -30,7 +31,7 @@ const NAMES: [[&str; 2]; 2] = [["mnemon_ops", "peer_ops"], ["mnemon_cpu_us", "pe
 /// Measures each command and reports a line for it.
 ///
 /// # Errors
-/// When a server fails, or results cannot be written.
+/// Fails if a server fails or the results cannot be written.
 pub(crate) fn run(
     report: &mut Report<impl Write>,
     generator: &LoadGenerator,
@@ -40,7 +41,7 @@ pub(crate) fn run(
 ) -> Result<(), Error> {
     let requests = if plan.quick { REQUESTS / 10 } else { REQUESTS };
     for (command, words, before) in COMMANDS {
-        // As many names as requests: then most of what a script looks for is there.
+        // With as many names as requests, most of the keys that the script looks up exist.
         let range = if before.is_empty() { RANGE } else { requests };
         let load = Load { command, words, range, clients: CLIENTS, pipeline: PIPELINE, requests };
         let record = Record::new("types").with("command", command).with("pipeline", PIPELINE);
@@ -57,7 +58,7 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// Tells a server the script.
+/// Loads the script into a server.
 fn learn(server: &Server) -> Result<(), Error> {
     Client::connect(server.port())?.ask_bulk(&["SCRIPT", "LOAD", RELEASE]).map(drop)
 }

@@ -1,4 +1,4 @@
-//! `SCAN` of a million keys, from cursor 0 back to 0, with `COUNT 1000` and with Redis's own step of 10: keys a second.
+//! Keys per second in a full `SCAN` of a million keys, with `COUNT 1000` and with Redis's default of 10.
 
 use std::io::Write;
 
@@ -15,10 +15,10 @@ const STEPS: [u64; 2] = [1_000, 10];
 const NAMES: [[&str; 2]; 2] =
     [["mnemon_keys_per_second", "peer_keys_per_second"], ["mnemon_cpu_us", "peer_cpu_us"]];
 
-/// Measures and reports, a line for each step.
+/// Runs the benchmark and reports one line per `COUNT`.
 ///
 /// # Errors
-/// When a server fails, a walk misses keys, or results cannot be written.
+/// Fails if a server fails, a scan misses keys, or the results cannot be written.
 pub(crate) fn run(
     report: &mut Report<impl Write>,
     mnemon: &Launch,
@@ -35,7 +35,7 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// Keys a second, and CPU time of the server a thousand keys.
+/// Keys per second, and server CPU time per thousand keys.
 fn walk(server: &Server, keys: u64, step: u64) -> Result<Vec<f64>, Error> {
     let mut client = Client::connect(server.port())?;
     let before = server.cpu_us()?;
@@ -52,7 +52,7 @@ fn walk(server: &Server, keys: u64, step: u64) -> Result<Vec<f64>, Error> {
     }
     let seconds = started.elapsed().as_secs_f64();
     let used = server.cpu_us()?.saturating_sub(before);
-    // Nothing is written meanwhile; Redis may tell a key twice while its table shrinks or grows.
+    // There are no concurrent writes, but Redis may return a key twice while it rehashes.
     if found < keys {
         let text = format!("a SCAN of {keys} keys on port {} found {found}", server.port());
         return Err(Error::Embedded(text));

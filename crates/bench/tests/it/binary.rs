@@ -1,4 +1,4 @@
-//! What the binary prints and how it exits.
+//! The binary's output and exit status.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -90,7 +90,7 @@ fn the_same_server_on_both_sides_costs_the_same_memory() {
     assert_eq!(records.iter().map(|record| figure(record, "keys")).collect::<Vec<_>>(), [9e4, 1e5, 1.2e5]);
     for record in &records {
         assert!((0.9..1.1).contains(&figure(record, "ratio")), "{record}");
-        // The 56 bytes of key and value are the least, and several times that would be no key's price.
+        // Key and value alone take 56 bytes, and several times that would be implausible.
         assert!((56.0..400.0).contains(&figure(record, "mnemon_bytes_per_key")), "{record}");
     }
 }
@@ -205,6 +205,6 @@ fn walks_messages_idle_connections_and_fields_are_measured_on_both_sides() {
     assert_eq!(steps, [1000, 10]);
     let kinds: Vec<&str> = records.iter().filter_map(|record| record["collection"].as_str()).collect();
     assert_eq!(kinds, ["hash", "set", "integers", "sorted set", "list"]);
-    // Key and value are 58 bytes; several times that would be no field's price.
+    // Field and value take 58 bytes, and several times that would be implausible.
     assert!((58.0..400.0).contains(&figure(&records[5], "mnemon_bytes_per_field")), "{records:?}");
 }

@@ -1,5 +1,5 @@
-//! Runs the benchmark's binary as its users do, with Redis on both sides: a script stands in for the server of Mnemon, takes
-//! its arguments and becomes a `redis-server`.
+//! Runs the benchmark binary as a user would, with Redis on both sides. A script stands in for the Mnemon
+//! server: it takes the same arguments and executes `redis-server`.
 
 mod binary;
 mod stand_in;

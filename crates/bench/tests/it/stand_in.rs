@@ -1,17 +1,18 @@
-//! A program that takes the arguments of `mnemon serve` and becomes a `redis-server`.
+//! A program that takes the arguments of `mnemon serve` and executes `redis-server`.
 
 use std::env;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// A directory with the program in it; both vanish on drop.
+/// A directory that contains the program. Both are removed on drop.
 pub(crate) struct StandIn {
     directory: PathBuf,
 }
 
 impl StandIn {
-    /// Makes the program, which gives Redis the `extra` arguments too; `None` where Redis is absent, which `MNEMON_REQUIRE_PEERS` forbids.
+    /// Creates the program, which also passes `extra` to Redis. Returns `None` if Redis is not installed, or
+    /// fails if `MNEMON_REQUIRE_PEERS` is set.
     pub(crate) fn make(test: &str, extra: &str) -> Option<Self> {
         let Some(redis) = find("redis-server").filter(|_| find("redis-benchmark").is_some()) else {
             assert!(
@@ -33,7 +34,7 @@ impl StandIn {
         Some(Self { directory })
     }
 
-    /// Where the program is.
+    /// The path of the program.
     pub(crate) fn program(&self) -> PathBuf {
         self.directory.join("mnemon")
     }
