@@ -16,6 +16,7 @@ use crate::commit::{Applied, Commit};
 use crate::copy::{TableOptions, TableReplica};
 use crate::error::StoreError;
 use crate::event::TableId;
+use crate::guarded_change::GuardedChange;
 use crate::journal::{Appended, Journal};
 use crate::op::{Op, OpError, Outcome};
 use crate::precondition::Precondition;
@@ -227,6 +228,11 @@ pub trait Replica: Send + Sync + 'static {
 
     /// Changes tables and indexes.
     fn change_schema(&self, change: &SchemaChange) -> CommitResult<Result<(), StoreError>>;
+
+    /// Applies a schema change if its condition holds. Only Raft groups have tables that can be fenced.
+    fn change_guarded(&self, change: GuardedChange) -> CommitResult<Result<(), StoreError>> {
+        CommitResult::Ready(Err(StoreError::NoTable(change.table())))
+    }
 
     /// Like [`SchemaChange::AddIndex`], with a job. Where supported, reports progress and fails with
     /// `Cancelled` as soon as the job is cancelled, leaving no index. The caller decides the job.

@@ -26,7 +26,6 @@ mod time;
 mod transaction;
 mod transform;
 mod view;
-mod write_lease;
 
 pub use backup_handler::{BackupHandler, BackupRefused, BackupTaken, TakingBackup};
 pub use batch::epoch_checks;
@@ -49,5 +48,5 @@ pub use reading::KeyRange;
 pub use search::Search;
 pub use table::Table;
 pub use table_version::{TableInfo, TableVersion};
-pub use transaction::{Transaction, TransactionOptions};
+pub use transaction::{Contender, Transaction, TransactionOptions};
 pub use transform::{Column, Reshape};

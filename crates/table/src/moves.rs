@@ -1,7 +1,7 @@
 //! Tables whose records are going to other nodes or into partitions, and operations that meet them on their way.
 //!
 //! What must stay true: an operation that was refused because the table is moving has done nothing, so it is tried again where the records
-//! are by then. One whose outcome is not known is never tried again.
+//! are by then. One whose outcome is not known is never tried again. A move ends only after the table's handles lead to the new location.
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use mnemon_store::Group;
+use mnemon_store::{Group, TableId};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -30,8 +30,6 @@ type Following<'f> = Pin<Box<dyn Future<Output = Result<Reply, TableError>> + Se
 #[derive(Default)]
 pub(crate) struct Moves {
     names: Mutex<BTreeSet<String>>,
-    /// Those whose last move has come to its end: nobody may write to the rows that they had before.
-    moved: Mutex<BTreeSet<String>>,
     /// Whether there are any, so that others pay one read of memory.
     any: AtomicBool,
     /// The group of all nodes, which agrees on where tables are.
@@ -42,21 +40,7 @@ impl Moves {
     pub(crate) fn begin(&self, name: &str) {
         let mut names = self.names.lock();
         names.insert(name.to_owned());
-        self.moved.lock().remove(name);
         self.any.store(true, Ordering::SeqCst);
-    }
-
-    /// The records are in their new place, as all nodes have agreed.
-    pub(crate) fn complete(&self, name: &str) {
-        if self.has(name) {
-            self.moved.lock().insert(name.to_owned());
-            self.end(name);
-        }
-    }
-
-    /// Whether the last move of a table was completed, and not taken back.
-    pub(crate) fn is_complete(&self, name: &str) -> bool {
-        self.moved.lock().contains(name)
     }
 
     pub(crate) fn end(&self, name: &str) {
@@ -79,6 +63,12 @@ impl Moves {
             Some(main) => Ok(main.read().await?),
             None => Ok(()),
         }
+    }
+
+    /// Whether this node's replica of the main group has a placeholder.
+    pub(crate) fn has_placeholder(&self, placeholder: TableId) -> bool {
+        let main = self.main.lock().as_ref().and_then(Weak::upgrade);
+        main.is_some_and(|main| main.store().copy(placeholder).is_ok())
     }
 
     #[inline]
@@ -105,6 +95,21 @@ impl TableVersion {
     #[must_use]
     pub fn is_moving(&self) -> bool {
         self.moves.has(&self.name()) || self.has_gone_on()
+    }
+
+    /// Whether an operation was refused, without effect, because the table is moving or has moved. It may then be retried.
+    pub async fn is_refused_by_move(&self, refused: &TableError) -> bool {
+        if !passes(refused) {
+            return false;
+        }
+        if self.is_moving() {
+            return true;
+        }
+        // The table's group may have locked it for a move that this node has not yet applied from the main group.
+        let may_lag = matches!(refused, TableError::Transforming(_))
+            && self.id().is_shared()
+            && !self.schema().is_eventual();
+        may_lag && self.moves.agreed().await.is_ok() && self.is_moving()
     }
 
     /// Whether the records are elsewhere by now.
@@ -141,9 +146,7 @@ impl TableVersion {
         read: fn(Reply) -> Result<T, TableError>,
     ) -> Result<T, TableError> {
         match answer {
-            Err(refused) if passes(&refused) && self.is_moving() => {
-                self.ask_again(refused, request()?).await.and_then(read)
-            }
+            Err(refused) if passes(&refused) => self.ask_again(refused, request()?).await.and_then(read),
             answer => answer,
         }
     }
@@ -154,6 +157,9 @@ impl TableVersion {
     }
 
     async fn ask_until_moved(&self, refused: TableError, request: Request) -> Result<Reply, TableError> {
+        if !self.is_refused_by_move(&refused).await {
+            return Err(refused);
+        }
         let (until, mut last) = (Instant::now() + MOVED_WITHIN, refused);
         while Instant::now() < until {
             let newest = self.handle().map(|table| table.newest_handle());

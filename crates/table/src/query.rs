@@ -9,6 +9,7 @@ mod condition;
 mod equality;
 mod key_bounds;
 mod language;
+mod names;
 mod pattern;
 mod plan;
 mod span;
@@ -21,14 +22,20 @@ pub use plan::Plan;
 pub(crate) use plan::Route;
 pub(crate) use span::Spans;
 
+use std::borrow::Cow;
+
 use mnemon_store::Kind;
 use mnemon_term::RecordRef;
 use serde::{Deserialize, Serialize};
 
 use crate::TableError;
 use crate::schema::Schema;
+use names::Names;
 
 /// A question to one table.
+///
+/// Attributes that were given by name are looked up by name each time a table runs the query. A stored query therefore tests the same
+/// attributes after a transformation, or fails with `BadQuery` if one of them is gone.
 ///
 /// ```
 /// use mnemon_table::query::Query;
@@ -52,6 +59,8 @@ pub struct Query {
     condition: Condition,
     limit: Option<usize>,
     reverse: bool,
+    #[serde(default)]
+    names: Names,
 }
 
 impl Query {
@@ -59,15 +68,16 @@ impl Query {
     ///
     /// # Errors
     /// `BadQuery` when the condition is nested deeper than [`MAX_NESTING`] or has more than [`MAX_NODES`] nodes.
-    pub fn new(condition: Condition) -> Result<Self, TableError> {
+    pub fn new(mut condition: Condition) -> Result<Self, TableError> {
+        let names = Names::take_from(&mut condition)?;
         condition.check()?;
-        Ok(Self { condition, limit: None, reverse: false })
+        Ok(Self { condition, limit: None, reverse: false, names })
     }
 
     /// All records of a table.
     #[must_use]
     pub fn all() -> Self {
-        Self { condition: Condition::all(), limit: None, reverse: false }
+        Self { condition: Condition::all(), limit: None, reverse: false, names: Names::default() }
     }
 
     /// Reads a condition in the match language, which `docs/match.md` describes. O(bytes × nesting).
@@ -76,7 +86,9 @@ impl Query {
     /// `BadQuery` for what is no JSON, an unknown attribute or operator, an operand that does not fit, and those of
     /// [`Query::new`].
     pub fn from_json(input: &[u8], schema: &Schema) -> Result<Self, TableError> {
-        Self::new(language::parse(input, schema)?)
+        let mut query = Self::new(language::parse(input, schema)?)?;
+        query.names = Names::from_schema(&mut query.condition, schema);
+        Ok(query)
     }
 
     /// At most so many records.
@@ -115,6 +127,19 @@ impl Query {
     #[must_use]
     pub fn matches(&self, record: RecordRef<'_>) -> bool {
         self.condition.matches(record)
+    }
+
+    /// The query with its named attributes at their places in `schema`. Allocates only if one has moved.
+    ///
+    /// # Errors
+    /// `BadQuery` if the schema lacks one of them.
+    pub(crate) fn bound_to(&self, schema: &Schema) -> Result<Cow<'_, Self>, TableError> {
+        if self.names.fit(schema) {
+            return Ok(Cow::Borrowed(self));
+        }
+        let mut query = self.clone();
+        query.names.rebind(&mut query.condition, schema)?;
+        Ok(Cow::Owned(query))
     }
 
     /// Where the records are to be looked for in a table of this kind with these complete indexes.

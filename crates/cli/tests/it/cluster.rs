@@ -94,7 +94,7 @@ impl Cluster {
         }
     }
 
-    fn begin_again(&mut self, at: usize) {
+    pub(crate) fn begin_again(&mut self, at: usize) {
         let name = format!("n{}", at + 1);
         let flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
         // Clients find it where it was.
@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     /// The node that leads, as `ctl nodes` of another one says.
-    fn leader(&self, asked: usize) -> usize {
+    pub(crate) fn leader(&self, asked: usize) -> usize {
         let target = self.node(asked).http();
         let mut leader = None;
         wait_until(|| {

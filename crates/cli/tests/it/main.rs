@@ -17,6 +17,7 @@ mod erlang;
 #[cfg(unix)]
 mod eventual;
 #[cfg(unix)]
+mod eventual_leave;
 mod eventual_partitions;
 mod fetch;
 mod full;
@@ -26,6 +27,8 @@ mod http;
 #[cfg(unix)]
 mod idle_cluster;
 mod import;
+#[cfg(unix)]
+mod interrupted_moves;
 #[cfg(target_os = "linux")]
 mod kubernetes;
 #[cfg(target_os = "linux")]
@@ -37,6 +40,8 @@ mod mnesia_node;
 #[cfg(target_os = "linux")]
 mod nemesis;
 mod operator;
+#[cfg(unix)]
+mod partial_backups;
 mod partition_pipelines;
 mod partitioned_tables;
 mod partitioning;
@@ -45,13 +50,21 @@ mod process;
 mod redis_cluster;
 mod redis_import;
 mod reference;
+#[cfg(unix)]
+mod released;
 mod repair;
+#[cfg(unix)]
+mod routing;
 #[cfg(target_os = "linux")]
 mod scale;
+#[cfg(unix)]
+mod scripts;
 mod secure;
 mod serve;
 mod settings;
 mod shell;
 mod spring;
+#[cfg(target_os = "linux")]
+mod suspend;
 mod tidy;
 mod words;

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+mod budget;
 mod cluster;
 mod fetching;
 mod global;
@@ -10,14 +11,17 @@ mod layout;
 mod line;
 mod nodes;
 mod partitioned;
+mod partitioning;
 mod processes;
 mod queries;
 mod ram;
 mod readme;
 mod records;
 mod remote;
+mod stored_queries;
 mod subscriptions;
 mod transactions;
+mod transforms;
 
 use std::sync::Arc;
 

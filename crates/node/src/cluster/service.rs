@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use mnemon_cluster::{BoxFuture, Handler, LONGEST_BODY, NodeId, Peer};
 use mnemon_replica::{Member, RaftReplica};
-use mnemon_resp::Forwarded;
-use mnemon_store::Replica as _;
+use mnemon_resp::{Forwarded, ForwardedReply};
+use mnemon_store::{Replica as _, StoreError};
 use mnemon_table::{Catalog, TableError};
 use serde::{Deserialize, Serialize};
 
@@ -25,9 +25,6 @@ pub(super) const RETIRE_WITHIN: Duration = Duration::from_secs(2);
 
 /// The longest answer of a table that is sent to another node, with room for what is around it.
 const LONGEST_ANSWER: usize = LONGEST_BODY - 64;
-
-/// How refusals to clients begin after which another node may be able to do what was asked.
-const NOTHING_DONE: [&[u8]; 2] = [b"-NOQUORUM", b"-LOADING"];
 
 /// What one node asks another.
 #[derive(Debug, Serialize, Deserialize)]
@@ -119,6 +116,8 @@ pub(super) enum Reply {
     Joined { cluster: u128, number: u64, members: Vec<Member> },
     /// It cannot be, and to ask again would not help.
     Refused(String),
+    /// The change may or may not have been applied.
+    OutcomeUnknown(String),
     /// Ask again.
     Later(String),
     /// It is done: what was sent or agreed on is here.
@@ -326,11 +325,11 @@ pub(super) async fn run_forwarded(peers: &Peers, catalog: &Catalog, request: &Re
 /// Runs a command of another node's client.
 async fn run(peers: &Peers, command: &[u8]) -> Reply {
     let Some((host, command)) = peers.clients().zip(Forwarded::decode(command)) else { return Reply::NoCopy };
-    let answer = host.run_forwarded(command).await.map(|answer| {
-        let is_final = !NOTHING_DONE.iter().any(|word| answer.starts_with(word));
-        (answer, is_final)
+    let answer = host.run_forwarded(command).await.map(|reply| {
+        let is_final = !reply.allows_failover();
+        (reply.encode(), is_final)
     });
-    ran(answer, |cause| format!("-TOOLARGE {cause}\r\n").into_bytes())
+    ran(answer, |cause| ForwardedReply::Done(format!("-TOOLARGE {cause}\r\n").into_bytes()).encode())
 }
 
 /// Begins at once what a process asks, so that its requests and messages keep their order.
@@ -374,7 +373,7 @@ async fn place_table(catalog: &Arc<Catalog>, table: &str, placement: &str) -> Re
         Ok(placement) => catalog.place_any(table, placement).await,
         Err(refused) => Err(refused),
     };
-    placed.map_or_else(|refused| Reply::Refused(refused.to_string()), |()| Reply::Taken)
+    placed.map_or_else(failed_change, |()| Reply::Taken)
 }
 
 async fn create_table(catalog: &Catalog, schema: &[u8]) -> Reply {
@@ -386,6 +385,13 @@ async fn create_table(catalog: &Catalog, schema: &[u8]) -> Reply {
     match catalog.create(schema).await {
         Ok(_) => Reply::Taken,
         Err(TableError::TableExists(_)) => Reply::TableExists,
-        Err(refused) => Reply::Refused(refused.to_string()),
+        Err(refused) => failed_change(refused),
+    }
+}
+
+fn failed_change(error: TableError) -> Reply {
+    match error {
+        TableError::OutcomeUnknown(StoreError::OutcomeUnknown(cause)) => Reply::OutcomeUnknown(cause),
+        refused => Reply::Refused(refused.to_string()),
     }
 }

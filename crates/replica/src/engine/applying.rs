@@ -27,15 +27,14 @@ impl Engine {
         let Some(last) = last else { return Ok(()) };
         self.member.applied(last);
         self.has_committed = self.member.is_leader();
-        self.around.shared.note_applied(last);
         self.around.shared.note_machine(&self.machine);
+        self.around.shared.note_applied(last);
         let answered = self.around.shared.proposals.lock().take_answered();
         self.answered += answered.len();
         for (caller, answer) in answered {
             // It may have gone.
             let _ = caller.send(answer);
         }
-        self.sent.moved_ms = self.now_ms();
         self.reads.applied(last);
         Ok(())
     }

@@ -9,12 +9,14 @@ use mnemon_table::{Partitioned, Table, database_number, slot, table_of_partition
 use tokio::time::{Instant, sleep};
 
 use super::partition_pipeline::OnPartition;
+use super::split::{Joined, join_reads, join_writes};
 use super::{Answering, Execution, Session};
 use crate::answer::Answer;
 use crate::command::argument::arg;
 use crate::command::key::walk;
-use crate::command::{Command, Family, Run, find, flag};
-use crate::forwarding::Forwarded;
+use crate::command::{Command, Family, Run, flag};
+use crate::failure::{Failure, Rejection};
+use crate::forwarding::{Forwarded, find_forwarded};
 use crate::host::Host;
 use crate::operator::decoded as reply;
 use crate::protocol::{Args, ArgsBuf, Reply, Version};
@@ -22,8 +24,6 @@ use crate::protocol::{Args, ArgsBuf, Reply, Version};
 /// How long a partition is waited for that is on its way to other nodes.
 const MOVED_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// How refusals begin that pass when a partition has moved: nothing was done.
-const PASSING: [&str; 3] = ["TRYAGAIN", "NOCOPY", "LOADING"];
 
 const CROSS_SLOT: Answer = Answer::error(
     "CROSSSLOT the keys are in different partitions; keep them together with a {tag} in their names",
@@ -32,35 +32,9 @@ const CROSS_SLOT: Answer = Answer::error(
 /// Bits of a cursor of `SCAN`.
 const CURSOR_BITS: u32 = 53;
 
-/// How the answers of several partitions become one.
-pub(super) enum Joined {
-    /// Their sum.
-    Sum,
-    /// One of them, or the first error.
-    Alike,
-    /// All elements of all.
-    Elements,
-    /// Elements in the order of the keys: of each partition the places of its own.
-    Places(Vec<Vec<usize>>),
-}
-
+/// Whether a command was rejected for a reason that ends when its partition has moved.
 pub(super) fn is_passing(answer: &Answer) -> bool {
-    is_refusal(answer, &PASSING)
-}
-
-/// Whether this is an error that begins with one of these words.
-pub(super) fn is_refusal(answer: &Answer, words: &[&str]) -> bool {
-    refusal_text(answer).is_some_and(|text| words.iter().any(|word| text.starts_with(word.as_bytes())))
-}
-
-/// The text of an error.
-pub(super) fn refusal_text(answer: &Answer) -> Option<&[u8]> {
-    match answer {
-        Answer::Reply(Reply::Error(text)) => Some(text.as_bytes()),
-        Answer::RawError(text) => Some(text),
-        Answer::Encoded(bytes) => bytes.strip_prefix(b"-"),
-        _ => None,
-    }
+    matches!(answer.rejection(), Some(Rejection::Busy | Rejection::NoCopy | Rejection::Loading))
 }
 
 /// The partition of all keys of a command; `None`: there are no keys, or they are in several.
@@ -112,9 +86,9 @@ impl Session {
         let names = self.asked_of(&of);
         Some(match command.name {
             "mget" | "del" | "unlink" | "exists" | "touch" => self.split(&of, command, args),
-            "dbsize" => self.ask_all(&names, args, Joined::Sum),
-            "flushdb" => self.ask_all(&names, args, Joined::Alike),
-            "keys" => self.ask_all(&names, args, Joined::Elements),
+            "dbsize" => Execution::Later(join_reads(self.ask_all(&names, args), Joined::Sum)),
+            "flushdb" => Execution::Later(join_writes(self.ask_all(&names, args), Joined::Alike)),
+            "keys" => Execution::Later(join_reads(self.ask_all(&names, args), Joined::Elements)),
             "scan" => self.scan_divided(&names, args),
             "randomkey" => self.random_key(&names, args),
             _ => Execution::Done(CROSS_SLOT),
@@ -153,7 +127,7 @@ impl Session {
     fn describe(&self, number: usize, of: &Partitioned) -> Execution {
         let count: ArgsBuf = ["DBSIZE"].iter().collect();
         let counted = of.names().iter().map(|name| self.ask(name, count.as_args())).collect();
-        let (counted, partition_layout) = (join(counted, Joined::Sum), of.partition_layout);
+        let (counted, partition_layout) = (join_reads(counted, Joined::Sum), of.partition_layout);
         let risk = self.host.catalog.risk_of(of).map_or(Reply::Null, Reply::StaticBulk);
         Execution::Later(Box::pin(async move {
             let Answer::Int(size) = counted.await else {
@@ -194,8 +168,6 @@ impl Session {
         match self.with_table(table.clone(), |session| session.run_here(command, args)) {
             // It has left this node while it was read.
             _ if table.is_remote() && command.has(flag::READONLY) => self.forward_first(on),
-            // An error of a script may read like a refusal, and what it has done stands.
-            done if matches!(command.run, Run::Script(_)) => done,
             Execution::Done(answer) if is_passing(&answer) => self.forward_first(on),
             Execution::Later(answering) => self.await_first(on, answering),
             done => done,
@@ -216,15 +188,14 @@ impl Session {
         Box::pin(async move { ask(&host, &name, &request, version).await })
     }
 
-    fn ask_all(&self, names: &[String], args: Args<'_>, joined: Joined) -> Execution {
-        let answers = names.iter().map(|name| self.ask(name, args)).collect();
-        Execution::Later(join(answers, joined))
+    fn ask_all(&self, names: &[String], args: Args<'_>) -> Vec<Answering> {
+        names.iter().map(|name| self.ask(name, args)).collect()
     }
 
     /// Clears all partitions of a database.
     pub(crate) fn flush_divided(&self, of: &Partitioned) -> Answering {
         let flush: ArgsBuf = ["FLUSHDB"].iter().collect();
-        join(of.names().iter().map(|name| self.ask(name, flush.as_args())).collect(), Joined::Alike)
+        join_writes(self.ask_all(of.names(), flush.as_args()), Joined::Alike)
     }
 
     /// Asks each partition for its own keys.
@@ -240,6 +211,7 @@ impl Session {
             asked.push(own.into_iter().map(|place| place - 1).collect());
         }
         let joined = if command.name == "mget" { Joined::Places(asked) } else { Joined::Sum };
+        let join = if command.has(flag::WRITE) { join_writes } else { join_reads };
         Execution::Later(join(answers, joined))
     }
 
@@ -299,38 +271,6 @@ impl Session {
     }
 }
 
-/// Makes one answer of those of several partitions, which are asked at once.
-pub(super) fn join(answers: Vec<Answering>, joined: Joined) -> Answering {
-    Box::pin(async move {
-        let mut tasks = Vec::new();
-        for answer in answers {
-            tasks.push(tokio::spawn(answer));
-        }
-        let (mut sum, mut elements, mut placed) = (0, Vec::new(), Vec::new());
-        for (part, task) in tasks.into_iter().enumerate() {
-            let Ok(answer) = task.await else { return Answer::error("ERR the node stops") };
-            match (reply(&answer), &joined) {
-                (Reply::Int(count), Joined::Sum) => sum += count,
-                (Reply::Array(values), Joined::Elements) => elements.extend(values),
-                (Reply::Array(values), Joined::Places(places)) => {
-                    placed.extend(places[part].iter().copied().zip(values));
-                }
-                (reply, Joined::Alike) if !reply.is_error() => {}
-                _ => return answer,
-            }
-        }
-        match joined {
-            Joined::Sum => Answer::Int(sum),
-            Joined::Alike => Answer::OK,
-            Joined::Elements => Reply::Array(elements).into(),
-            Joined::Places(_) => {
-                placed.sort_unstable_by_key(|(place, _)| *place);
-                Reply::Array(placed.into_iter().map(|(_, value)| value).collect()).into()
-            }
-        }
-    })
-}
-
 /// Has the node that has a partition run a command, and waits while the partition is on its way to another one.
 async fn ask(host: &Arc<Host>, name: &str, request: &ArgsBuf, version: Version) -> Answer {
     ask_in_order(host, name, std::slice::from_ref(request), version).await
@@ -344,36 +284,38 @@ pub(super) async fn ask_in_order(
     version: Version,
 ) -> Answer {
     let until = Instant::now() + MOVED_WITHIN;
-    let reads = |request: &ArgsBuf| find(request.as_args().name()).is_some_and(|of| of.has(flag::READONLY));
+    let reads =
+        |request: &ArgsBuf| find_forwarded(request.as_args().name()).is_some_and(|of| of.has(flag::READONLY));
     let only_read = requests.iter().all(reads);
     loop {
         if table_of_partition(name).is_some_and(|table| host.catalog.partitioned_table(table).is_none()) {
-            return Answer::error("TRYAGAIN the table is not partitioned any more");
+            return Answer::failed(
+                Failure::Rejected(Rejection::Busy),
+                "TRYAGAIN the table is not partitioned any more",
+            );
         }
         let group = host.catalog.group_of(name);
         let command = group.map(|group| Forwarded::to_partition(group, name, requests, version));
         let answer = match (command, host.relay()) {
             (Some(command), _) if host.catalog.placed_here(name).is_some() => {
-                host.clone().run_forwarded(command).await.map(Answer::Encoded)
+                host.clone().run_forwarded(command).await.map(Answer::from)
             }
             (Some(command), Some(relay)) => Some(relay.forward(command).await),
             _ => None,
         };
         // Others may have begun it anew while those were waited for that had it.
         let has_gone_on = host.catalog.group_of(name) != group;
-        // The error of a script may read like a refusal. That of an `EXEC` says that none of its scripts has done anything.
-        let last = requests.last().and_then(|request| find(request.as_args().name()));
-        let is_script = last.is_some_and(|command| matches!(command.run, Run::Script(_)));
-        // The node has ended that was asked, and another one may have a copy.
-        let may_read_again = |answer: &Answer| only_read && is_refusal(answer, &["OUTCOMEUNKNOWN"]);
-        let is_refused = |answer: &Answer| answer.is_error() && !is_refusal(answer, &["OUTCOMEUNKNOWN"]);
-        let is_final = |answer: &Answer| {
-            is_script || !(is_passing(answer) || may_read_again(answer) || is_refused(answer) && has_gone_on)
+        // After an unknown outcome a read is safe to repeat, and another node may have a copy.
+        let may_retry = |answer: &Answer| {
+            is_passing(answer)
+                || only_read && answer.is_outcome_unknown()
+                || has_gone_on && answer.rejection().is_some()
         };
         match answer {
-            Some(answer) if is_final(&answer) || Instant::now() >= until => return answer,
+            Some(answer) if !may_retry(&answer) || Instant::now() >= until => return answer,
             None if Instant::now() >= until => {
-                return Answer::error(
+                return Answer::failed(
+                    Failure::Rejected(Rejection::NoQuorum),
                     "NOQUORUM the nodes that have this part of the database cannot be reached",
                 );
             }
