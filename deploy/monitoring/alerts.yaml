@@ -2,25 +2,25 @@
 groups:
   - name: mnemon
     rules:
-      # What the nodes have found out themselves; docs/alarms.md says what each means and what to do.
+      # Alarms raised by the nodes. docs/alarms.md describes each alarm and its remedy.
       - alert: MnemonWarning
         expr: mnemon_alarm == 1
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.alarm }} {{ $labels.subject }} on {{ $labels.instance }}"
-          description: "mnemon ctl alarms says what it means and what to do."
+          description: "Run mnemon ctl alarms for details and the remedy."
       - alert: MnemonCritical
         expr: mnemon_alarm == 2
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.alarm }} {{ $labels.subject }} on {{ $labels.instance }}"
-          description: "mnemon ctl alarms says what it means and what to do."
-      # What no node can tell of itself.
+          description: "Run mnemon ctl alarms for details and the remedy."
+      # A node cannot report that it is down.
       - alert: MnemonSilent
         expr: up{job="mnemon"} == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "mnemon ctl alarms on another node shows the command that starts it."
+          summary: "{{ $labels.instance }} is not responding"
+          description: "Run mnemon ctl alarms on another node to see the command that starts it."

@@ -60,7 +60,7 @@ async function drain(page, url) {
   step("A node is drained, and the overview shows its partitions move.");
   await open(page, url, "");
   await agree(button(row(page, /^n3.*reaches all\s*\d+\.\d+\.\d+/), "Drain"));
-  await page.locator("section", { hasText: "Moves under way" }).getByText(/part~\d+/).first().waitFor();
+  await page.locator("section", { hasText: "Moves in progress" }).getByText(/part~\d+/).first().waitFor();
   await row(page, /^n3/).waitFor({ state: "detached" });
 
   step("The audit has these actions while the node that was asked is down.");

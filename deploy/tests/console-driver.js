@@ -13,7 +13,7 @@ const WITHIN = 60_000;
 const PICTURE_MAX = 100_000;
 const PAGES = {
   "": "Ready", alarms: "Alarms", tables: "Tables", metrics: "Metrics", clients: "Clients", processes: "Processes", backups: "Backups",
-  commands: "Commands", logs: "Logs", audit: "Audit", restart: "Rolling restart", recovery: "Recovery of a lost majority",
+  commands: "Commands", logs: "Logs", audit: "Audit", restart: "Rolling restart", recovery: "Recovery from a lost quorum",
 };
 const DESK = { viewport: { width: 1100, height: 800 } };
 const PHONE = { viewport: { width: 390, height: 800 }, colorScheme: "dark", isMobile: true, hasTouch: true };

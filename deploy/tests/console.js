@@ -58,7 +58,7 @@ async function keyboard(page, url) {
 
   step("The focus stays where it is while a page is brought up to date.");
   await open(page, url, "");
-  for (const control of [page.getByRole("link", { name: "What was wrong before" }), inLab(page, "n2", "Kill")]) {
+  for (const control of [page.getByRole("link", { name: "Alarm history" }), inLab(page, "n2", "Kill")]) {
     await control.focus();
     await redrawn(control);
     await control.and(page.locator(":focus")).waitFor();
@@ -105,7 +105,7 @@ async function copies(page, url) {
   await open(page, url, "");
   await page.getByText("carts has one copy").waitFor();
   await command(url, "T.DROP", "carts");
-  await page.getByText("Any one more node may fail.").waitFor();
+  await page.getByText("The cluster can tolerate one node failure.").waitFor();
 }
 
 async function alarms(page, url) {
@@ -135,10 +135,10 @@ async function alarms(page, url) {
   for (const node of ["n2", "n3"]) await inLab(page, node, "Kill").click();
   for (const node of ["n1", "n2", "n3"]) await inLab(page, node, "Start").click();
   await inLab(page, "n3", "Kill").waitFor();
-  await page.getByText("Any one more node may fail.").waitFor();
+  await page.getByText("The cluster can tolerate one node failure.").waitFor();
   await open(page, url, "alarms");
   await row(page, /node down n2.*its disc is being replaced/).waitFor();
-  await row(page, /goes on\s*node down/).waitFor({ state: "detached" });
+  await row(page, /active\s*node down/).waitFor({ state: "detached" });
 }
 
 async function split(page, cluster) {
@@ -176,7 +176,7 @@ async function fullMailbox(page, node) {
       for (answered += answers.length / "OK\r\n".length; answered >= 1_000; answered -= 1_000) client.write(lines);
     });
   });
-  const waiting = alarm(page, "messages wait for the process").first();
+  const waiting = alarm(page, "messages are queued for the process").first();
   try {
     await waiting.waitFor();
   } finally {
@@ -288,8 +288,8 @@ async function processes(page, url) {
   await page.getByRole("navigation", { name: "Nodes" }).getByRole("link", { name: "n3" }).click();
   await page.locator("nav [aria-current]", { hasText: "n3" }).waitFor();
   await page.locator("details a", { hasText: /^expiry$/ }).click();
-  await agree(button(page, "End it"));
-  await page.getByText(/expiry was ended, and runs again as <\d+\.\d+>/).waitFor();
+  await agree(button(page, "Kill process"));
+  await page.getByText(/expiry was killed and restarted as <\d+\.\d+>/).waitFor();
   await picture(page, "processes");
   await open(page, url, "audit");
   await page.locator("tbody tr", { hasText: /end the process expiry .* of n3/ }).waitFor();
@@ -306,7 +306,7 @@ async function restart(page, url) {
     await agree(next);
     await page.locator("tr", { hasText: name }).getByText("was restarted").waitFor();
   }
-  await page.getByText("All nodes were restarted, and are back.").waitFor();
+  await page.getByText("All nodes have restarted and rejoined.").waitFor();
 }
 
 async function metrics(page, cluster) {
@@ -342,12 +342,12 @@ async function recovery(page, url) {
   // Recovery is refused while the majority ran a moment ago.
   await alarm(page, "no node leads the cluster").first().waitFor();
   await page.getByRole("link", { name: "What to do" }).click();
-  await button(page, "Go on with n1 alone").click();
+  await button(page, "Recover from n1").click();
   await redrawn(page.locator("h1"));
   await page.getByText("Type n1 to confirm.").waitFor();
-  await page.getByLabel("The node's name").fill("n1");
-  await page.getByRole("button", { name: "Go on with n1 alone" }).click();
-  await page.getByText("n1 goes on alone, and takes writes.").waitFor();
+  await page.getByLabel("Node name").fill("n1");
+  await page.getByRole("button", { name: "Recover from n1" }).click();
+  await page.getByText("n1 is now the only member and accepts writes.").waitFor();
   await command(url, "SET", "after", "1");
 }
 

@@ -15,22 +15,22 @@ function actions(alarm, refresh) {
     await refresh();
   };
   return el("span", { class: "actions" },
-    !alarm.acknowledged && button("Acknowledge", act("acknowledge", "You see to it. What should others know?")),
-    button("Clear", act("clear", "It is shown again only when its cause has ended and comes back, or gets worse. Why is it cleared?")));
+    !alarm.acknowledged && button("Acknowledge", act("acknowledge", "Acknowledge this alarm. Comment for other operators:")),
+    button("Clear", act("clear", "A cleared alarm is raised again only if its cause recurs or gets worse. Reason for clearing it:")));
 }
 
 /** The remedy. In a lab, it points to the node's button. */
 function cure({ name, cure, command }) {
-  if (session.lab && name === "node_down") return el("p", {}, "Start it again with its button above.");
+  if (session.lab && name === "node_down") return el("p", {}, "Start it with its button above.");
   return [cure && el("p", {}, cure), command && el("pre", {}, command)];
 }
 
 const word = ({ acknowledged }) =>
-  acknowledged && el("p", { class: "dim" }, `${acknowledged.user} sees to it${acknowledged.comment ? `: ${acknowledged.comment}` : "."}`);
+  acknowledged && el("p", { class: "dim" }, `Acknowledged by ${acknowledged.user}${acknowledged.comment ? `: ${acknowledged.comment}` : "."}`);
 
 /** The active alarms, each with its description and remedy. */
 export function current(alarms, refresh) {
-  if (!alarms.length) return el("p", { class: "good" }, "Nothing is wrong.");
+  if (!alarms.length) return el("p", { class: "good" }, "No active alarms.");
   return el("ul", { class: "alarms" }, alarms.map((alarm) => el("li", { class: colour[alarm.severity] },
     el("strong", {}, named(alarm)), " ", el("span", { class: "chip" }, alarm.severity), " ",
     alarm.since_s != null && el("span", { class: "dim" }, `for ${seconds(alarm.since_s)} `),
@@ -44,14 +44,14 @@ export async function alarms(place) {
   const refresh = async () => {
     const [{ alarms }, { entries }] = await Promise.all([watch("alarms"), watch("alarms/history?limit=200")]);
     fill(place, el("h1", {}, "Alarms"),
-      el("section", {}, el("h2", {}, "Now"), current(alarms, refresh)),
+      el("section", {}, el("h2", {}, "Active"), current(alarms, refresh)),
       el("section", { class: "history" }, el("h2", {}, "History"), table([
         ["Raised", (entry) => time(entry.raised_ms)],
-        ["Lasted", (entry) => (entry.cleared_ms == null ? el("strong", {}, "goes on") : seconds((entry.cleared_ms - entry.raised_ms) / 1000))],
+        ["Duration", (entry) => (entry.cleared_ms == null ? el("strong", {}, "active") : seconds((entry.cleared_ms - entry.raised_ms) / 1000))],
         ["Alarm", (entry) => el("span", { class: colour[entry.severity] }, named(entry))],
-        ["What", (entry) => [entry.text, word(entry), entry.cleared_by && el("p", { class: "dim" }, `cleared by ${entry.cleared_by}`)]],
+        ["Description", (entry) => [entry.text, word(entry), entry.cleared_by && el("p", { class: "dim" }, `cleared by ${entry.cleared_by}`)]],
         ["Seen by", (entry) => entry.nodes.join(", ")],
-      ], entries.toReversed(), "No alarm was raised.")));
+      ], entries.toReversed(), "No alarms have been raised.")));
   };
   await refresh();
   return refresh;

@@ -12,7 +12,7 @@ export async function audit(place) {
       ["From", (entry) => entry.address],
       ["Change", (entry) => entry.what + (entry.repeats ? `, ${number(entry.repeats + 1)} times` : "")],
       ["Result", (entry) => el("span", { class: ["ok", "started"].includes(entry.result) ? "" : "warn" }, entry.result)],
-    ], entries.toReversed(), "Nothing was changed over HTTP.")));
+    ], entries.toReversed(), "No changes have been made over HTTP.")));
   };
   await refresh();
   return refresh;

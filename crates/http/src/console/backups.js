@@ -28,13 +28,13 @@ export async function backups(place) {
       ["Tables", (backup) => number(backup.tables.length), true],
       ["Size", (backup) => bytes(backup.bytes), true],
       ["", (backup) => el("span", {}, may("operator") && button("Verify", act(backup, "verify", {},
-        `Verify ${backup.name}? The node reads all ${bytes(backup.bytes)} of it and checks them. Nothing is changed.`)), " ",
+        `Verify ${backup.name}? The node reads all ${bytes(backup.bytes)} of it to check for damage. Nothing is changed.`)), " ",
         may("admin") && button("Restore", act(backup, "restore", { plan: { default: "clear", tables: {} }, at_next_start: false },
-          `Restore ${backup.name}? Its tables get the records of the backup; what was written to them since is gone.`), { class: "risky" }))],
+          `Restore ${backup.name}? Its tables are reset to the records in the backup, and later writes to them are lost.`), { class: "risky" }))],
     ], all, "There are no backups yet."));
   };
   const take = may("operator") && button("Take a backup", async () => {
-    if (!confirm("Take a backup? This node writes its tables to its backup directory, which needs the room. Clients are served meanwhile.")) return;
+    if (!confirm("Take a backup? This node writes its tables to its backup directory, which must have enough free space. Clients are still served during the backup.")) return;
     await follow(await ask("backups", {}), told);
     await refresh();
   }, { class: "main" });

@@ -87,8 +87,8 @@ function listed(lines, unit) {
   }));
   const latest = [...rows].sort(([a], [b]) => b - a);
   const columns = lines.map((line, place) => [line.name, ([, row]) => worded(row[place], unit), true]);
-  return [table([["Time", ([time]) => new Date(time).toLocaleString()], ...columns], latest.slice(0, ROWS), "Nothing is known of this time."),
-    latest.length > ROWS && el("p", { class: "dim" }, `The latest ${ROWS} of ${latest.length}. GET /api/v1/metrics/history has all.`)];
+  return [table([["Time", ([time]) => new Date(time).toLocaleString()], ...columns], latest.slice(0, ROWS), "No data for this time range."),
+    latest.length > ROWS && el("p", { class: "dim" }, `The latest ${ROWS} of ${latest.length}. GET /api/v1/metrics/history returns all of them.`)];
 }
 
 /** Calls `chosen` with both ends of a drag across the chart, in pixels. Returns the rectangle that shows the drag. */
@@ -116,7 +116,7 @@ function selection(svg, chosen) {
 /** A chart of lines that share a unit. A line is `{ name, help, node, times, values }`, where `node` is the
  * index of its node. Dragging calls `zoom(from, to)`. */
 export function chart(unit, zoom) {
-  const svg = drawn("svg", { class: "chart", height: HEIGHT, tabindex: 0, role: "slider", "aria-label": `${titles[unit] ?? unit}: the time whose values are shown` });
+  const svg = drawn("svg", { class: "chart", height: HEIGHT, tabindex: 0, role: "slider", "aria-label": `${titles[unit] ?? unit}: selected time` });
   const legend = el("ul", { class: "legend" });
   const when = el("span", { class: "dim" });
   const values = el("div", { class: "output" });

@@ -14,7 +14,7 @@ export function words(line) {
     const sign = line[at];
     if (sign === "\\" && quote === '"' && at + 1 < line.length) {
       const code = parseInt(/^x([0-9a-f]{2})/i.exec(line.slice(at + 1, at + 4))?.[1], 16);
-      if (code > 127) throw new Error("bytes that are no text need mnemon shell");
+      if (code > 127) throw new Error("use mnemon shell to send binary data");
       word += Number.isNaN(code) ? ESCAPES[line[at + 1]] ?? line[at + 1] : String.fromCharCode(code);
       at += Number.isNaN(code) ? 1 : 3;
     } else if (sign === "\\" && quote === "'" && line[at + 1] === "'") [word, at] = [`${word}'`, at + 1];
@@ -59,7 +59,7 @@ export async function commands(place) {
       output.scrollTop = output.scrollHeight;
     },
   }, database, input, el("button", { class: "main" }, "Run"));
-  fill(place, el("h1", {}, "Commands"), el("section", {}, !may("admin") && el("p", { class: "dim" }, "Your role lets you run commands that only read."), output, form));
+  fill(place, el("h1", {}, "Commands"), el("section", {}, !may("admin") && el("p", { class: "dim" }, "Your role allows only read commands."), output, form));
   setTimeout(() => input.focus());
 }
 

@@ -66,7 +66,7 @@ async function show() {
     } catch (failed) {
       if (turn !== shown) return;
       if (failed instanceof Refused && failed.status === 401) return login();
-      complain(failed instanceof Refused ? failed.message : "This node cannot be reached. Trying again.");
+      complain(failed instanceof Refused ? failed.message : "This node cannot be reached. Retrying.");
     }
     await news(EVERY_MS);
   }

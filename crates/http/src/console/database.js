@@ -6,7 +6,7 @@ const PAGE = 100;
 
 export function database(place, writable) {
   const run = (...words) => command(words, place);
-  const pattern = el("input", { class: "wide mono", placeholder: "a pattern: user:*", "aria-label": "Pattern of keys" });
+  const pattern = el("input", { class: "wide mono", placeholder: "a pattern: user:*", "aria-label": "Key pattern" });
   const [found, shown, told] = [el("div"), el("div"), el("span", { class: "bad", role: "alert" })];
   let [cursor, keys, turn] = ["0", [], 0];
 
@@ -21,7 +21,7 @@ export function database(place, writable) {
       [cursor, keys] = [after, [...new Set([...keys, ...page])]];
     } while (cursor !== "0" && keys.length < had + PAGE);
     const link = (key) => el("button", { type: "button", class: "mono", onclick: () => open(key) }, text(key));
-    fill(found, table([["Key", link]], keys, "No key fits."), cursor === "0" ? "" : button("More", next));
+    fill(found, table([["Key", link]], keys, "No keys match."), cursor === "0" ? "" : button("More", next));
   };
   const search = async () => {
     [cursor, keys, turn, told.textContent] = ["0", [], turn + 1, ""];
@@ -30,7 +30,7 @@ export function database(place, writable) {
 
   const open = async (key) => {
     if (typeof key !== "string") {
-      fill(shown, el("p", { class: "dim" }, "This key is no text, and can be shown by mnemon shell."));
+      fill(shown, el("p", { class: "dim" }, "This key is binary. Use mnemon shell to view it."));
       return;
     }
     const [type, ttl] = await Promise.all([run("TYPE", key), run("PTTL", key)]);
@@ -40,21 +40,21 @@ export function database(place, writable) {
       fill(shown);
       await search();
     }, { class: "risky" });
-    const about = el("p", { class: "dim" }, `${type}, ${ttl < 0 ? "no time to live" : `ends in ${seconds(ttl / 1000)}`}`);
+    const about = el("p", { class: "dim" }, `${type}, ${ttl < 0 ? "no time to live" : `expires in ${seconds(ttl / 1000)}`}`);
     fill(shown, el("h2", {}, key), about, type === "hash" ? await fields(key) : await string(key), writable && el("div", { class: "row" }, remove));
   };
 
   const string = async (key) => {
     let value = await run("GET", key);
-    if (value === null) return el("p", { class: "dim" }, "It is gone.");
+    if (value === null) return el("p", { class: "dim" }, "The key no longer exists.");
     // A textarea would normalise the line endings.
     const isEditable = writable && typeof value === "string" && !value.includes("\r");
     const area = el("textarea", { "aria-label": "Value", spellcheck: "false", readonly: !isEditable });
     area.value = text(value);
     const write = button("Write", async () => {
       const wanted = area.value;
-      if (await run("GET", key) !== value) throw new Error("It has changed meanwhile; open it again.");
-      if (await run("SET", key, wanted, "KEEPTTL", "XX") === null) throw new Error("It is gone.");
+      if (await run("GET", key) !== value) throw new Error("The value has changed since it was loaded; open the key again.");
+      if (await run("SET", key, wanted, "KEEPTTL", "XX") === null) throw new Error("The key no longer exists.");
       value = wanted;
     }, { class: "main" });
     return el("div", {}, area, isEditable && write);
@@ -67,7 +67,7 @@ export function database(place, writable) {
     const write = button("Set", async () => { await run("HSET", key, field.value, value.value); await open(key); }, { class: "main" });
     const mono = (of) => el("span", { class: "mono" }, text(of));
     return el("div", {}, table([["Field", ([name]) => mono(name)], ["Value", ([, of]) => mono(of)],
-      ["", ([name]) => writable && typeof name === "string" && button("Delete", async () => { await run("HDEL", key, name); await open(key); }, { class: "risky" })]], rows, "It is gone."),
+      ["", ([name]) => writable && typeof name === "string" && button("Delete", async () => { await run("HDEL", key, name); await open(key); }, { class: "risky" })]], rows, "The key no longer exists."),
       rows.length < count && el("p", { class: "dim" }, `${number(rows.length)} of ${number(count)} fields are shown.`),
       writable && el("div", { class: "row" }, field, value, write));
   };

@@ -9,13 +9,13 @@ const shell = (how, command) => el("div", {}, el("p", {}, how), command && el("p
 function progress(node, plan, begun) {
   if (node.is_restarted && !node.problem) return el("span", { class: "good" }, `was restarted ${seconds(node.uptime_s)} ago`);
   if (node.problem) return el("span", { class: "warn" }, node.problem);
-  if (node.name === begun) return "has to be restarted now";
-  return node.name === plan.next ? "is next" : "";
+  if (node.name === begun) return "restart it now";
+  return node.name === plan.next ? "next" : "";
 }
 
 const order = (plan, begun) => table([
   ["Node", (node) => el("strong", {}, node.name)], ["Role", (node) => node.role], ["Version", (node) => node.version],
-  ["Running for", (node) => seconds(node.uptime_s), true], ["", (node) => progress(node, plan, begun)],
+  ["Uptime", (node) => seconds(node.uptime_s), true], ["", (node) => progress(node, plan, begun)],
 ], plan.nodes, "");
 
 /** A rolling restart. The URL holds its start time and the node in progress. */
@@ -24,7 +24,7 @@ export async function restart(place, [since, begun]) {
     const plan = await watch(`rolling-restart${since ? `?since=${since}` : ""}`);
     const node = plan.nodes.find(({ name }) => name === plan.next);
     const go = (anyway) => async () => {
-      const question = `${node.name} is restarted: its clients are disconnected and connect again, to it or to another node.`;
+      const question = `Restart ${node.name}? Its clients are disconnected and must reconnect to it or to another node.`;
       if (!confirm([question, ...(anyway ? plan.risks : [])].join("\n\n"))) return;
       await ask(`rolling-restart/${encodeURIComponent(node.name)}`, { anyway });
       begun = node.name;
@@ -36,17 +36,17 @@ export async function restart(place, [since, begun]) {
     const risks = !isSafe && el("ul", { class: "warn" }, plan.risks.map((risk) => el("li", {}, risk)));
     let step;
     if (!since) {
-      step = [el("p", {}, "The nodes are restarted one after another, the leader last, so that clients always find one. The guide tells which is next, whether the others suffice meanwhile, and when it is back."),
+      step = [el("p", {}, "Nodes are restarted one at a time, the leader last, so that the cluster stays available. This guide shows which node is next, whether it is safe to restart, and when it has rejoined."),
         risks, el("button", { class: "main", onclick: () => { location.hash = `#/restart/${plan.now_ms}`; } }, "Begin")];
     } else if (!node) {
-      step = el("p", { class: "good" }, "All nodes were restarted, and are back.");
+      step = el("p", { class: "good" }, "All nodes have restarted and rejoined.");
     } else if (!node.version || node.name === begun) {
       step = [el("h2", {}, node.version ? `Restart ${node.name}` : `Waiting for ${node.name}`),
-        session.lab ? el("p", {}, "The lab starts it again.") : shell(node.how, node.command), el("p", { class: "dim" }, "The guide goes on when the node is back.")];
+        session.lab ? el("p", {}, "The lab restarts it.") : shell(node.how, node.command), el("p", { class: "dim" }, "The guide continues when the node has rejoined.")];
     } else {
-      step = [el("h2", {}, `Next: ${node.name}`), isSafe ? el("p", { class: "good" }, "It is safe now: the other nodes suffice.") : risks,
-        !may("operator") ? el("p", {}, "This needs the role operator.")
-          : isSafe ? button(`Restart ${node.name}`, go(false), { class: "main" }) : button("Restart it all the same", go(true), { class: "risky" })];
+      step = [el("h2", {}, `Next: ${node.name}`), isSafe ? el("p", { class: "good" }, "It is safe now: the cluster stays available without this node.") : risks,
+        !may("operator") ? el("p", {}, "This requires the role operator.")
+          : isSafe ? button(`Restart ${node.name}`, go(false), { class: "main" }) : button("Restart anyway", go(true), { class: "risky" })];
     }
     fill(place, el("h1", {}, "Rolling restart"), el("section", {}, step), el("section", {}, order(plan, begun)));
   };
@@ -58,7 +58,7 @@ const later = (one, other) => (one[0] - other[0]) || (one[1] - other[1]);
 
 /** Shows the remaining nodes of a cluster that has lost its quorum, and guides the recovery. */
 export async function recovery(place) {
-  const typed = el("input", { "aria-label": "The node's name", autocomplete: "off" });
+  const typed = el("input", { "aria-label": "Node name", autocomplete: "off" });
   let kept;
   const refresh = async () => {
     const [found, { nodes }] = await Promise.all([watch("recovery"), watch("nodes")]);
@@ -69,37 +69,37 @@ export async function recovery(place) {
     const [best] = [...here].sort((one, other) => later(other.last_entry, one.last_entry) || other.is_this - one.is_this);
     const state = table([
       ["Node", (member) => el("strong", {}, member.name)],
-      ["Last entry of its log", (member) => (member.last_entry ? `${number(member.last_entry[1])} of term ${number(member.last_entry[0])}` : el("span", { class: "bad" }, "cannot be reached"))],
-      ["", (member) => member === best && lost.length > 0 && "has the most"],
+      ["Last log entry", (member) => (member.last_entry ? `${number(member.last_entry[1])} of term ${number(member.last_entry[0])}` : el("span", { class: "bad" }, "cannot be reached"))],
+      ["", (member) => member === best && lost.length > 0 && "most up to date"],
     ], found.members, "");
-    const parts = [el("section", {}, el("h2", {}, "What is there"), state)];
+    const parts = [el("section", {}, el("h2", {}, "Nodes"), state)];
     if (kept) {
-      parts.push(el("section", {}, el("h2", {}, "What is left to do"),
-        el("p", { class: "good" }, `${kept} goes on alone, and takes writes.`),
-        el("p", {}, "Let new nodes join it. The former ones can join as new ones only, each with an empty data directory:"),
+      parts.push(el("section", {}, el("h2", {}, "Next steps"),
+        el("p", { class: "good" }, `${kept} is now the only member and accepts writes.`),
+        el("p", {}, "Add new nodes. Former members can join only as new nodes, each with an empty data directory:"),
         el("pre", {}, `mnemon serve --name NAME --cluster ADDRESS --join ${nodes.find((node) => node.is_this)?.address} --data EMPTY_DIRECTORY`)));
     } else if (reached > voters.length / 2) {
-      parts.push(el("section", {}, el("p", { class: "good" }, "Most nodes can be reached, and nothing needs recovery."),
-        lost.length > 0 && el("p", {}, "Start the others again; the overview shows how. Have the cluster forget those that are gone for good.")));
+      parts.push(el("section", {}, el("p", { class: "good" }, "A quorum is reachable, so no recovery is needed."),
+        lost.length > 0 && el("p", {}, "Start the nodes that are down; the Overview page shows how. Use Forget for nodes that are permanently lost.")));
     } else {
-      parts.push(el("section", {}, el("h2", {}, "1. Bring nodes back"),
-        el("p", {}, "Nothing is lost as long as enough nodes come back. Try this first, with each that cannot be reached:"),
-        lost.map((member) => shell(`${member.name}:`, nodes.find((node) => node.name === member.name)?.start || "start it on its machine, with its settings"))));
+      parts.push(el("section", {}, el("h2", {}, "1. Restart the unreachable nodes"),
+        el("p", {}, "No data is lost if enough nodes rejoin. Try this first for each unreachable node:"),
+        lost.map((member) => shell(`${member.name}:`, nodes.find((node) => node.name === member.name)?.start || "start it on its machine with the same settings"))));
       const goOn = async () => {
         if (typed.value !== best.name) throw new Error(`Type ${best.name} to confirm.`);
         await ask("recover", { keep: best.name });
         kept = best.name;
         await refresh();
       };
-      parts.push(el("section", {}, el("h2", {}, "2. Or go on with one that is left"),
-        el("p", {}, `Only when the others are gone for good, and none of them can start again. ${best.name} then goes on alone. What only the lost nodes had agreed on is gone, and they can join again as new ones only.`),
+      parts.push(el("section", {}, el("h2", {}, "2. Or recover from one remaining node"),
+        el("p", {}, `Do this only if the other nodes are permanently lost and none of them can start again. ${best.name} becomes the only member. Writes that only the lost nodes had committed are lost, and those nodes can join again only as new nodes.`),
         found.without_copy.length > 0 && best.is_this && el("p", { class: "bad" }, `${best.name} has no copy of these tables, whose rows are lost: ${found.without_copy.join(", ")}`),
-        !best.is_this ? shell(`${best.name} has more than this node. On its machine:`, `mnemon ctl recover --keep ${best.name}`)
-          : may("admin") ? el("div", { class: "row" }, el("label", {}, `Type ${best.name} to confirm: `, typed), button(`Go on with ${best.name} alone`, goOn, { class: "risky" }))
-            : el("p", {}, "This needs the role admin.")));
+        !best.is_this ? shell(`${best.name} has a more recent log than this node. On its machine:`, `mnemon ctl recover --keep ${best.name}`)
+          : may("admin") ? el("div", { class: "row" }, el("label", {}, `Type ${best.name} to confirm: `, typed), button(`Recover from ${best.name}`, goOn, { class: "risky" }))
+            : el("p", {}, "This requires the role admin.")));
     }
     const hadFocus = document.activeElement === typed;
-    fill(place, el("h1", {}, "Recovery of a lost majority"), parts);
+    fill(place, el("h1", {}, "Recovery from a lost quorum"), parts);
     if (hadFocus) typed.focus();
   };
   await refresh();

@@ -24,7 +24,7 @@ export async function lab() {
   if (!session.lab || !place.hidden) return;
   place.hidden = false;
   for (;;) {
-    await refresh().catch(() => fill(place, "The lab has ended."));
+    await refresh().catch(() => fill(place, "The lab has stopped."));
     await new Promise((go) => setTimeout(go, EVERY_MS));
   }
 }

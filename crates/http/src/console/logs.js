@@ -26,7 +26,7 @@ export async function logs(place, [level = "", node = "", text = ""]) {
 
   const say = (page) => {
     missing.textContent = page.missing.map((of) => `The lines of ${of.node} are missing: ${of.cause}.`).join(" ");
-    told.textContent = list.children.length || waiting.length ? "" : "No line is like this. The nodes keep their last lines in memory, since they were started.";
+    told.textContent = list.children.length || waiting.length ? "" : "No lines match. Each node stores only its most recent lines, in memory, until it restarts.";
   };
   const begin = async () => {
     const page = await ask(`logs?${filter}`);
@@ -60,7 +60,7 @@ export async function logs(place, [level = "", node = "", text = ""]) {
     },
     onchange: (event) => { if (event.target.matches("select")) search.requestSubmit(); },
   },
-  choice("Level", "level", [["", "all"], ...LEVELS.map((word) => [word, word === "error" ? word : `${word} and worse`])], level),
+  choice("Level", "level", [["", "all"], ...LEVELS.map((word) => [word, word === "error" ? word : `${word} and above`])], level),
   choice("Node", "node", [["", "all"], ...nodes.map(({ name }) => [name, name])], node),
   el("input", { name: "text", type: "search", value: text, placeholder: "Text", "aria-label": "Text", class: "wide" }),
   el("button", { class: "main" }, "Search"), el("label", {}, follow, " follow"));

@@ -144,7 +144,7 @@ export async function metrics(place, words) {
     for (const unit of units.keys()) if (!charts.has(unit)) charts.set(unit, chart(unit, zoom));
     const shown = [...charts].filter(([unit]) => units.has(unit)).map(([, of]) => of.node);
     if (shown.length !== drawings.children.length || shown.some((node, at) => node !== drawings.children[at])) {
-      fill(drawings, shown.length ? shown : el("section", {}, el("p", { class: "dim" }, "No series is chosen.")));
+      fill(drawings, shown.length ? shown : el("section", {}, el("p", { class: "dim" }, "No series selected.")));
     }
     const end = state.until ?? now;
     // The container has no width until it is attached to the page.

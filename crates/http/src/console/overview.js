@@ -37,7 +37,7 @@ function survival(nodes, groups) {
   const voters = nodes.filter((node) => node.role !== "follower");
   const up = voters.filter((node) => node.state === "up").length;
   const spareVoters = up - (Math.floor(voters.length / 2) + 1);
-  if (spareVoters < 0) return el("p", { class: "bad" }, "Too few nodes can be reached: writes to shared tables are refused. ", el("a", { href: "#/recovery" }, "What to do"));
+  if (spareVoters < 0) return el("p", { class: "bad" }, "The cluster has no quorum: writes to replicated tables are refused. ", el("a", { href: "#/recovery" }, "What to do"));
   const spareOf = (group) => group.up.length - group.needed;
   const fewest = Math.min(...groups.map(spareOf));
   if (fewest <= 0) {
@@ -46,11 +46,11 @@ function survival(nodes, groups) {
     const named = tables.slice(0, NAMED).join(", ") + (tables.length > NAMED ? ` and ${tables.length - NAMED} more` : "");
     const have = `${named} ${tables.length > 1 ? "have" : "has"}`;
     if (fewest < 0) return el("p", { class: "bad" }, `${have} ${tight.some((group) => group.up.length) ? "too few copies that are" : "no copy that is"} up.`);
-    return el("p", { class: "warn" }, `No further node may fail: ${have} ${tight.every((group) => group.up.length === 1) ? "one copy that is up" : "no copy to spare"}.`);
+    return el("p", { class: "warn" }, `The cluster cannot tolerate another node failure: ${have} ${tight.every((group) => group.up.length === 1) ? "one copy that is up" : "no copy to spare"}.`);
   }
   const spare = Math.min(spareVoters, fewest);
-  if (spare === 0) return el("p", { class: "warn" }, "No further node may fail.");
-  return el("p", { class: "good" }, spare === 1 ? "Any one more node may fail." : `Any ${spare} more nodes may fail.`);
+  if (spare === 0) return el("p", { class: "warn" }, "The cluster cannot tolerate another node failure.");
+  return el("p", { class: "good" }, spare === 1 ? "The cluster can tolerate one node failure." : `The cluster can tolerate ${spare} node failures.`);
 }
 
 const states = { up: "good", down: "bad", silent: "bad" };
@@ -62,16 +62,16 @@ function links(report) {
 }
 
 function cluster({ nodes, groups, reports }, told, refresh) {
-  if (!nodes.length) return el("section", {}, el("h2", {}, "Cluster"), el("p", { class: "dim" }, "This node is in no cluster."));
+  if (!nodes.length) return el("section", {}, el("h2", {}, "Cluster"), el("p", { class: "dim" }, "This node is not in a cluster."));
   const forget = async (node) => {
-    const what = `Forget ${node.name} for good? It keeps no vote and no copies, and cannot come back as this node. Do that only if it is gone.`;
+    const what = `Remove ${node.name} from the cluster? It loses its vote and its copies, and can join again only as a new node. Do this only if it is permanently lost.`;
     if (!confirm(what)) return;
     await ask(`nodes/${encodeURIComponent(node.name)}/forget`, {});
     await refresh();
   };
   const drain = async (node) => {
-    const what = `Drain ${node.name}? It hands its copies and partitions to the other nodes, leaves the cluster for good, and stops. Its clients are disconnected, and its local tables are not moved.`;
-    if (!confirm(what + (node.is_this ? " It serves this page: go on at another node." : ""))) return;
+    const what = `Drain ${node.name}? It moves its copies and partitions to the other nodes, leaves the cluster permanently, and stops. Its clients are disconnected, and its local tables are not moved.`;
+    if (!confirm(what + (node.is_this ? " It serves this page, so you will need to open the console of another node." : ""))) return;
     told.textContent = `Draining ${node.name}: ${outcome(await ask(`nodes/${encodeURIComponent(node.name)}/drain`, {}))}`;
   };
   const action = (node) => (node.state === "up" ? button("Drain", () => drain(node), { class: "risky" }) : button("Forget", () => forget(node), { class: "risky" }));
@@ -84,9 +84,9 @@ function cluster({ nodes, groups, reports }, told, refresh) {
     ["Links", (node) => links(report(node))],
     ["Version", (node) => report(node)?.version],
     ["Address", (node) => el("code", {}, node.address)],
-    ["Tables and partitions of some nodes", copies, true],
+    ["Placed tables and partitions", copies, true],
     ["", (node) => may("admin") && nodes.length > 1 && action(node)],
-  ], nodes, ""), told, el("p", {}, el("a", { href: "#/restart" }, "Restart the nodes one after another")));
+  ], nodes, ""), told, el("p", {}, el("a", { href: "#/restart" }, "Rolling restart")));
 }
 
 export async function overview(place) {
@@ -105,24 +105,24 @@ export async function overview(place) {
     fill(place, 
       el("h1", {}, status.ready ? "Ready" : "Not ready"),
       el("div", { class: "cards" },
-        card("Commands a second", number(history.commands.at(-1)), history.commands),
+        card("Commands per second", number(history.commands.at(-1)), history.commands),
         card("Memory", bytes(status.resident_bytes ?? status.bytes), history.memory),
         card("Rows", number(status.rows), history.rows),
         card("Clients", number(status.clients)),
-        card("Running for", seconds(status.uptime_s))),
-      el("section", {}, el("h2", {}, "Alarms"), current(alarms, refresh), el("p", {}, el("a", { href: "#/alarms" }, "What was wrong before"))),
+        card("Uptime", seconds(status.uptime_s))),
+      el("section", {}, el("h2", {}, "Alarms"), current(alarms, refresh), el("p", {}, el("a", { href: "#/alarms" }, "Alarm history"))),
       cluster({ nodes, groups, reports }, told, refresh), moves(groups), jobs(jobsOf(reports), refresh),
       splits.length > 0 && el("section", {}, el("h2", {}, "Network splits"), table([
-        ["Began", (split) => new Date(split.began_ms).toLocaleString()],
-        ["Silent nodes", (split) => split.nodes.join(", ")],
-        ["Lasted", (split) => seconds(split.lasted_ms / 1000) + (split.is_over ? "" : " so far")],
+        ["Started", (split) => new Date(split.began_ms).toLocaleString()],
+        ["Unreachable nodes", (split) => split.nodes.join(", ")],
+        ["Duration", (split) => seconds(split.lasted_ms / 1000) + (split.is_over ? "" : " so far")],
         ["Refused writes", (split) => number(split.refused_writes), true],
       ], splits.toReversed(), "")),
       el("section", {}, el("h2", {}, "This node"), facts([
         ["Version", status.version], ["Redis clients connect to", status.resp],
-        ["Commits", number(status.commits)], ["Conflicts of transactions", number(status.conflicts)],
+        ["Commits", number(status.commits)], ["Transaction conflicts", number(status.conflicts)],
         ["Data directory", disc?.directory], ["Log", disc && bytes(disc.log_bytes)],
-        ["Mean sync", disc && `${disc.sync_mean_us} µs, longest ${disc.sync_longest_us} µs`],
+        ["Mean sync latency", disc && `${disc.sync_mean_us} µs, longest ${disc.sync_longest_us} µs`],
         ["Last checkpoint", disc?.checkpoint_age_s != null && `${seconds(disc.checkpoint_age_s)} ago`],
         ["Last backup", status.backups?.age_s != null ? `${seconds(status.backups.age_s)} ago` : "none"],
       ])));

@@ -35,7 +35,7 @@ export function fill(place, ...children) {
 
 export class Refused extends Error {
   constructor(status, failure) {
-    super(failure.message ?? `the node answers ${status}`);
+    super(failure.message ?? `the node returned status ${status}`);
     this.status = status;
     this.word = failure.error ?? "";
   }
@@ -126,7 +126,7 @@ export const may = (role) => ROLES.indexOf(session.role) >= ROLES.indexOf(role);
 
 /** Runs a Redis command. */
 export async function command(words, database = 0) {
-  if (words.some((word) => typeof word === "object")) throw new Error("This is no text; use mnemon shell.");
+  if (words.some((word) => typeof word === "object")) throw new Error("This value is binary; use mnemon shell.");
   return (await ask("command", { database, words: words.map(String) })).answer;
 }
 

@@ -3,7 +3,7 @@
 import { ask, button, el, fill, may, number, seconds, table } from "./page.js";
 
 /** The status message for an action that may outlast its request. */
-export const outcome = ({ ended }) => (ended ? "Done." : "It goes on. The page Audit will show the result.");
+export const outcome = ({ ended }) => (ended ? "Done." : "Still running. The Audit page will show the result.");
 
 /** The long-running table changes on all nodes, each with its node. */
 export const jobsOf = (reports) => reports.flatMap((report) => report.changes.map((change) => ({ ...change, node: report.name })));
@@ -12,21 +12,21 @@ export function jobs(all, refresh) {
   const cancel = (job) => async () => {
     if (!confirm(`Cancel "${job.what}" of ${job.table}? The work done so far is undone, and the table stays as it was. Its other jobs on ${job.node} are cancelled too.`)) return;
     const { cancelled } = await ask(`tables/${encodeURIComponent(job.table)}/cancel-change?node=${encodeURIComponent(job.node)}`, {});
-    if (!cancelled) throw new Error("It was too late: the change has been made.");
+    if (!cancelled) throw new Error("The change has already completed and cannot be cancelled.");
     await refresh();
   };
   return all.length > 0 && el("section", {}, el("h2", {}, "Jobs"), table([
     ["Table", (job) => job.table], ["Node", (job) => job.node], ["Change", (job) => job.what],
     ["Progress", (job) => job.phase + (job.total ? `, ${number(job.done)} of ${number(job.total)}` : "")],
     ["Running for", (job) => seconds(job.age_s), true],
-    ["", (job) => (job.cancelled ? "is being undone" : may("operator") && button("Cancel the job", cancel(job), { class: "risky" }))],
+    ["", (job) => (job.cancelled ? "rolling back" : may("operator") && button("Cancel the job", cancel(job), { class: "risky" }))],
   ], all, ""));
 }
 
 export function moves(groups) {
   const all = groups.flatMap((group) => Object.entries(group.moving ?? {}).map(([name, to]) => ({ name, from: group.nodes, to })));
-  return all.length > 0 && el("section", {}, el("h2", {}, "Moves under way"), table([
-    ["Partition", (move) => move.name], ["Is on", (move) => move.from.join(", ")], ["Will be on", (move) => move.to.join(", ")],
+  return all.length > 0 && el("section", {}, el("h2", {}, "Moves in progress"), table([
+    ["Partition", (move) => move.name], ["Current nodes", (move) => move.from.join(", ")], ["Target nodes", (move) => move.to.join(", ")],
   ], all, ""));
 }
 
@@ -43,9 +43,9 @@ export function placement(name, refresh) {
   const [from, to] = ["From", "To"].map((label) => el("select", { "aria-label": label }));
   const copy = (isMove) => async () => {
     const question = isMove
-      ? `Move the copy of ${name} from ${from.value} to ${to.value}? ${to.value} gets all records, then ${from.value} deletes its copy.`
-      : `Add a copy of ${name} on ${to.value}? It gets all records, and needs the room for them.`;
-    if (!confirm(`${question} From then on the table is bound to its nodes by name.`)) return;
+      ? `Move the copy of ${name} from ${from.value} to ${to.value}? ${to.value} receives all records, then ${from.value} deletes its copy.`
+      : `Add a copy of ${name} on ${to.value}? It receives all records and must have enough space for them.`;
+    if (!confirm(`${question} The table is then pinned to its nodes by name.`)) return;
     told.textContent = "";
     told.textContent = outcome(await ask(`tables/${encodeURIComponent(name)}/copies`, { to: to.value, from: isMove ? from.value : null }));
     await refresh();
@@ -56,7 +56,7 @@ export function placement(name, refresh) {
     const [isWhole, isLed] = [of.placement[0].name === name, of.copies !== "local" && !of.eventual];
     fill(list, table([
       [isWhole ? "Table" : "Partition", (part) => part.name],
-      ["Leader", (part) => part.leader ?? (isLed ? el("span", { class: "bad" }, "none") : "needs none")],
+      ["Leader", (part) => part.leader ?? (isLed ? el("span", { class: "bad" }, "none") : "not needed")],
       ["Replicas and their records", (part) => part.replicas.flatMap(replica)],
     ], of.placement, ""));
     const holders = of.placement[0].replicas.map((each) => each.node);

@@ -3,7 +3,7 @@
 
 import { ask, button, bytes, el, facts, fill, may, number, seconds, table, watch } from "./page.js";
 
-const SORTS = [["busy", "time"], ["handled", "messages"], ["mailbox", "waiting messages"], ["memory", "memory"]];
+const SORTS = [["busy", "busy time"], ["handled", "messages"], ["mailbox", "queued messages"], ["memory", "memory"]];
 const nameOf = (process) => process.name ?? process.child ?? process.module ?? process.pid;
 /** Mailboxes above the alarm threshold are red. */
 const waiting = (count) => el("span", { class: count > 5000 ? "bad" : count > 0 ? "warn" : "" }, number(count));
@@ -29,11 +29,11 @@ export async function processes(place, [node = "", chosen = "", sort = "busy"]) 
     if (found === last) return drawn;
     drawn = table([
       ["Process", link], ["Kind", (process) => process.kind],
-      ["Time", (process) => (process.busy_us < 1e6 ? `${number(process.busy_us / 1000)} ms` : seconds(process.busy_us / 1e6)), true],
+      ["Busy time", (process) => (process.busy_us < 1e6 ? `${number(process.busy_us / 1000)} ms` : seconds(process.busy_us / 1e6)), true],
       ["% of a core now", (process) => { const share = rate(process, "busy_us"); return share == null ? "–" : (share / 1e4).toFixed(1); }, true],
       ["Messages", (process) => number(process.handled), true],
-      ["A second now", (process) => number(rate(process, "handled")), true],
-      ["Waiting", (process) => waiting(process.mailbox), true], ["Memory", (process) => bytes(process.memory), true],
+      ["Messages per second", (process) => number(rate(process, "handled")), true],
+      ["Queued", (process) => waiting(process.mailbox), true], ["Memory", (process) => bytes(process.memory), true],
     ], found.processes, "");
     before = new Map(found.processes.map((process) => [process.pid, process]));
     [asked, last] = [performance.now(), found];
@@ -42,8 +42,8 @@ export async function processes(place, [node = "", chosen = "", sort = "busy"]) 
   const branch = (process) => {
     const about = [link(process), ` ${process.kind} `, el("span", { class: "dim" },
       `${process.pid}, ${number(process.handled)} messages, ${number(process.links)} links, ${number(process.monitors)} monitors, ${seconds(process.uptime_ms / 1000)}`),
-    process.mailbox > 0 && [" ", waiting(process.mailbox), " wait"],
-    process.last_exit && el("span", { class: "warn" }, ` started again after: ${process.last_exit}`)].flat();
+    process.mailbox > 0 && [" ", waiting(process.mailbox), " queued"],
+    process.last_exit && el("span", { class: "warn" }, ` restarted after: ${process.last_exit}`)].flat();
     const attributes = process.pid === chosen ? { "aria-current": "true" } : {};
     if (!process.children.length && !process.hidden) return el("div", { class: "leaf", ...attributes }, about);
     return el("details", { open: true, "data-pid": process.pid, ...attributes }, el("summary", {}, about), process.children.map(branch),
@@ -53,20 +53,20 @@ export async function processes(place, [node = "", chosen = "", sort = "busy"]) 
   const details = ({ process, ...more }) => {
     const end = async () => {
       const name = nameOf(process);
-      if (!confirm(`End ${name}? What it is doing is lost, and all processes linked to it end with it. Its supervisor starts it again.`)) return;
+      if (!confirm(`Kill ${name}? Its work in progress is lost, and all linked processes exit with it. Its supervisor restarts it.`)) return;
       const ended = await ask(`processes/${encodeURIComponent(process.pid)}/end`, { node });
       news = ended.successor
-        ? { className: "good", text: `${name} was ended, and runs again as ${ended.successor}.` }
-        : { className: process.child ? "warn" : "", text: `${name} was ended. No other process has taken its place.` };
+        ? { className: "good", text: `${name} was killed and restarted as ${ended.successor}.` }
+        : { className: process.child ? "warn" : "", text: `${name} was killed and has not been restarted.` };
       location.hash = to(ended.successor ?? "");
     };
     return el("section", {}, el("h2", {}, nameOf(process)), facts([
-      ["Number", process.pid], ["Kind", process.kind], ["Code", process.module], ["Started by", more.parent && names([more.parent])],
-      ["Running for", seconds(process.uptime_ms / 1000)], ["Last exit", process.last_exit],
-      ["Waiting messages", `${number(process.mailbox)} of at most ${number(more.mailbox_limit)}`], ["Messages so far", number(process.handled)],
+      ["PID", process.pid], ["Kind", process.kind], ["Module", process.module], ["Started by", more.parent && names([more.parent])],
+      ["Uptime", seconds(process.uptime_ms / 1000)], ["Last exit", process.last_exit],
+      ["Queued messages", `${number(process.mailbox)} of at most ${number(more.mailbox_limit)}`], ["Messages handled", number(process.handled)],
       ["Links", names(more.links)], ["Monitors", names(more.monitors)], ["Monitored by", names(more.monitored_by)],
-      ["Exits of others", more.traps_exits ? "come as messages" : "end it"], ["State", more.state && el("pre", {}, more.state)],
-    ]), may("operator") && el("p", {}, button("End it", end, { class: "risky" })));
+      ["Traps exits", more.traps_exits ? "yes" : "no"], ["State", more.state && el("pre", {}, more.state)],
+    ]), may("operator") && el("p", {}, button("Kill process", end, { class: "risky" })));
   };
 
   const refresh = async () => {
@@ -78,9 +78,9 @@ export async function processes(place, [node = "", chosen = "", sort = "busy"]) 
     const closed = new Set([...place.querySelectorAll("details:not([open])")].map((branch) => branch.dataset.pid));
     const choice = nodes.length > 1 && el("nav", { "aria-label": "Nodes" }, nodes.map(({ name, is_this: isThis }) =>
       el("a", { href: `#/processes/${encodeURIComponent(name)}`, "aria-current": (node ? name === node : isThis) && "page" }, name)));
-    const sorts = el("p", {}, "Most ", SORTS.flatMap(([by, text]) => [by === sort ? el("strong", {}, text) : el("a", { href: to(chosen, by) }, text), " · "]).slice(0, -1));
+    const sorts = el("p", {}, "Sort by: ", SORTS.flatMap(([by, text]) => [by === sort ? el("strong", {}, text) : el("a", { href: to(chosen, by) }, text), " · "]).slice(0, -1));
     fill(place, el("h1", {}, "Processes"), choice, told,
-      chosen && (about ? details(about) : el("section", {}, el("p", { class: "warn" }, `The process ${chosen} has ended.`))),
+      chosen && (about ? details(about) : el("section", {}, el("p", { class: "warn" }, `The process ${chosen} has exited.`))),
       el("section", {}, sorts, busiest(top)),
       el("section", {}, el("h2", {}, `${number(tree.count)} processes`), tree.processes.map(branch)),
       tree.global_names.length > 0 && el("section", {}, el("h2", {}, "Global names"), table([["Name", (name) => name.name], ["Node", (name) => name.node]], tree.global_names, "")),

@@ -22,8 +22,8 @@ async function list(place) {
     ["Memory", (of) => bytes(of.bytes), true],
     ["With a time to live", (of) => number(of.expiring), true],
     ["Evicted", (of) => number(of.evicted), true],
-    ["", (of) => el("span", { class: "bad" }, of.damage ?? (of.is_complete ? "" : "Records on nodes that do not answer are not counted."))],
-  ], all.filter(fits).sort((one, other) => order(one.name, other.name)), "There is no such table."));
+    ["", (of) => el("span", { class: "bad" }, of.damage ?? (of.is_complete ? "" : "Records on unreachable nodes are not counted."))],
+  ], all.filter(fits).sort((one, other) => order(one.name, other.name)), "No tables match."));
   filter.addEventListener("input", draw);
   empty.addEventListener("change", draw);
   const refresh = async () => {
@@ -55,24 +55,24 @@ function records(name, attributes, kind, writable) {
       const names = attributes.map((attribute) => attribute.name.split(":")[0]);
       const columns = names.map((attribute) => [attribute, ([, record]) => el("span", { class: "mono" }, text(record[attribute]))]);
       fill(found, 
-        table([...columns, ["", ([row, record]) => el("span", {}, canEdit && el("button", { type: "button", onclick: () => edit(row, keyOf(record)) }, "Edit"), " ", writable && remove(row))]], rows, "No record fits."),
+        table([...columns, ["", ([row, record]) => el("span", {}, canEdit && el("button", { type: "button", onclick: () => edit(row, keyOf(record)) }, "Edit"), " ", writable && remove(row))]], rows, "No records match."),
         rows.length === PAGE ? el("p", { class: "dim" }, `The first ${PAGE} are shown; search for others.`) : "");
     } catch (failed) { told.textContent = failed.message; }
   };
   // Send records back exactly as the node returned them, because JavaScript rounds large integers.
   const remove = (row) => button("Delete", async () => {
     if (!confirm(`Delete ${row}?`)) return;
-    if (!await command(["T.DELETEOBJECT", name, row])) throw new Error("It has changed or is gone; search again.");
+    if (!await command(["T.DELETEOBJECT", name, row])) throw new Error("The record has changed or was deleted; search again.");
     await search();
   }, { class: "risky" });
   /** Overwrites the record with this key, which must be unchanged. Without a key, inserts a new record. */
   const write = async (record, key, before) => {
     if (key !== undefined) {
-      if (!(await command(["T.READ", name, key])).includes(before)) throw new Error("It has changed meanwhile; search again.");
+      if (!(await command(["T.READ", name, key])).includes(before)) throw new Error("The record has changed since it was loaded; search again.");
       return command(["T.WRITE", name, record, "KEEPTTL"]);
     }
     try {
-      if (await command(["T.WRITE", name, record, "NX"]) === null) throw new Error("There is a record with this key.");
+      if (await command(["T.WRITE", name, record, "NX"]) === null) throw new Error("A record with this key already exists.");
     } catch (failed) {
       // In an eventual table no node knows all keys, so NX is unsupported.
       if (!failed.message.includes("each node writes it")) throw failed;
@@ -108,8 +108,8 @@ async function one(place, name) {
     fill(sizes, facts([
       ["Kind", of.kind], ["Records", number(of.rows)], ["Memory", bytes(of.bytes)], ["Storage", of.storage],
       ["Attributes", of.attributes.map((attribute) => attribute.name + (attribute.indexed ? " (indexed)" : "")).join(", ")],
-      ["Time to live", of.ttl_ms && seconds(of.ttl_ms / 1000)], ["At most", of.max_entries && `${number(of.max_entries)} records`],
-      ["At most", of.max_bytes && bytes(of.max_bytes)], ["Access", of.access === "ro" && "read only"],
+      ["Time to live", of.ttl_ms && seconds(of.ttl_ms / 1000)], ["Record limit", of.max_entries && `${number(of.max_entries)} records`],
+      ["Size limit", of.max_bytes && bytes(of.max_bytes)], ["Access", of.access === "ro" && "read only"],
       ["Subscribers", number(of.subscribers)], ["Damage", of.damage && el("span", { class: "bad" }, of.damage)],
       ["Copies", of.copies + (of.eventual ? ", eventually consistent" : "")], ["Partitions", of.placement[0].name !== name && number(of.placement.length)],
     ]));
