@@ -51,7 +51,7 @@ pub(crate) async fn accept(local: Arc<Local>, listener: TcpListener) {
             Err(cause) => {
                 // Usually too many open files, which resolves when other files are closed.
                 if !std::mem::replace(&mut has_failed, true) {
-                    tracing::warn!(%cause, "cannot accept connections of other nodes; trying again");
+                    tracing::warn!(%cause, "cannot accept connections from other nodes; retrying");
                 }
                 sleep(PAUSE).await;
             }
@@ -74,8 +74,8 @@ async fn meet(local: &Arc<Local>, stream: TcpStream, from: SocketAddr) {
         Ok(Ok((stream, Ok((met, purpose))))) => admit(local, stream, met, purpose),
         Ok(Ok((_, Err((Some(node), error))))) => local.told.failed(node, &error),
         Ok(Ok((_, Err((None, error))))) => tracing::debug!(%from, %error, "a connection was refused"),
-        Ok(Err(cause)) => tracing::debug!(%from, %cause, "no handshake with who has connected"),
-        Err(_) => tracing::debug!(%from, "no handshake in time with who has connected"),
+        Ok(Err(cause)) => tracing::debug!(%from, %cause, "the handshake of an incoming connection failed"),
+        Err(_) => tracing::debug!(%from, "the handshake of an incoming connection timed out"),
     }
 }
 
@@ -114,7 +114,7 @@ async fn serve(stream: TlsStream<Socket>, endpoint: Incoming, earlier: Option<Ta
     let node = endpoint.met.peer.node;
     let connection = Connection::new(&endpoint.met, &endpoint.queue, &endpoint.local.terms);
     let cause = connection.carry(stream, &endpoint).await;
-    tracing::debug!(%node, %cause, "a connection from a node has ended");
+    tracing::debug!(%node, %cause, "a connection from a node has closed");
 }
 
 /// The acceptor's end of a connection.
@@ -184,7 +184,7 @@ impl Drop for Promised {
                         "a reply is too large to be sent"
                     );
                 } else if std::thread::panicking() {
-                    tracing::error!("the handler has panicked over a request of another node");
+                    tracing::error!("the handler panicked on a request from another node");
                 }
                 (Kind::NoReply(self.number), Vec::new())
             }

@@ -54,7 +54,7 @@ async fn connect(address: &str) -> Result<Socket, ClusterError> {
         }
         _ => unreachable(cause.to_string()),
     })?;
-    let mut last = unreachable("its host has no address".to_owned());
+    let mut last = unreachable("its host name does not resolve to an address".to_owned());
     for one in found {
         match timeout(CONNECT_WITHIN, TcpStream::connect(one)).await {
             Ok(Ok(stream)) => return prepare(stream).map_err(|cause| unreachable(cause.to_string())),
@@ -62,7 +62,7 @@ async fn connect(address: &str) -> Result<Socket, ClusterError> {
                 last = ClusterError::NotRunning { address: address.to_owned() };
             }
             Ok(Err(cause)) => last = unreachable(cause.to_string()),
-            Err(_) => last = unreachable(format!("no answer within {CONNECT_WITHIN:?}")),
+            Err(_) => last = unreachable(format!("connecting timed out after {CONNECT_WITHIN:?}")),
         }
     }
     Err(last)

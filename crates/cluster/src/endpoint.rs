@@ -11,13 +11,13 @@ use crate::queue::Entry;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum End {
     /// The peer closed the connection gracefully. If this side finished first, the peer has read everything.
-    #[error("the other node has closed it")]
+    #[error("the other node closed the connection")]
     Closed,
-    #[error("the other node has gone without a word")]
+    #[error("the other node disconnected unexpectedly")]
     Gone,
-    #[error("nothing was heard for {:?}", BEAT * SILENT_BEATS)]
+    #[error("nothing was received for {:?}", BEAT * SILENT_BEATS)]
     Silent,
-    #[error("the other node has taken nothing for {:?}", BEAT * SILENT_BEATS)]
+    #[error("the other node has not read any data for {:?}", BEAT * SILENT_BEATS)]
     Stuck,
     #[error("{0}")]
     Broken(#[from] io::Error),

@@ -19,23 +19,24 @@ pub enum ClusterError {
     },
     /// The address is reachable from other machines, and no secret is set.
     #[error(
-        "listening for other nodes at {address} without a secret would let anybody in: set the cluster's secret, or listen at 127.0.0.1"
+        "listening for other nodes at {address} without a secret would let anyone join; set the \
+         cluster's secret, or listen at 127.0.0.1"
     )]
     Unprotected {
         /// The address.
         address: SocketAddr,
     },
     /// The secret is empty or only white space.
-    #[error("the cluster's secret is empty: give the same long random text to all nodes")]
+    #[error("the cluster's secret is empty; give all nodes the same long random secret")]
     EmptySecret,
     /// The TLS certificate could not be generated at startup.
-    #[error("cannot make a certificate for the connections between nodes: {cause}")]
+    #[error("cannot generate a certificate for connections between nodes: {cause}")]
     Certificate {
         /// What failed.
         cause: String,
     },
     /// The address is malformed.
-    #[error("`{address}` is no address of a node: {cause}; write it as host:port")]
+    #[error("`{address}` is not a valid node address: {cause}; expected host:port")]
     BadAddress {
         /// The address, as it was given.
         address: String,
@@ -43,20 +44,20 @@ pub enum ClusterError {
         cause: String,
     },
     /// The node has no known address.
-    #[error("no address of node {node} is known")]
+    #[error("the address of node {node} is unknown")]
     Unknown {
         /// The node.
         node: NodeId,
     },
     /// The connection was refused: the host is up, but nothing listens at this address.
-    #[error("no node listens at {address}; check that it runs")]
+    #[error("no node listens at {address}; check that it is running")]
     NotRunning {
         /// The address.
         address: String,
     },
     /// No connection to this address could be opened. Nothing was sent.
     #[error(
-        "cannot reach the node at {address}: {cause}; check that it runs and that the network lets its port through"
+        "cannot reach the node at {address}: {cause}; check that it is running and that no firewall blocks its port"
     )]
     Unreachable {
         /// The address.
@@ -65,7 +66,7 @@ pub enum ClusterError {
         cause: String,
     },
     /// The program at this address is not a Mnemon node.
-    #[error("what is at {address} does not speak as Mnemon's nodes do: {cause}; check the port")]
+    #[error("the service at {address} does not speak Mnemon's cluster protocol: {cause}; check the port")]
     OtherProtocol {
         /// The address.
         address: String,
@@ -73,9 +74,7 @@ pub enum ClusterError {
         cause: String,
     },
     /// The two nodes have different secrets.
-    #[error(
-        "the node at {address} has another secret than this one: give all nodes of the cluster the same secret"
-    )]
+    #[error("the node at {address} has a different secret; give all nodes of the cluster the same secret")]
     WrongSecret {
         /// The other node's address.
         address: String,
@@ -98,7 +97,7 @@ pub enum ClusterError {
     },
     /// The other node belongs to another cluster.
     #[error(
-        "the node at {address} belongs to cluster {theirs} and this one to {ours}: a node can be in one cluster only; check the address, or start one of them with an empty data directory"
+        "the node at {address} belongs to cluster {theirs}, but this node belongs to {ours}; check the address, or start one of them with an empty data directory"
     )]
     OtherCluster {
         /// The other node's address.
@@ -110,7 +109,8 @@ pub enum ClusterError {
     },
     /// The nodes have no protocol version in common.
     #[error(
-        "the node at {address} speaks versions {} to {} of the protocol between nodes, this one {} to {}: upgrade the older node", theirs.0, theirs.1, ours.0, ours.1
+        "the node at {address} supports cluster protocol versions {} to {}, but this node supports {} \
+         to {}; upgrade the older node", theirs.0, theirs.1, ours.0, ours.1
     )]
     OtherVersion {
         /// The other node's address.
@@ -121,7 +121,9 @@ pub enum ClusterError {
         theirs: (u16, u16),
     },
     /// A different node than expected listens at the address.
-    #[error("at {address} is node {found}, not {expected}: the address belongs to another node now")]
+    #[error(
+        "expected node {expected} at {address}, but found node {found}; the address now belongs to another node"
+    )]
     OtherNode {
         /// The address.
         address: String,
@@ -132,14 +134,14 @@ pub enum ClusterError {
     },
     /// The address belongs to this node, or to a node with the same ID.
     #[error(
-        "the node at {address} has this node's own number: it is this node itself, or one that was started with a copy of its data directory"
+        "the node at {address} has this node's ID: it is either this node or was started from a copy of its data directory"
     )]
     Itself {
         /// The address.
         address: String,
     },
     /// No reply arrived in time. The request may have been executed.
-    #[error("no reply from {to} within {within:?}; whether the request was carried out is not known")]
+    #[error("no reply from {to} within {within:?}; the request may have been executed")]
     TimedOut {
         /// The node or its address.
         to: String,
@@ -147,7 +149,7 @@ pub enum ClusterError {
         within: Duration,
     },
     /// The value exceeds the size limit for transfers between nodes.
-    #[error("{what} of {bytes} bytes is too large: at most {limit} bytes go from node to node at once")]
+    #[error("{what} of {bytes} bytes is too large: messages between nodes are limited to {limit} bytes")]
     TooLarge {
         /// A description of the oversized value.
         what: &'static str,
@@ -157,21 +159,19 @@ pub enum ClusterError {
         limit: usize,
     },
     /// Too many requests or bytes are already queued. The request was not executed.
-    #[error("too many requests or bytes wait for {to} already; try again later")]
+    #[error("too many requests or bytes are queued for {to}; retry later")]
     Busy {
         /// The node or its address.
         to: String,
     },
     /// The connection closed before the reply arrived. The request may have been executed.
-    #[error(
-        "the connection to {to} ended before its reply came; whether the request was carried out is not known"
-    )]
+    #[error("the connection to {to} closed before the reply arrived; the request may have been executed")]
     Closed {
         /// The node or its address.
         to: String,
     },
     /// The other node has dropped the request without a reply.
-    #[error("{to} gave no reply: its log says why")]
+    #[error("{to} sent no reply; see its log for the cause")]
     NoReply {
         /// The node or its address.
         to: String,

@@ -36,7 +36,7 @@ struct Head {
 /// A malformed frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum BadFrame {
-    #[error("a frame has a head that cannot be read")]
+    #[error("a frame has an invalid header")]
     Head,
     #[error("a frame claims {0} bytes; at most {LONGEST_BODY} are allowed")]
     TooLarge(u32),

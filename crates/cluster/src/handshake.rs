@@ -138,7 +138,7 @@ async fn send(stream: &mut (impl AsyncWriteExt + Unpin), part: &[u8]) -> io::Res
 async fn receive(stream: &mut (impl AsyncReadExt + Unpin)) -> io::Result<Vec<u8>> {
     let length = usize::from(stream.read_u16().await?);
     if length > LONGEST {
-        return Err(io::Error::other("it says more than a node has to say"));
+        return Err(io::Error::other("its handshake message is too long"));
     }
     let mut part = vec![0; length];
     stream.read_exact(&mut part).await?;
@@ -154,13 +154,13 @@ fn decode<T: DeserializeOwned>(part: &[u8], address: &str) -> Result<T, ClusterE
 }
 
 fn stranger(address: &str) -> ClusterError {
-    let cause = "its greeting cannot be read".to_owned();
+    let cause = "its handshake message cannot be decoded".to_owned();
     ClusterError::OtherProtocol { address: address.to_owned(), cause }
 }
 
 fn unreachable(address: &str, cause: &io::Error) -> ClusterError {
     let cause = match cause.kind() {
-        io::ErrorKind::UnexpectedEof => "it ended the connection during the handshake".to_owned(),
+        io::ErrorKind::UnexpectedEof => "it closed the connection during the handshake".to_owned(),
         _ => cause.to_string(),
     };
     ClusterError::Unreachable { address: address.to_owned(), cause }

@@ -31,7 +31,7 @@ impl Told {
         if is_kept {
             tracing::info!(%node, name, address, "connected to a node");
         } else {
-            tracing::debug!(%node, name, address, "opened a connection to a node for a while");
+            tracing::debug!(%node, name, address, "opened a temporary connection to a node");
         }
     }
 
@@ -42,9 +42,9 @@ impl Told {
 
     pub(crate) fn ended(&self, node: NodeId, is_kept: bool, address: &str, cause: &End) {
         if is_kept {
-            tracing::info!(%node, address, %cause, "the connection to a node has ended");
+            tracing::info!(%node, address, %cause, "the connection to a node has closed");
         } else {
-            tracing::debug!(%node, address, %cause, "a connection to a node for a while has ended");
+            tracing::debug!(%node, address, %cause, "a temporary connection to a node has closed");
         }
     }
 }

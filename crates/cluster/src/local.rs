@@ -88,7 +88,7 @@ impl Local {
         if let Some(handler) = handler
             && catch_unwind(AssertUnwindSafe(|| what(&*handler))).is_err()
         {
-            tracing::error!(%node, "the handler has panicked when it was told of a lost connection");
+            tracing::error!(%node, "the handler panicked while handling a lost connection");
         }
     }
 

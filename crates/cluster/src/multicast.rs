@@ -80,7 +80,7 @@ impl Multicast {
         socket.bind(&SocketAddr::from((self.interface, 0)).into())?;
         let socket = UdpSocket::from_std(socket.into())?;
         let mut nonce = [0; 32];
-        SystemRandom::new().fill(&mut nonce).map_err(|_| io::Error::other("no random bytes"))?;
+        SystemRandom::new().fill(&mut nonce).map_err(|_| io::Error::other("cannot generate random bytes"))?;
         let question = [&MAGIC[..], &nonce, self.prove(ASKS, &nonce, b"").as_ref()].concat();
         let (until, mut found, mut bytes) = (Instant::now() + within, BTreeSet::new(), [0; LONGEST]);
         while Instant::now() < until {
@@ -137,7 +137,7 @@ impl Multicast {
                     }
                 }
                 Err(cause) => {
-                    tracing::debug!(%cause, "a question of a node that looks for others was lost");
+                    tracing::debug!(%cause, "cannot receive a discovery query");
                     sleep(PAUSE).await;
                 }
             }

@@ -74,13 +74,13 @@ impl DataDirectory {
     pub fn on(disc: Arc<dyn Disc>, random: impl FnOnce() -> [u8; 16]) -> Result<Self, DiscError> {
         let names = disc.list().map_err(DiscError::io("list", "the data directory"))?;
         if names.iter().any(|name| name == REPAIR_MARK) {
-            let what = "a repair was interrupted; let `mnemon repair` go on".to_owned();
+            let what = "a repair was interrupted; run `mnemon repair` again".to_owned();
             return Err(DiscError::Missing { file: "a part of the data directory".to_owned(), what });
         }
         let node = if names.iter().any(|name| name == IDENTITY_NAME) {
             identity::read(&*disc)?
         } else if let Some(left) = names.iter().find(|name| holds_data(name)) {
-            let what = format!("{left} is there, so this was a node's directory");
+            let what = format!("{left} exists, so a node has used this directory");
             return Err(DiscError::Missing { file: IDENTITY_NAME.to_owned(), what });
         } else {
             let node = NodeId::from_random(random());
@@ -178,7 +178,10 @@ impl DataDirectory {
         // A checkpoint that was already missing stays listed until its table is cleared or dropped.
         let new = checkpoints.iter().filter(|of| !self.manifest.checkpoints.contains(of));
         if let Some(absent) = new.map(CheckpointRef::file).find(|file| !names.contains(file)) {
-            return Err(DiscError::Missing { file: absent, what: "it was to be published".to_owned() });
+            return Err(DiscError::Missing {
+                file: absent,
+                what: "the new manifest would reference it".to_owned(),
+            });
         }
         let newest = generations(&names).first().copied().unwrap_or(0).max(self.manifest.generation);
         let manifest = Manifest { generation: newest + 1, log_from, checkpoints, meta };

@@ -194,10 +194,12 @@ impl Look<'_> {
         };
         let checkpoints = manifest.checkpoints.iter().filter(|of| !names.contains(&of.file()));
         let mut found: Vec<FileReport> = checkpoints
-            .map(|of| absent(of.file(), FileKind::Checkpoint { table: of.table }, "the manifest names it"))
+            .map(|of| {
+                absent(of.file(), FileKind::Checkpoint { table: of.table }, "the manifest references it")
+            })
             .collect();
         if manifest.log_from > 1 && self.segments.first().is_none_or(|first| *first > manifest.log_from) {
-            let what = "the checkpoints need the log from there on";
+            let what = "recovery needs the log from that entry on";
             found.push(absent(segment_name(manifest.log_from), FileKind::Segment, what));
         }
         found

@@ -112,7 +112,7 @@ pub(crate) fn read_whole(disc: &dyn Disc, name: &str, limit: u64) -> Result<Vec<
     let file = disc.open(name).map_err(DiscError::io("open", name))?;
     let len = file.len().map_err(DiscError::io("measure", name))?;
     if len > limit {
-        return Err(DiscError::corrupt(name, limit, format!("{len} bytes, at most {limit} are possible")));
+        return Err(DiscError::corrupt(name, limit, format!("{len} bytes exceed the limit of {limit}")));
     }
     let mut bytes = vec![0; usize::try_from(len).unwrap_or(usize::MAX)];
     let read = file.read_at(0, &mut bytes).map_err(DiscError::io("read", name))?;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 #[non_exhaustive]
 pub enum DiscError {
     /// The operating system returned an error. Unless documented otherwise, the operation had no effect.
-    #[error("cannot {operation} {file}: {cause}; look at the disc and the permissions of the data directory")]
+    #[error("cannot {operation} {file}: {cause}; check the disk and the permissions of the data directory")]
     Io {
         /// The operation that failed, as a verb.
         operation: &'static str,
@@ -21,7 +21,7 @@ pub enum DiscError {
     /// There is no disk space for the log to grow. Nothing was applied. The log retries the allocation
     /// automatically.
     #[error(
-        "no room for {bytes} more bytes of log ({cause}); free space on the disc, then writes go on by themselves"
+        "no space for {bytes} more bytes of log ({cause}); writes resume automatically when disk space is freed"
     )]
     Full {
         /// The number of bytes requested.
@@ -30,7 +30,7 @@ pub enum DiscError {
         cause: String,
     },
     /// The write backlog is too large for the log to accept more entries now. Nothing was applied.
-    #[error("the log is behind: {buffered} bytes wait to be written; try again, or write less at once")]
+    #[error("the log is behind: {buffered} bytes are waiting to be written; retry, or write less at once")]
     Busy {
         /// Bytes waiting to be written.
         buffered: u64,
@@ -44,28 +44,30 @@ pub enum DiscError {
         limit: u64,
     },
     /// A write or sync failed while the entry was in flight. The entry may or may not exist after a restart.
-    #[error("outcome unknown: the log failed ({cause}); reopen the data directory to learn what was kept")]
+    #[error(
+        "outcome unknown: the log failed ({cause}); reopen the data directory to see which writes are durable"
+    )]
     OutcomeUnknown {
         /// The failure.
         cause: Arc<str>,
     },
     /// The log failed earlier and accepts no more entries. Nothing was applied.
-    #[error("the log failed earlier ({cause}) and takes no more writes; reopen the data directory")]
+    #[error("the log failed earlier ({cause}) and accepts no more writes; reopen the data directory")]
     Poisoned {
         /// The failure.
         cause: Arc<str>,
     },
     /// The log is closed. Nothing was applied.
-    #[error("the log is closed; open the data directory again")]
+    #[error("the log is closed; reopen the data directory")]
     Closed,
     /// The deadline passed. The awaited operation may still complete.
-    #[error("not durable within {waited_ms} ms; the disc is slow or stuck")]
+    #[error("not durable within {waited_ms} ms; the disk is slow or stuck")]
     Timeout {
         /// The time spent waiting.
         waited_ms: u64,
     },
     /// A file's contents differ from what was written.
-    #[error("{file} is damaged at byte {offset}: {what}; `repair --dry-run` tells what is intact")]
+    #[error("{file} is damaged at byte {offset}: {what}; `mnemon repair --dry-run` reports what is intact")]
     Corrupt {
         /// The file, relative to the data directory.
         file: String,
@@ -83,7 +85,7 @@ pub enum DiscError {
         what: String,
     },
     /// A file has a format that this version does not support.
-    #[error("{file} has format {found}, this version knows up to {known}; run a newer version")]
+    #[error("{file} has format {found}, but this version supports up to {known}; run a newer version")]
     UnknownFormat {
         /// The file.
         file: String,
@@ -94,7 +96,8 @@ pub enum DiscError {
     },
     /// A file belongs to another node.
     #[error(
-        "{file} was written by node {found}, this directory is of node {own}; do not mix data directories"
+        "{file} was written by node {found}, but this directory belongs to node {own}; do not mix data \
+         directories"
     )]
     Foreign {
         /// The file.

@@ -38,7 +38,7 @@ impl FsDisc {
     /// `Locked` if this or another process has the directory open; `Io`.
     pub fn open(path: &Path) -> Result<Self, DiscError> {
         let shown = path.display().to_string();
-        fs::create_dir_all(path).map_err(DiscError::io("make the directory", &shown))?;
+        fs::create_dir_all(path).map_err(DiscError::io("create the directory", &shown))?;
         let directory = File::open(path).map_err(DiscError::io("open the directory", &shown))?;
         let lock = OpenOptions::new()
             .create(true)
@@ -51,7 +51,7 @@ impl FsDisc {
             Err(TryLockError::WouldBlock) => return Err(DiscError::Locked(path.to_owned())),
             Err(TryLockError::Error(cause)) => return Err(DiscError::io("lock", LOCK_NAME)(cause)),
         }
-        sync_name(path, &directory).map_err(DiscError::io("sync the directory above", &shown))?;
+        sync_name(path, &directory).map_err(DiscError::io("sync the parent directory", &shown))?;
         Ok(Self { path: path.to_owned(), directory, lock: Some(lock) })
     }
 
@@ -61,7 +61,7 @@ impl FsDisc {
     /// `Io`.
     pub fn open_shared(path: &Path) -> Result<Self, DiscError> {
         let shown = path.display().to_string();
-        fs::create_dir_all(path).map_err(DiscError::io("make the directory", &shown))?;
+        fs::create_dir_all(path).map_err(DiscError::io("create the directory", &shown))?;
         let directory = File::open(path).map_err(DiscError::io("open the directory", &shown))?;
         Ok(Self { path: path.to_owned(), directory, lock: None })
     }

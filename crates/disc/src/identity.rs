@@ -62,7 +62,7 @@ pub(crate) fn read(disc: &dyn Disc) -> Result<NodeId, DiscError> {
         return Err(corrupt("the checksum is wrong"));
     }
     if magic != MAGIC {
-        return Err(corrupt("it is not a node's identity"));
+        return Err(corrupt("it is not a node identity file"));
     }
     if format > DIRECTORY_FORMAT {
         let file = IDENTITY_NAME.to_owned();

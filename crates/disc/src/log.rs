@@ -120,7 +120,7 @@ impl Position {
 
 /// Log space reserved for one entry. Dropping an unused reservation releases the space.
 #[derive(Debug)]
-#[must_use = "room that is not used is given back"]
+#[must_use = "dropping a reservation releases its space"]
 pub struct Reservation<'l> {
     shared: &'l Shared,
     bytes: u64,

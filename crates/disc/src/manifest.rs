@@ -51,7 +51,7 @@ impl CheckpointRef {
         if (header.table, header.clock, checkpoint.entries()) == (self.table, self.clock, self.entries) {
             Ok(checkpoint)
         } else {
-            Err(DiscError::corrupt(&name, 0, "it is not the checkpoint that the manifest means"))
+            Err(DiscError::corrupt(&name, 0, "it does not match the checkpoint listed in the manifest"))
         }
     }
 }
@@ -123,7 +123,7 @@ impl Manifest {
         let name = manifest_name(generation);
         let bytes = read_whole(disc, &name, MAX_LEN)?;
         let corrupt = |what: &str| DiscError::corrupt(&name, 0, what);
-        let (content, stored) = bytes.split_last_chunk::<4>().ok_or_else(|| corrupt("it is cut off"))?;
+        let (content, stored) = bytes.split_last_chunk::<4>().ok_or_else(|| corrupt("it is truncated"))?;
         if crc32c::crc32c(content) != u32::from_le_bytes(*stored) {
             return Err(corrupt("its checksum is wrong"));
         }
@@ -135,12 +135,12 @@ impl Manifest {
         if format > MANIFEST_FORMAT {
             return Err(DiscError::UnknownFormat { file: name, found: format, known: MANIFEST_FORMAT });
         }
-        let (manifest, node) = Self::decode(content).ok_or_else(|| corrupt("it contradicts itself"))?;
+        let (manifest, node) = Self::decode(content).ok_or_else(|| corrupt("it is inconsistent"))?;
         if node != own {
             return Err(DiscError::Foreign { file: name, found: node.to_string(), own: own.to_string() });
         }
         if manifest.generation != generation {
-            return Err(corrupt("it is of another generation: it was renamed"));
+            return Err(corrupt("its generation does not match its file name; the file was renamed"));
         }
         Ok(manifest)
     }

@@ -57,7 +57,7 @@ impl Salvage {
         names.sort_unstable();
         let node = node_of(&*disc, &names).ok_or_else(|| DiscError::Missing {
             file: "the data directory".to_owned(),
-            what: "there is no file of a node in it".to_owned(),
+            what: "it contains no Mnemon files".to_owned(),
         })?;
         let good = |generation: u64| Manifest::read(&*disc, generation, node).ok();
         let manifest = generations(&names).into_iter().find_map(good);

@@ -197,7 +197,7 @@ impl Cluster {
 
 pub(crate) fn result<R: DeserializeOwned>(reply: &[u8], node: &str, name: &str) -> Result<R, Error> {
     decode(reply)
-        .map_err(|cause| Error::Mismatch { what: format!("what `{name}` on node `{node}` gave"), cause })
+        .map_err(|cause| Error::Mismatch { what: format!("the reply from `{name}` on node `{node}`"), cause })
 }
 
 /// Converts a reply that the caller does not handle itself into an error.
@@ -206,10 +206,10 @@ pub(crate) fn refused(reply: Reply, node: &str, name: &str, within: Duration) ->
     let mismatch = |what: String, cause: String| Error::Mismatch { what, cause };
     match reply {
         Reply::Refused(RemoteError::Argument(cause)) => {
-            mismatch(format!("what was sent to `{name}` on node `{node}`"), cause)
+            mismatch(format!("the request to `{name}` on node `{node}`"), cause)
         }
         Reply::Refused(RemoteError::Result(cause)) => {
-            mismatch(format!("what `{name}` on node `{node}` gave"), cause)
+            mismatch(format!("the reply from `{name}` on node `{node}`"), cause)
         }
         Reply::Refused(RemoteError::Busy) => Error::Busy { to: name },
         Reply::Refused(RemoteError::Late) => Error::Timeout { node, within },
@@ -221,7 +221,7 @@ pub(crate) fn refused(reply: Reply, node: &str, name: &str, within: Duration) ->
         | Reply::Members { .. }
         | Reply::Refused(RemoteError::Older) => mismatch(
             format!("the request to node `{node}`"),
-            "its version of Mnemon does not know it".to_owned(),
+            "that node's version of Mnemon does not support it".to_owned(),
         ),
     }
 }

@@ -26,7 +26,7 @@ pub enum Error {
     },
     /// The node has no function of this name. This can be temporary: a node is up before its program has
     /// registered all its functions.
-    #[error("node `{node}` has no function `{function}`; register it there before it is called")]
+    #[error("node `{node}` has no function `{function}`; register it on that node first")]
     NoFunction {
         /// The node.
         node: String,
@@ -34,7 +34,7 @@ pub enum Error {
         function: String,
     },
     /// The node runs no server of this name, or the server is not exposed.
-    #[error("node `{node}` has no server `{server}`: none runs under this name, or it was not exposed")]
+    #[error("node `{node}` has no server `{server}`: it is not running or was not exposed")]
     NoServer {
         /// The node.
         node: String,
@@ -56,7 +56,7 @@ pub enum Error {
         node: String,
     },
     /// A global name that is empty or too long.
-    #[error("a global name has 1 to {limit} bytes, and this one {bytes}")]
+    #[error("a global name must have 1 to {limit} bytes, but this one has {bytes}")]
     BadName {
         /// Its length.
         bytes: usize,
@@ -64,13 +64,13 @@ pub enum Error {
         limit: usize,
     },
     /// The limit on the number of global names is reached.
-    #[error("the cluster has its {limit} global names; end servers that are not needed")]
+    #[error("the cluster has reached its limit of {limit} global names; stop unneeded servers")]
     TooManyNames {
         /// The limit.
         limit: usize,
     },
     /// The server for a global name failed to start. The name was released.
-    #[error("the server `{name}` has not started: {cause}")]
+    #[error("the server `{name}` did not start: {cause}")]
     NotStarted {
         /// The name.
         name: String,
@@ -78,10 +78,10 @@ pub enum Error {
         cause: mnemon_otp::Error,
     },
     /// No quorum is reachable to agree on a global name. Nothing was done.
-    #[error("the nodes cannot agree on global names now: {0}")]
+    #[error("global names are currently unavailable: {0}")]
     NoQuorum(String),
     /// The two programs disagree about a type.
-    #[error("{what} cannot be read: {cause}; do both nodes run the same version of the program?")]
+    #[error("cannot decode {what}: {cause}; check that both nodes run the same version of the program")]
     Mismatch {
         /// A description of the value.
         what: String,
@@ -92,7 +92,7 @@ pub enum Error {
     #[error("the value cannot be sent to another node: {0}")]
     Unserializable(String),
     /// The value exceeds the size limit for transfers between nodes. Nothing was done.
-    #[error("{bytes} bytes are too many: at most {limit} go from node to node at once")]
+    #[error("a message of {bytes} bytes exceeds the limit of {limit} bytes between nodes")]
     TooLarge {
         /// Its length.
         bytes: usize,
@@ -100,13 +100,13 @@ pub enum Error {
         limit: usize,
     },
     /// The queue for the node, or the server's mailbox, is full. Nothing was done.
-    #[error("too much waits for `{to}` already; try again later, or send slower")]
+    #[error("too many messages are queued for `{to}`; retry later, or send more slowly")]
     Busy {
         /// The node or server.
         to: String,
     },
     /// The function or server exited before replying, usually because of a panic.
-    #[error("`{name}` on node `{node}` ended before it answered: {reason}")]
+    #[error("`{name}` on node `{node}` exited before it replied: {reason}")]
     Exit {
         /// The node.
         node: String,
@@ -116,7 +116,7 @@ pub enum Error {
         reason: ExitReason,
     },
     /// No reply arrived in time. The request may have been executed.
-    #[error("no answer from node `{node}` within {within:?}; the request may have been carried out")]
+    #[error("no reply from node `{node}` within {within:?}; the request may have been executed")]
     Timeout {
         /// The node.
         node: String,
@@ -125,7 +125,7 @@ pub enum Error {
     },
     /// The connection closed before the reply arrived. The request may have been executed.
     #[error(
-        "the connection to node `{node}` ended before its answer came; the request may have been carried out"
+        "the connection to node `{node}` closed before the reply arrived; the request may have been executed"
     )]
     ConnectionLost {
         /// The node.

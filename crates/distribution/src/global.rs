@@ -154,7 +154,7 @@ where
         Ok(server) => server.pid(),
         Err(cause) => return ExitReason::error(cause.to_string()),
     };
-    tracing::info!(name, "the server of a global name runs on this node");
+    tracing::info!(name, "started a globally named server on this node");
     loop {
         if let Received::Exit { from, reason } = ctx.receive().await {
             if from == server {

@@ -221,7 +221,7 @@ impl Cluster {
         for node in self.nodes().iter().filter(|node| !node.is_this && node.down.is_none()) {
             if let Err(error) = self.tell(&node.name, message) {
                 // The node detects the gap from the next sequence number.
-                tracing::debug!(node = node.name, %error, "a change of a group was not sent");
+                tracing::debug!(node = node.name, %error, "cannot send a process group update");
             }
         }
     }

@@ -256,7 +256,7 @@ impl Cluster {
                     Err(Error::NameTaken { .. }) => {}
                     Err(cause) if cause.is_retryable() || cause.is_outcome_unknown() => {
                         if told.as_ref() != Some(&cause) {
-                            tracing::warn!(name, %cause, "a global name cannot be taken yet");
+                            tracing::warn!(name, %cause, "cannot register a global name yet");
                             told = Some(cause);
                         }
                         sleep(CONFIRM_EVERY).await;
@@ -357,7 +357,7 @@ impl Cluster {
             held.names.extract_if(.., |name, (claim, _)| is_lost(name, *claim)).collect()
         };
         for (name, (_, pid)) in lost {
-            tracing::warn!(name, "this node has lost a global name, and ends its server");
+            tracing::warn!(name, "this node has lost a global name; stopping its server");
             let Some(pid) = pid else { continue };
             let system = self.system().clone();
             system.exit(pid, ExitReason::NoConnection);

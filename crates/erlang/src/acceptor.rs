@@ -49,13 +49,13 @@ pub(crate) fn child(acceptor: Arc<Acceptor>) -> ChildSpec {
 async fn accept(acceptor: Arc<Acceptor>, me: Context) -> ExitReason {
     let listener = match acceptor.listener.try_clone().and_then(tokio::net::TcpListener::from_std) {
         Ok(listener) => listener,
-        Err(error) => return ExitReason::error(format!("the listener cannot be watched: {error}")),
+        Err(error) => return ExitReason::error(format!("cannot poll the listener: {error}")),
     };
     loop {
         match listener.accept().await {
             Ok((stream, _)) => admit(&acceptor, stream, me.system()).await,
             Err(error) => {
-                tracing::warn!(%error, "could not accept an Erlang node; trying again");
+                tracing::warn!(%error, "cannot accept a connection from an Erlang node; retrying");
                 tokio::time::sleep(RETRY_AFTER).await;
             }
         }
@@ -79,20 +79,19 @@ async fn admit(acceptor: &Arc<Acceptor>, stream: TcpStream, system: &System) {
     let peer = peer.restart(Restart::Temporary).shutdown(Shutdown::Timeout(STOP_WITHIN));
     let started = async { DynamicSupervisor::named(system, PEERS)?.start_child(peer).await };
     if let Err(cause) = started.await {
-        tracing::warn!(%cause, "an Erlang node was sent away");
+        tracing::warn!(%cause, "a connection from an Erlang node was rejected");
     }
 }
 
 async fn serve(acceptor: Arc<Acceptor>, mut stream: TcpStream) -> ExitReason {
-    let from =
-        stream.peer_addr().map_or_else(|_| "an address that is gone".to_owned(), |addr| addr.to_string());
+    let from = stream.peer_addr().map_or_else(|_| "an unknown address".to_owned(), |addr| addr.to_string());
     let greeted =
         timeout(HANDSHAKE_WITHIN, handshake::accept(&mut stream, &acceptor.connections.service().identity))
             .await;
     let name = match greeted.unwrap_or_else(|late| Err(late.into())) {
         Ok(name) => name,
         Err(cause) => {
-            tracing::warn!(from, %cause, "an Erlang node was not let in");
+            tracing::warn!(from, %cause, "the handshake with an Erlang node failed");
             return ExitReason::Normal;
         }
     };

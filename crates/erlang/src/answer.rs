@@ -134,8 +134,7 @@ pub(crate) fn list<T>(
 }
 
 pub(crate) fn too_large(max_bytes: usize) -> ErrorReply {
-    let text =
-        format!("the answer has more than {max_bytes} bytes; ask for fewer records at once, with a limit");
+    let text = format!("the reply exceeds {max_bytes} bytes; use a limit to request fewer records at once");
     ErrorReply::new("too_large", text)
 }
 

@@ -171,8 +171,9 @@ impl<F: FnMut(Encoded)> Inbox<F> {
             ended = self.listen(Frames::new(read, MESSAGE_BYTES_MAX, SILENCE)) => ended,
             ended = outgoing.write(write, IDLE, WRITE_WITHIN) => ended,
         };
-        let cause =
-            ended.err().map_or_else(|| "the node has closed it".to_owned(), |cause| cause.to_string());
+        let cause = ended
+            .err()
+            .map_or_else(|| "the node closed the connection".to_owned(), |cause| cause.to_string());
         // Dropping the senders notifies the waiting callers.
         *self.waiting.lock() = Err(cause);
     }
@@ -185,7 +186,7 @@ impl<F: FnMut(Encoded)> Inbox<F> {
                 Frame::Oversized(_, length) => {
                     let limit = MESSAGE_BYTES_MAX >> 20;
                     return Err(io::Error::other(format!(
-                        "a message of {length} bytes has come, and {limit} MiB are taken at most"
+                        "received a message of {length} bytes, but the limit is {limit} MiB"
                     )));
                 }
             }
@@ -202,7 +203,7 @@ impl<F: FnMut(Encoded)> Inbox<F> {
             Signal::Exited { reason } => {
                 let reason = Encoded::new(reason.to_vec());
                 if !reason.is_atom("normal") {
-                    let cause = format!("a process there that has sent messages was ended: {reason:?}");
+                    let cause = format!("a remote process that was sending messages exited: {reason:?}");
                     return Err(io::Error::other(cause));
                 }
             }

@@ -46,7 +46,7 @@ impl Cookie {
         let file = File::open(path).map_err(failed)?;
         let facts = file.metadata().map_err(failed)?;
         if !facts.is_file() {
-            return Err(failed(std::io::Error::other("it is no regular file")));
+            return Err(failed(std::io::Error::other("it is not a regular file")));
         }
         if is_exposed(&facts) {
             return Err(ErlangError::CookieExposed(path.to_owned()));

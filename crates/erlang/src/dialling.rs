@@ -48,11 +48,11 @@ async fn keep(dialling: Dialling) -> ExitReason {
         {
             Ok(stream) => {
                 is_told = false;
-                tracing::info!(%node, "connected with an Erlang node");
+                tracing::info!(%node, "connected to an Erlang node");
                 connections.serve(node.as_str(), stream).await;
             }
             Err(cause) if !std::mem::replace(&mut is_told, true) => {
-                tracing::warn!(%node, %cause, "an Erlang node cannot be reached. Trying again every second");
+                tracing::warn!(%node, %cause, "cannot reach an Erlang node; retrying every second");
             }
             Err(_) => {}
         }

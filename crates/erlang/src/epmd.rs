@@ -44,7 +44,7 @@ where
     let rest = match stream.read_u8().await? {
         ALIVE_ANSWER => 2,
         ALIVE_LONG_ANSWER => 4,
-        _ => return Err(io::Error::new(io::ErrorKind::InvalidData, "that is no EPMD")),
+        _ => return Err(io::Error::new(io::ErrorKind::InvalidData, "the service on this port is not EPMD")),
     };
     let result = stream.read_u8().await?;
     let mut number = [0; 4];
@@ -69,8 +69,10 @@ where
     stream.flush().await?;
     match (stream.read_u8().await?, stream.read_u8().await?) {
         (PORT_ANSWER, 0) => stream.read_u16().await,
-        (PORT_ANSWER, _) => Err(io::Error::new(io::ErrorKind::NotFound, "EPMD knows no node of this name")),
-        _ => Err(io::Error::new(io::ErrorKind::InvalidData, "that is no EPMD")),
+        (PORT_ANSWER, _) => {
+            Err(io::Error::new(io::ErrorKind::NotFound, "no node with this name is registered with EPMD"))
+        }
+        _ => Err(io::Error::new(io::ErrorKind::InvalidData, "the service on this port is not EPMD")),
     }
 }
 

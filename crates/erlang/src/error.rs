@@ -10,7 +10,9 @@ use std::time::Duration;
 #[non_exhaustive]
 pub enum ErlangError {
     /// The text is not a valid Erlang node name.
-    #[error("{name:?} is no name of an Erlang node: {cause}; write NAME@HOST, for example mnemon@127.0.0.1")]
+    #[error(
+        "{name:?} is not a valid Erlang node name: {cause}; expected NAME@HOST, for example mnemon@127.0.0.1"
+    )]
     NodeName {
         /// The text.
         name: String,
@@ -32,7 +34,7 @@ pub enum ErlangError {
     #[error("the cookie cannot be used: {0}")]
     Cookie(&'static str),
     /// Binding the listen address failed.
-    #[error("Erlang nodes cannot be served at {address}: {cause}; choose another address")]
+    #[error("cannot listen for Erlang nodes at {address}: {cause}; choose another address")]
     Bind {
         /// The requested address.
         address: SocketAddr,
@@ -40,7 +42,7 @@ pub enum ErlangError {
         cause: io::Error,
     },
     /// Connecting to a remote node failed.
-    #[error("no connection with {node}: {cause}")]
+    #[error("no connection to {node}: {cause}")]
     Unreachable {
         /// The node.
         node: String,
@@ -48,10 +50,10 @@ pub enum ErlangError {
         cause: io::Error,
     },
     /// The connection to the node was closed.
-    #[error("the connection has ended: {0}")]
+    #[error("the connection has closed: {0}")]
     Disconnected(String),
     /// The node did not reply in time.
-    #[error("{function} was not answered within {} s", .within.as_secs())]
+    #[error("{function} did not reply within {} s", .within.as_secs())]
     TooLate {
         /// The function or process that was called.
         function: String,
@@ -59,7 +61,7 @@ pub enum ErlangError {
         within: Duration,
     },
     /// The remote function failed.
-    #[error("{function} has failed: {reason}")]
+    #[error("{function} failed: {reason}")]
     Failed {
         /// The function.
         function: String,
@@ -67,7 +69,7 @@ pub enum ErlangError {
         reason: String,
     },
     /// The operating system provides no random numbers, which cookie authentication requires.
-    #[error("the operating system gives no random numbers")]
+    #[error("cannot get random numbers from the operating system")]
     NoRandomness,
     /// A process of the server did not start.
     #[error("the processes that serve Erlang nodes did not start: {0}")]

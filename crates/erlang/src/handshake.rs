@@ -117,12 +117,12 @@ where
     send(stream, &question(me, flag::OWN | flags & flag::NAME_ME, challenge)).await?;
     let answer = receive(stream).await?;
     let Some((b'r', answer)) = answer.split_first() else {
-        return Err(refused("it does not answer as the protocol wants it"));
+        return Err(refused("its reply violates the handshake protocol"));
     };
     let mut fields = Fields(answer);
     let theirs = u32::from_be_bytes(fields.array()?);
     if !me.cookie.accepts(challenge, &fields.array()?) {
-        return Err(refused("it has another cookie"));
+        return Err(refused("it has a different cookie"));
     }
     let mut proof = vec![b'a'];
     proof.extend(me.cookie.prove(theirs));
@@ -149,8 +149,8 @@ where
         b"sok" | b"sok_simultaneous" => {}
         // The node has not yet noticed that the previous connection closed.
         b"salive" => send(stream, b"strue").await?,
-        b"snok" => return Err(refused("it is just connecting itself")),
-        _ => return Err(refused("it does not allow it")),
+        b"snok" => return Err(refused("it is already connecting to this node")),
+        _ => return Err(refused("it refused the connection")),
     }
     let question = receive(stream).await?;
     let Some((b'N', question)) = question.split_first() else {
@@ -162,7 +162,7 @@ where
     let _creation = fields.number::<4>()?;
     let length = usize::try_from(fields.number::<2>()?).unwrap_or(usize::MAX);
     if fields.take(length)? != node.as_bytes() {
-        return Err(refused("it has another name"));
+        return Err(refused("it has a different name"));
     }
     let challenge = random()?;
     let mut answer = vec![b'r'];
@@ -171,12 +171,12 @@ where
     send(stream, &answer).await?;
     // On a cookie mismatch, Erlang closes the connection without a reply.
     let proof = receive(stream).await.map_err(|cause| match cause.kind() {
-        io::ErrorKind::UnexpectedEof => refused("it has another cookie"),
+        io::ErrorKind::UnexpectedEof => refused("it has a different cookie"),
         _ => cause,
     })?;
     match proof.split_first() {
         Some((b'a', proof)) if me.cookie.accepts(challenge, &Fields(proof).array()?) => Ok(()),
-        _ => Err(refused("it has another cookie")),
+        _ => Err(refused("it has a different cookie")),
     }
 }
 
@@ -202,7 +202,7 @@ fn question(me: &Identity, flags: u64, challenge: u32) -> Vec<u8> {
 async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let length = usize::from(stream.read_u16().await?);
     if length > MAX_MESSAGE {
-        return Err(refused("its message is longer than any of the handshake"));
+        return Err(refused("its handshake message is too long"));
     }
     let mut message = vec![0; length];
     stream.read_exact(&mut message).await?;
@@ -222,7 +222,7 @@ fn refused(cause: &'static str) -> io::Error {
 
 fn random() -> io::Result<u32> {
     let mut bytes = [0; 4];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| io::Error::other("there are no random numbers"))?;
+    SystemRandom::new().fill(&mut bytes).map_err(|_| io::Error::other("cannot generate random numbers"))?;
     Ok(u32::from_be_bytes(bytes))
 }
 
@@ -232,7 +232,7 @@ struct Fields<'a>(&'a [u8]);
 impl<'a> Fields<'a> {
     fn take(&mut self, length: usize) -> io::Result<&'a [u8]> {
         let (taken, rest) =
-            self.0.split_at_checked(length).ok_or_else(|| refused("its message is too short"))?;
+            self.0.split_at_checked(length).ok_or_else(|| refused("its handshake message is too short"))?;
         self.0 = rest;
         Ok(taken)
     }

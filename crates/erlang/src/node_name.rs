@@ -48,10 +48,10 @@ impl FromStr for NodeName {
             !part.is_empty() && part.chars().all(|char| char.is_ascii_alphanumeric() || signs.contains(char))
         };
         if !fits(name, "_-.") {
-            return refused("before the @ stand letters, digits, _, - and .");
+            return refused("the part before the @ must consist of letters, digits, _, - and .");
         }
         if !fits(host, "_-.:") {
-            return refused("behind the @ stands a host name or an address");
+            return refused("the part after the @ must be a host name or an IP address");
         }
         if text.len() > MAX_CHARS {
             return refused("it has more than 255 characters");

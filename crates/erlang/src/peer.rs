@@ -72,12 +72,12 @@ where
         ended = peer.listen(frames) => ended,
         ended = outgoing.write(write, patience.idle, patience.write_within) => ended,
         ended = peer.follow_tables() => ended,
-        _ = replaced => Err(io::Error::other("it has connected again")),
-        ended = &mut working => return ended.and(Err(io::Error::other("the queue of requests has ended"))),
+        _ = replaced => Err(io::Error::other("it has reconnected")),
+        ended = &mut working => return ended.and(Err(io::Error::other("the request queue has closed"))),
     };
     match ended {
         Ok(()) => tracing::info!(node = name, "an Erlang node has disconnected"),
-        Err(cause) => tracing::warn!(node = name, %cause, "the connection with an Erlang node has ended"),
+        Err(cause) => tracing::warn!(node = name, %cause, "the connection to an Erlang node has closed"),
     }
     Ok(working)
 }
@@ -88,7 +88,7 @@ pub(crate) async fn finish(unfinished: io::Result<Unfinished>, patience: Patienc
     match timeout(patience.write_within, finished).await {
         Ok(Ok(())) => ExitReason::Normal,
         Ok(Err(cause)) => ExitReason::error(cause.to_string()),
-        Err(_) => ExitReason::error("requests of an Erlang node that has gone took too long"),
+        Err(_) => ExitReason::error("timed out finishing the requests of a disconnected Erlang node"),
     }
 }
 
@@ -130,7 +130,7 @@ impl Peer {
                     self.hand_on(from.into(), wanted, (message.into(), request), oversized).await;
                 }
                 Envelope::Other => {
-                    tracing::debug!(%to, "an Erlang node has sent a message that is no request; it is dropped");
+                    tracing::debug!(%to, "dropped a message from an Erlang node that is not a request");
                 }
             },
             Signal::Monitor { from, target, reference } => {
@@ -160,7 +160,7 @@ impl Peer {
             }
             // The processes of this node that had a pid have already exited.
             Signal::Deliver { .. } | Signal::Exited { .. } | Signal::Other => {
-                tracing::debug!("an Erlang node has sent a signal that means nothing here")
+                tracing::debug!("an Erlang node sent an unsupported signal")
             }
         }
         Ok(())
@@ -207,9 +207,8 @@ impl Peer {
         match oversized {
             None => drop(self.jobs.send(job).await),
             Some(length) => {
-                let text = format!(
-                    "the message has {length} bytes, which are more than the node takes; send less at once"
-                );
+                let text =
+                    format!("the message of {length} bytes exceeds the node's limit; send less at once");
                 self.answer(job.refuse(&self.service, ErrorReply::new("too_large", text))).await;
             }
         }

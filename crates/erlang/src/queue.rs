@@ -90,7 +90,7 @@ impl Queue {
                 }
                 continue;
             }
-            let text = "more requests of this node wait than may; nothing was done, ask again later";
+            let text = "too many requests from this node are queued; nothing was done, retry later";
             if let Some(frame) = job.refuse(&self.service, ErrorReply::new("overloaded", text)) {
                 self.outbox.send(frame).await;
                 return Ok(());

@@ -107,7 +107,7 @@ pub(crate) fn text_of(term: &Term, what: &str) -> Result<String, ErrorReply> {
         _ => match term.as_str() {
             Some(text) => Ok(text.to_owned()),
             None => Err(ErrorReply::request(format!(
-                "{term:.64?} is no name of {what}; write an atom or a string"
+                "{term:.64?} is not a valid name for {what}; use an atom or a string"
             ))),
         },
     }
@@ -116,6 +116,6 @@ pub(crate) fn text_of(term: &Term, what: &str) -> Result<String, ErrorReply> {
 fn limit_of(term: &Term) -> Result<usize, ErrorReply> {
     let limit = term.as_int().and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0);
     limit.ok_or_else(|| {
-        ErrorReply::request(format!("a limit is a number of records above 0, not {term:.64?}"))
+        ErrorReply::request(format!("a limit must be a positive number of records, not {term:.64?}"))
     })
 }

@@ -45,11 +45,11 @@ async fn keep(registration: Registration) -> ExitReason {
         match timeout(WITHIN, register(&registration)).await.unwrap_or_else(|late| Err(late.into())) {
             Ok(mut connection) => {
                 told = None;
-                tracing::info!(%epmd, %name, port, "EPMD knows this node; Erlang nodes can connect by its name");
+                tracing::info!(%epmd, %name, port, "registered with EPMD; Erlang nodes can connect by name");
                 // EPMD sends nothing more, so this waits for the connection to close.
                 let mut nothing = [0; 16];
                 while matches!(connection.read(&mut nothing).await, Ok(1..)) {}
-                tracing::warn!(%epmd, "EPMD has ended; this node registers again as soon as there is one");
+                tracing::warn!(%epmd, "EPMD has stopped; this node will register again when it restarts");
             }
             Err(cause) => {
                 if told.replace(cause.kind()) != Some(cause.kind()) {
@@ -71,13 +71,14 @@ fn tell(Registration { epmd, name, .. }: &Registration, cause: &io::Error) {
     match cause.kind() {
         io::ErrorKind::ConnectionRefused => tracing::warn!(
             %epmd,
-            "no EPMD answers, so Erlang nodes cannot find this one; start it with `epmd -daemon` or any Erlang node with a name. \
-             Trying again every second"
+            "EPMD is not responding, so Erlang nodes cannot find this node; run `epmd -daemon` or start \
+             any named Erlang node. Retrying every second"
         ),
         io::ErrorKind::AddrInUse => tracing::warn!(
             %epmd, %name,
-            "another Erlang node on this machine has the name; stop it, or choose another one. Trying again every second"
+            "another Erlang node on this machine has the same name; stop it, or choose another name. \
+             Retrying every second"
         ),
-        _ => tracing::warn!(%epmd, %cause, "EPMD could not be told of this node. Trying again every second"),
+        _ => tracing::warn!(%epmd, %cause, "cannot register with EPMD; retrying every second"),
     }
 }

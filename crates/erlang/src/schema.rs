@@ -95,7 +95,7 @@ fn word_of(value: &Term) -> Result<String, ErrorReply> {
 
 /// The options in a list of pairs or a map.
 fn options_of(options: &Term) -> Result<Vec<(String, &Term)>, ErrorReply> {
-    let refused = || ErrorReply::request("options are a list of {Name, Value}, or a map");
+    let refused = || ErrorReply::request("options must be a list of {Name, Value} or a map");
     match options {
         Term::Map(pairs) => {
             pairs.iter().map(|(name, value)| Ok((text_of(name, "an option")?, value))).collect()
@@ -145,7 +145,7 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
         "max_entries" => builder.max_entries(bound()?),
         "max_bytes" => builder.max_bytes(bound()?),
         _ => {
-            let text = format!("there is no option {option}; there are {OPTIONS}");
+            let text = format!("there is no option {option}; the options are {OPTIONS}");
             return Err(ErrorReply::new("bad_schema", text));
         }
     })
@@ -154,7 +154,7 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
 fn kind(word: &str) -> Result<Kind, ErrorReply> {
     let found = Kind::ALL.into_iter().find(|kind| kind.as_str() == word);
     found.ok_or_else(|| {
-        ErrorReply::new("bad_schema", format!("unknown type {word:?}; it is set, ordered_set or bag"))
+        ErrorReply::new("bad_schema", format!("unknown type {word:?}; expected set, ordered_set or bag"))
     })
 }
 
@@ -169,7 +169,7 @@ fn attributes(value: &Term) -> Result<Vec<Attribute>, ErrorReply> {
                 let takes: AttributeType = text_of(takes, "a type")?.parse()?;
                 Ok(Attribute::new(text_of(name, "an attribute")?, takes))
             }
-            _ => Err(ErrorReply::new("bad_schema", "an attribute with a type is {Name, Type}")),
+            _ => Err(ErrorReply::new("bad_schema", "a typed attribute must be {Name, Type}")),
         },
         name => Ok(Attribute::new(text_of(name, "an attribute")?, AttributeType::Any)),
     };
@@ -178,7 +178,7 @@ fn attributes(value: &Term) -> Result<Vec<Attribute>, ErrorReply> {
 
 fn natural(term: &Term, what: &str) -> Result<u64, ErrorReply> {
     let number = term.as_int().and_then(|number| u64::try_from(number).ok());
-    number.ok_or_else(|| ErrorReply::request(format!("{what} takes a number from 0, not {term:.64?}")))
+    number.ok_or_else(|| ErrorReply::request(format!("{what} takes a non-negative integer, not {term:.64?}")))
 }
 
 /// The equivalent of `mnesia:table_info`, as a map.

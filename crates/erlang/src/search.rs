@@ -65,7 +65,7 @@ impl Search {
         specs: &Term,
         limit: Option<usize>,
     ) -> Result<Self, ErrorReply> {
-        const FORM: &str = "match specifications are a list of {Head, Guards, [Result]}";
+        const FORM: &str = "a match specification must be a list of {Head, Guards, [Result]}";
         let Term::List(specs) = specs else { return Err(ErrorReply::new("bad_query", FORM)) };
         let clause = |spec: &Term| match spec {
             Term::Tuple(parts) => match &**parts {
@@ -167,7 +167,7 @@ impl Search {
         });
         let wanted: Vec<_> = wanted.take(self.limit.unwrap_or(MAX_RECORDS + 1)).collect();
         if self.limit.is_none() && wanted.len() > MAX_RECORDS {
-            let text = format!("more than {MAX_RECORDS} records match; say a limit, or match fewer");
+            let text = format!("more than {MAX_RECORDS} records match; set a limit or narrow the match");
             return Err(ErrorReply::new("too_large", text));
         }
         answer::list(&wanted, max_bytes, |(object, clause), out| {
@@ -181,7 +181,7 @@ fn head(table: &str, pattern: &Term) -> Result<Pattern, ErrorReply> {
     let refused = |found: String| {
         ErrorReply::new(
             "bad_query",
-            format!("a pattern is a tuple {{{table}, Attribute, ...}}, found {found}"),
+            format!("a pattern must be a tuple {{{table}, Attribute, ...}}, found {found}"),
         )
     };
     let Term::Tuple(parts) = pattern else { return Err(refused(format!("{pattern:.64?}"))) };

@@ -78,7 +78,7 @@ impl Service {
         };
         let answered = match (name.as_str(), verb_of(&request)) {
             (NET_KERNEL, Ok(("is_auth", [_]))) => return Answer::atom("yes").into(),
-            (NET_KERNEL, _) => Err(ErrorReply::request("net_kernel of this node answers is_auth only")),
+            (NET_KERNEL, _) => Err(ErrorReply::request("net_kernel on this node supports only is_auth")),
             (_, Err(refusal)) => Err(refusal),
             (MNEMON, Ok((verb, args))) => self.tables.request(verb, args).await,
             (table, Ok((verb, args))) => self.tables.request_to(&Term::from(table), verb, args).await,
@@ -93,7 +93,7 @@ impl Service {
             let arity = reader.tuple()?;
             let kind = reader.atom()?;
             if arity != 5 || !matches!(kind.as_str(), "call" | "block_call") {
-                return Err(Error::Malformed { offset: 0, reason: "rex answers call and block_call only" });
+                return Err(Error::Malformed { offset: 0, reason: "rex supports only call and block_call" });
             }
             Ok((reader.atom()?, reader.atom()?, reader.skip()?))
         };
@@ -124,7 +124,7 @@ impl Service {
         if module.as_str() == MNEMON {
             return Called::Returned(match read {
                 Ok(Term::List(arguments)) => self.tables.request(function.as_str(), &arguments).await.into(),
-                Ok(_) => ErrorReply::request("arguments are a list").into(),
+                Ok(_) => ErrorReply::request("the arguments must be a list").into(),
                 Err(cause) => unreadable(&cause).into(),
             });
         }

@@ -65,7 +65,7 @@ pub(crate) type Name = mnemon_term::Atom;
 pub(crate) fn read(frame: &[u8], limits: Limits) -> Result<Signal<'_>> {
     let malformed = |reason| Error::Malformed { offset: 0, reason };
     let Some(control) = frame.strip_prefix(&[PASS_THROUGH, mnemon_etf::VERSION]) else {
-        return Err(malformed("a message begins with the bytes 112 and 131"));
+        return Err(malformed("a message must begin with the bytes 112 and 131"));
     };
     let mut reader = Reader::new(control, limits);
     let arity = reader.tuple()?;

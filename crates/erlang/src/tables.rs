@@ -36,9 +36,13 @@ pub(crate) fn verb_of(request: &Term) -> Result<(&str, &[Term]), ErrorReply> {
         Term::Atom(verb) => Ok((verb.as_str(), &[])),
         Term::Tuple(parts) => match parts.split_first() {
             Some((Term::Atom(verb), args)) => Ok((verb.as_str(), args)),
-            _ => Err(ErrorReply::request("a request is a tuple that begins with its name, as {read, Key}")),
+            _ => Err(ErrorReply::request(
+                "a request must be a tuple that begins with its name, such as {read, Key}",
+            )),
         },
-        _ => Err(ErrorReply::request("a request is a tuple as {read, Key}, or an atom as first")),
+        _ => {
+            Err(ErrorReply::request("a request must be a tuple such as {read, Key} or an atom such as first"))
+        }
     }
 }
 
@@ -112,7 +116,8 @@ impl Tables {
         if self.rights.has_memory() {
             return Ok(());
         }
-        let text = "the records take more memory than the setting max_memory allows; nothing was done, delete some first";
+        let text =
+            "the records use more memory than max_memory allows; nothing was done, delete some records first";
         Err(ErrorReply::new("no_memory", text))
     }
 
@@ -130,7 +135,7 @@ impl Tables {
     fn open(&self, name: &str) -> Result<Arc<Table>, ErrorReply> {
         let table = self.catalog.table_anywhere(name)?;
         if table.is_database() {
-            let cause = "the databases db0…db15 hold what Redis clients write, which are no records";
+            let cause = "the databases db0…db15 hold Redis keys and cannot be accessed as records";
             return Err(TableError::Unsupported { table: name.to_owned(), cause }.into());
         }
         Ok(table)
@@ -211,11 +216,13 @@ impl Tables {
 
 fn forbidden(what: &str, table: &str) -> ErrorReply {
     let text = format!(
-        "Erlang nodes may not {what} the table {table:?}; the node's setting erlang_user names the user whose rights they have"
+        "Erlang nodes may not {what} the table {table:?}; they have the permissions of the user in the erlang_user setting"
     );
     ErrorReply::new("no_permission", text)
 }
 
 fn unknown(verb: &str, count: usize, known: &str) -> ErrorReply {
-    ErrorReply::request(format!("there is no request {verb} with {count} arguments here; there are {known}"))
+    ErrorReply::request(format!(
+        "there is no request {verb} with {count} arguments here; the requests are {known}"
+    ))
 }

@@ -106,14 +106,16 @@ pub(crate) async fn read(
 impl Step<'_> {
     fn read(&self) -> Result<Read, ErrorReply> {
         Read::parse(&self.table, self.verb, self.args)?.ok_or_else(|| {
-            let text = format!("{} is no read that a transaction has; see the list of requests", self.verb);
+            let text =
+                format!("{} is not a supported read in a transaction; see the list of requests", self.verb);
             ErrorReply::request(text)
         })
     }
 
     fn write(&self, tables: &Tables) -> Result<Write, ErrorReply> {
         tables.write(&self.table, self.verb, self.args)?.ok_or_else(|| {
-            let text = format!("{} is no write that a transaction has; see the list of requests", self.verb);
+            let text =
+                format!("{} is not a supported write in a transaction; see the list of requests", self.verb);
             ErrorReply::request(text)
         })
     }
@@ -125,7 +127,7 @@ async fn check(transaction: &Transaction, reads: &[Step<'_>]) -> Result<(), Erro
         let found = step.read()?.run_within(transaction, &step.table).await?;
         if token(&found) != step.token {
             let text = format!(
-                "what was read of table {:?} has changed; run the transaction again",
+                "the data read from table {:?} has changed; retry the transaction",
                 step.table.name()
             );
             return Err(ErrorReply::new("conflict", text));
@@ -166,8 +168,7 @@ fn each<'t>(
 ) -> Result<Vec<Step<'t>>, ErrorReply> {
     let Term::List(steps) = steps else { return Err(malformed()) };
     if steps.len() > MAX_STEPS {
-        let text =
-            format!("a transaction has at most {MAX_STEPS} reads and as many writes; make several of it");
+        let text = format!("a transaction is limited to {MAX_STEPS} reads and as many writes; split it");
         return Err(ErrorReply::new("too_large", text));
     }
     let read = |step: &'t Term| if let Term::Tuple(parts) = step { read(parts) } else { Err(malformed()) };
@@ -181,6 +182,6 @@ fn step<'t>(table: Arc<Table>, request: &'t Term, token: &'t [u8]) -> Result<Ste
 
 fn malformed() -> ErrorReply {
     ErrorReply::request(
-        "a transaction is {transaction, [{Table, Read, Token}], [{Table, Write}]}, a read in it {transaction_read, Reads, Writes, {Table, Read}}",
+        "expected {transaction, [{Table, Read, Token}], [{Table, Write}]} or {transaction_read, Reads, Writes, {Table, Read}}",
     )
 }

@@ -66,7 +66,8 @@ impl Write {
                     .as_int()
                     .and_then(|ttl_ms| u64::try_from(ttl_ms).ok())
                     .filter(|ttl_ms| *ttl_ms > 0);
-                let refused = || ErrorReply::request("a time to live is a number of milliseconds above 0");
+                let refused =
+                    || ErrorReply::request("a time to live must be a positive number of milliseconds");
                 Self::PutFor(record_of(table, record)?, ttl_ms.ok_or_else(refused)?)
             }
             ("insert_new", [record]) => Self::PutNew(record_of(table, record)?),
@@ -82,7 +83,8 @@ impl Write {
                 let (epoch, name) = (table.schema_epoch(), text_of(attribute, "an attribute")?);
                 let place = table.schema().place_of(&name).filter(|place| *place > 0).ok_or_else(|| {
                     let known = table.schema().attribute_names().split_off(1).join(", ");
-                    let text = format!("there is no attribute {name:?} to count in; there are {known}");
+                    let text =
+                        format!("there is no attribute {name:?} to increment; the attributes are {known}");
                     ErrorReply::new("bad_record", text)
                 })?;
                 Self::Count { key: key(counted), attribute: Prepared::new(epoch, place), by: increment(by)? }
@@ -125,7 +127,7 @@ impl Write {
         match self {
             Self::Put(record) => transaction.write(table, record.as_ref()).await?,
             Self::PutFor(..) => {
-                let cause = "a record with a time to live of its own is written outside of transactions";
+                let cause = "a record with its own time to live cannot be written in a transaction";
                 return Err(TableError::Unsupported { table: table.name(), cause });
             }
             Self::PutNew(record) => {
@@ -147,7 +149,7 @@ fn record_of(table: &Table, term: &Term) -> Result<Prepared<Record>, ErrorReply>
     let (epoch, schema) = (table.schema_epoch(), table.schema());
     let refused = |cause: String| {
         let attributes = schema.attribute_names().join(", ");
-        let text = format!("a record of this table is {{{}, {attributes}}}, {cause}", schema.name());
+        let text = format!("a record of this table must be {{{}, {attributes}}}, {cause}", schema.name());
         ErrorReply::new("bad_record", text)
     };
     let Term::Tuple(parts) = term else { return Err(refused(format!("found {term:.64?}"))) };
@@ -164,5 +166,6 @@ fn record_of(table: &Table, term: &Term) -> Result<Prepared<Record>, ErrorReply>
 }
 
 fn increment(term: &Term) -> Result<i64, ErrorReply> {
-    term.as_int().ok_or_else(|| ErrorReply::request(format!("an increment is an integer, not {term:.64?}")))
+    term.as_int()
+        .ok_or_else(|| ErrorReply::request(format!("an increment must be an integer, not {term:.64?}")))
 }

@@ -13,13 +13,13 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[non_exhaustive]
 pub enum Error {
     /// The first byte is not the version byte.
-    #[error("an encoded term begins with the byte 131, this begins with {found}")]
+    #[error("an encoded term must begin with the byte 131, found {found}")]
     Version {
         /// The first byte.
         found: u8,
     },
     /// The input ends in the middle of a term.
-    #[error("the bytes end within a term, at byte {offset}")]
+    #[error("the term is truncated at byte {offset}")]
     Truncated {
         /// The end of the input.
         offset: usize,
@@ -50,7 +50,7 @@ pub enum Error {
     #[error("the term is nested deeper than {MAX_DEPTH} levels")]
     TooDeep,
     /// The term is larger than the limits allow.
-    #[error("the term has more than {limit} {what}, which is the limit")]
+    #[error("the term exceeds the limit of {limit} {what}")]
     TooLarge {
         /// The quantity that exceeds its limit.
         what: &'static str,

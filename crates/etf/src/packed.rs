@@ -62,11 +62,11 @@ fn inflate(stream: &[u8], length: usize) -> Result<(Vec<u8>, &[u8])> {
         let (read, written) = (inflater.total_in(), inflated.len());
         let status = inflater
             .decompress_vec(rest, &mut inflated, FlushDecompress::None)
-            .map_err(|_| malformed("a compressed term is no stream of zlib"))?;
+            .map_err(|_| malformed("a compressed term is not a valid zlib stream"))?;
         let read = usize::try_from(inflater.total_in() - read).unwrap_or(usize::MAX);
         rest = rest.get(read..).unwrap_or_default();
         if inflated.len() > length || status == Status::StreamEnd && inflated.len() < length {
-            return Err(malformed("a compressed term has another length than it says"));
+            return Err(malformed("a compressed term does not have its declared length"));
         }
         if status == Status::StreamEnd {
             return Ok((inflated, rest));

@@ -122,7 +122,7 @@ impl<'a> Reader<'a> {
                 None => {
                     return Err(Error::Malformed {
                         offset: start,
-                        reason: "the text of a float is no number",
+                        reason: "the text of a float is not a number",
                     });
                 }
             },
@@ -156,7 +156,7 @@ impl<'a> Reader<'a> {
             }
             tag::FUN | tag::NEW_FUN | tag::EXPORT => return Err(foreign(Foreign::Fun)),
             tag::BIT_BINARY => return Err(foreign(Foreign::BitString)),
-            _ => return Err(Error::Malformed { offset: start, reason: "no term begins with this byte" }),
+            _ => return Err(Error::Malformed { offset: start, reason: "unknown term tag" }),
         })
     }
 

@@ -65,7 +65,7 @@ impl<'a> Reader<'a> {
                 None => {
                     return Err(Error::Malformed {
                         offset: start,
-                        reason: "a fun is shorter than its length",
+                        reason: "a fun is shorter than its declared length",
                     });
                 }
             },
@@ -89,7 +89,7 @@ impl<'a> Reader<'a> {
                 let words = usize::from(self.short()?);
                 self.behind_node(4 + 4 * words)?
             }
-            _ => return Err(Error::Malformed { offset: start, reason: "no term begins with this byte" }),
+            _ => return Err(Error::Malformed { offset: start, reason: "unknown term tag" }),
         };
         self.take(length)?;
         Ok(0)

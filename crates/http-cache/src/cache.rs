@@ -190,7 +190,7 @@ impl HttpCache {
     ) -> Result<Answer, FetchError> {
         let asked = Asked::new(url, headers)?;
         let found = found.unwrap_or_else(|cause| {
-            tracing::warn!(%cause, "kept answers cannot be read; the origin is asked");
+            tracing::warn!(%cause, "cannot read cached responses; fetching from the origin");
             None
         });
         let now_ms = self.0.time.now_ms();

@@ -72,7 +72,7 @@ impl Channel {
             Some("postgres" | "postgresql") => {
                 Server::Postgres(Box::new(postgres::settings(url).map_err(bad)?))
             }
-            _ => return Err(bad("channels are at redis:// or postgres://".to_owned())),
+            _ => return Err(bad("a channel URL must begin with redis:// or postgres://".to_owned())),
         };
         Ok(Self { server, name: name.to_owned(), shown })
     }
@@ -161,7 +161,7 @@ impl HttpCache {
                 if tell.send_replace(false) {
                     wait = first;
                 }
-                tracing::warn!(channel = channel.name, server = channel.shown, %cause, "what has changed is not heard; connecting again");
+                tracing::warn!(channel = channel.name, server = channel.shown, %cause, "not receiving invalidations; reconnecting");
                 sleep(wait).await;
                 wait = longest.min(wait * 2);
             }
@@ -175,7 +175,7 @@ impl HttpCache {
         channel: &Channel,
         tell: &watch::Sender<bool>,
     ) -> Result<std::convert::Infallible, String> {
-        let late = |_| "it does not answer".to_owned();
+        let late = |_| "it is not responding".to_owned();
         let mut messages = timeout(ANSWER_WITHIN, channel.connect()).await.map_err(late)??;
         self.forget_all().await.map_err(|cause| cause.to_string())?;
         tell.send_replace(true);
@@ -192,7 +192,7 @@ impl HttpCache {
                     }
                     self.forget_together(named).await?;
                 }
-                Ok(None) => return Err("the connection has ended".to_owned()),
+                Ok(None) => return Err("the connection has closed".to_owned()),
                 Err(_) => timeout(ANSWER_WITHIN, messages.ping()).await.map_err(late)??,
             }
         }
@@ -207,7 +207,7 @@ impl HttpCache {
         while let Some(dropped) = drops.join_next().await {
             match dropped.map_err(|stopped| stopped.to_string())? {
                 Err(cause @ FetchError::BadUrl { .. }) => {
-                    tracing::warn!(%cause, "a message names something to drop that is none");
+                    tracing::warn!(%cause, "an invalidation message has an invalid URL");
                 }
                 // Reconnecting clears the cache, which covers the failed invalidation.
                 dropped => dropped.map_err(|cause| cause.to_string())?,

@@ -8,7 +8,7 @@ use std::time::Duration;
 #[non_exhaustive]
 pub enum FetchError {
     /// The URL is invalid or unsupported.
-    #[error("{url:?} is no address to fetch: {cause}")]
+    #[error("{url:?} is not a valid URL: {cause}")]
     BadUrl {
         /// The URL as given.
         url: String,
@@ -30,7 +30,7 @@ pub enum FetchError {
         cause: String,
     },
     /// The origin responded with a status other than 2xx.
-    #[error("{url} answers {status}")]
+    #[error("{url} returned status {status}")]
     Status {
         /// The requested URL.
         url: String,
@@ -46,7 +46,7 @@ pub enum FetchError {
         cause: String,
     },
     /// The response is truncated or is not valid HTTP.
-    #[error("the answer of {url} is broken: {cause}")]
+    #[error("the response from {url} is invalid: {cause}")]
     Broken {
         /// The requested URL.
         url: String,
@@ -54,7 +54,7 @@ pub enum FetchError {
         cause: String,
     },
     /// The response did not arrive before the deadline.
-    #[error("{url} has not answered within {within:?}")]
+    #[error("{url} did not respond within {within:?}")]
     TimedOut {
         /// The requested URL.
         url: String,
@@ -62,7 +62,7 @@ pub enum FetchError {
         within: Duration,
     },
     /// The body exceeds the size limit after decompression.
-    #[error("the answer of {url} has more than {limit} bytes")]
+    #[error("the response from {url} has more than {limit} bytes")]
     TooLarge {
         /// The requested URL.
         url: String,
@@ -70,7 +70,7 @@ pub enum FetchError {
         limit: usize,
     },
     /// The origin redirected too many times.
-    #[error("{url} leads on more than {limit} times")]
+    #[error("{url} redirects more than {limit} times")]
     TooManyRedirects {
         /// The requested URL.
         url: String,
@@ -78,10 +78,10 @@ pub enum FetchError {
         limit: usize,
     },
     /// The response store failed.
-    #[error("the store of answers fails: {0}")]
+    #[error("the response store failed: {0}")]
     Store(String),
     /// The program is shutting down.
-    #[error("the program stops")]
+    #[error("the program is shutting down")]
     Stopped,
 }
 

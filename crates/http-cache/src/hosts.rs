@@ -21,14 +21,14 @@ pub(crate) struct Hosts {
 
 /// The error for a name that resolves only to forbidden addresses.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("its address is one of this machine or of a private network")]
+#[error("its address belongs to this machine or a private network")]
 pub(crate) struct Private;
 
 /// Normalises a host name or IP address to the form that it has in a parsed URL.
 fn host_of(name: &str) -> Result<String, FetchError> {
     let bad = || FetchError::BadUrl {
         url: name.to_owned(),
-        cause: "a host is a name or an IP address, without port or path".to_owned(),
+        cause: "a host must be a name or an IP address, without a port or path".to_owned(),
     };
     let name = name.trim();
     let bracketed = if name.parse::<Ipv6Addr>().is_ok() { format!("[{name}]") } else { name.to_owned() };
@@ -56,7 +56,7 @@ impl Hosts {
             return Ok(());
         }
         if !self.public.contains(host) {
-            return Err(forbidden("its host is none of those that may be asked"));
+            return Err(forbidden("its host is not an allowed host"));
         }
         match host.trim_matches(['[', ']']).parse::<IpAddr>() {
             Ok(address) if !is_public(address) => Err(forbidden(&Private.to_string())),

@@ -76,7 +76,7 @@ impl HttpCache {
             Ok(Ok(claim)) => Some(claim),
             Ok(Err(cause)) => {
                 // Log only the first line. The headers that follow the URL may be sensitive.
-                tracing::debug!(url = request.lines().next(), %cause, "other nodes may ask for the same");
+                tracing::debug!(url = request.lines().next(), %cause, "cannot claim a request; other nodes may fetch the same URL");
                 None
             }
             Err(_) => None,
@@ -87,7 +87,7 @@ impl HttpCache {
         if let Ok(Err(cause)) =
             timeout(CLAIM_WITHIN, self.0.answer_index.store.release(request, is_kept)).await
         {
-            tracing::debug!(url = request.lines().next(), %cause, "other nodes wait for a request that has ended");
+            tracing::debug!(url = request.lines().next(), %cause, "cannot release a request; other nodes may keep waiting for it");
         }
     }
 
@@ -172,7 +172,7 @@ impl HttpCache {
             let fresh =
                 Fresh { url: store_key, request, head: &head, policy, body, fresh_for, now, asked_at };
             is_kept = self.0.answer_index.keep(fresh).await.unwrap_or_else(|cause| {
-                tracing::warn!(url = redacted(url), %cause, "an answer cannot be kept");
+                tracing::warn!(url = redacted(url), %cause, "cannot store a response");
                 false
             });
         }

@@ -103,11 +103,11 @@ pub(crate) fn parse(url: &str) -> Result<Url, FetchError> {
         bad(if url.contains("://") {
             cause.to_string()
         } else {
-            "begin it with http:// or https://".to_owned()
+            "it must begin with http:// or https://".to_owned()
         })
     })?;
     if !matches!(parsed.scheme(), "http" | "https") {
-        return Err(bad("only http and https are fetched".to_owned()));
+        return Err(bad("only http and https are supported".to_owned()));
     }
     // The fragment is not part of the request.
     parsed.set_fragment(None);

@@ -105,7 +105,7 @@ impl Plan {
         let client = client(number, connection_server, given.clone(), peer, secure);
         let started = async { DynamicSupervisor::named(system, CLIENTS)?.start_child(client).await };
         if let Err(cause) = started.await {
-            tracing::warn!(%cause, "an HTTP connection was sent away");
+            tracing::warn!(%cause, "an HTTP connection was rejected");
             if let Some((stream, _)) = given.lock().take() {
                 self.reject(&stream, secure);
             }
@@ -147,7 +147,7 @@ async fn accept(plan: Arc<Plan>, mut me: Context) -> ExitReason {
     let (first, beside) = match plan.open() {
         Ok(Some(listeners)) => listeners,
         Ok(None) => return ExitReason::Shutdown,
-        Err(cause) => return ExitReason::error(format!("the HTTP listener cannot be watched: {cause}")),
+        Err(cause) => return ExitReason::error(format!("cannot poll the HTTP listener: {cause}")),
     };
     let is_only = beside.is_none();
     loop {
@@ -163,7 +163,7 @@ async fn accept(plan: Arc<Plan>, mut me: Context) -> ExitReason {
         match accepted {
             Ok((stream, peer)) => plan.admit(me.system(), stream, peer, may_be_secure).await,
             Err(error) => {
-                tracing::warn!(%error, "could not accept an HTTP connection; trying again");
+                tracing::warn!(%error, "cannot accept an HTTP connection; retrying");
                 tokio::time::sleep(RETRY_AFTER).await;
             }
         }

@@ -43,8 +43,8 @@ impl Caller {
         match node.role(&user) {
             Some(role) => Ok(Self { user, role }),
             None => Err(forbidden(format!(
-                "the user {user} has no role on this node, so HTTP and the console are closed to it; start the node with --role {user}=viewer, \
-                 or with operator or admin for more"
+                "user {user} has no role on this node and cannot use HTTP or the console; start the \
+                 node with --role {user}=viewer, operator or admin"
             ))),
         }
     }
@@ -59,7 +59,7 @@ impl Caller {
         }
         let Self { user, role } = self;
         Err(forbidden(format!(
-            "this needs the role {needed}, and {user} has the role {role}; the setting role of the node gives roles: --role {user}={needed}"
+            "this request requires the role {needed}, but {user} has the role {role}; start the node with --role {user}={needed}"
         )))
     }
 
@@ -81,9 +81,7 @@ impl Caller {
 
     fn lacks(&self, what: &str, table: &str) -> Refused {
         let user = &self.user;
-        forbidden(format!(
-            "the user {user} may not {what} the table {table:?}; its rights stand in the setting user"
-        ))
+        forbidden(format!("user {user} may not {what} the table {table:?}; permissions are set with --user"))
     }
 }
 
@@ -177,7 +175,7 @@ pub(crate) async fn take(State(shared): State<Shared>, request: Request, next: N
         request
     };
     tokio::time::timeout(shared.answer_within, next.run(request)).await.unwrap_or_else(|_| {
-        let message = "no answer within the deadline; the node is overloaded, try later";
+        let message = "the request timed out because the node is overloaded; retry later";
         Refused { status: StatusCode::SERVICE_UNAVAILABLE, error: "OVERLOADED", message: message.into() }
             .into_response()
     })
@@ -212,7 +210,7 @@ fn identify(shared: &Shared, via: Via, method: &Method, headers: &HeaderMap) -> 
     }
     let Some((user, password)) = guard::credentials(headers) else {
         let message =
-            "a password is set: send it as a bearer token, or user and password as basic authentication";
+            "authentication is required; send the password as a bearer token, or use basic authentication";
         return Err(no_auth(message));
     };
     check_password(shared, via, &user, &password)?;
@@ -226,10 +224,10 @@ fn identify(shared: &Shared, via: Via, method: &Method, headers: &HeaderMap) -> 
 pub(crate) fn check_password(shared: &Shared, via: Via, user: &str, password: &str) -> Result<(), Refused> {
     match shared.throttle.check(user, via.from, || shared.node.admits(user, password)) {
         Some(true) => Ok(()),
-        Some(false) => Err(no_auth("this user and password do not fit")),
+        Some(false) => Err(no_auth("wrong user name or password")),
         None => {
             let message = format!(
-                "too many wrong passwords for this user from this address; try again in {} seconds",
+                "too many wrong passwords for this user from this address; retry in {} seconds",
                 WAIT_MAX.as_secs()
             );
             Err(Refused { status: StatusCode::TOO_MANY_REQUESTS, error: "TOOMANY", message: message.into() })

@@ -96,7 +96,7 @@ impl AlarmLog {
         let path = directory.map(|directory| directory.join(FILE));
         let opened =
             // The file is private because its commands reveal how the nodes are started.
-            path.and_then(|path| Journal::open(path, "the history of alarms", FILE_MAX, draft::PRIVATE));
+            path.and_then(|path| Journal::open(path, "the alarm history", FILE_MAX, draft::PRIVATE));
         let Some((journal, text)) = opened else { return Self { limits, ..Self::default() } };
         let mut state = State::default();
         // Skip lines that are truncated or were written by a newer version.

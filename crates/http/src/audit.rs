@@ -61,7 +61,7 @@ impl AuditLog {
     pub fn open(path: Option<PathBuf>) -> Self {
         let Some(path) = path else { return Self::default() };
         let copies = Mutex::new(Copies::open(&path));
-        let opened = Journal::open(path, "the audit", FILE_MAX, draft::COMMON);
+        let opened = Journal::open(path, "the audit log", FILE_MAX, draft::COMMON);
         let Some((journal, text)) = opened else { return Self { copies, ..Self::default() } };
         let mut recent: VecDeque<AuditEntry> = VecDeque::new();
         // Skip lines that are truncated or were written by a newer version.
@@ -127,7 +127,7 @@ impl AuditLog {
     pub(crate) async fn record(self: &Arc<Self>, entry: AuditEntry) {
         let audit = self.clone();
         if let Err(stopped) = tokio::task::spawn_blocking(move || audit.note(entry)).await {
-            tracing::error!(cause = %stopped, "a change was not noted in the audit");
+            tracing::error!(cause = %stopped, "cannot record a change in the audit log");
         }
     }
 

@@ -115,7 +115,11 @@ pub(crate) async fn job(
     };
     match found {
         Some(job) => json(StatusCode::OK, &job),
-        None => fail(StatusCode::NOT_FOUND, "NOJOB", "there is no such job, or it is long past".to_owned()),
+        None => fail(
+            StatusCode::NOT_FOUND,
+            "NOJOB",
+            "there is no such job, or its result is no longer stored".to_owned(),
+        ),
     }
 }
 
@@ -176,7 +180,7 @@ pub(crate) async fn import_table(
     };
     if !shared.node.admits_import(body.len()) {
         let message = format!(
-            "no memory for more records of {name}: the node has reached --max-memory or its --memory-reserve; delete something, or give it more"
+            "out of memory for more records of {name}: the node has reached --max-memory or --memory-reserve; delete data or add memory"
         );
         return fail(StatusCode::INSUFFICIENT_STORAGE, "OOM", message);
     }
@@ -195,7 +199,8 @@ fn options_of(query: &str) -> Result<TextOptions, BackupError> {
             Some(("format", format)) => options.format = format.parse()?,
             None if word == "expiry" => options.expiry = true,
             _ => {
-                let cause = "write format=jsonl or format=csv, and expiry to have times to live";
+                let cause =
+                    "expected format=jsonl or format=csv, and optionally expiry to include expiry times";
                 return Err(BackupError::Unsupported(cause.to_owned()));
             }
         }
@@ -219,7 +224,7 @@ pub(crate) fn parsed<T: DeserializeOwned + Default>(body: &[u8]) -> serde_json::
 }
 
 pub(crate) fn bad_body(cause: &serde_json::Error) -> Response {
-    fail(StatusCode::BAD_REQUEST, "BADREQUEST", format!("the body: {cause}"))
+    fail(StatusCode::BAD_REQUEST, "BADREQUEST", format!("invalid request body: {cause}"))
 }
 
 fn shown(listed: Listed) -> api::Backup {
@@ -272,7 +277,7 @@ impl Write for Chunks {
             return Ok(());
         }
         let chunk = std::mem::replace(&mut self.chunk, Vec::with_capacity(CHUNK));
-        let gone = |_| io::Error::new(io::ErrorKind::BrokenPipe, "the reader has gone");
+        let gone = |_| io::Error::new(io::ErrorKind::BrokenPipe, "the client has disconnected");
         self.send.blocking_send(Ok(Some(chunk.into()))).map_err(gone)
     }
 }

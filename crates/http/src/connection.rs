@@ -24,7 +24,7 @@ const HEARD_MAX: u64 = 64 << 10;
 
 /// The response to a plaintext request on an HTTPS-only port.
 const SPEAK_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: application/json\r\nconnection: close\r\n\
-content-length: 88\r\n\r\n{\"error\": \"TLSREQUIRED\", \"message\": \"only HTTPS is spoken here; write https:// instead\"}";
+content-length: 88\r\n\r\n{\"error\": \"TLSREQUIRED\", \"message\": \"this port accepts only HTTPS; use an https:// URL\"}";
 
 /// The configuration for serving a connection.
 #[derive(Clone)]

@@ -47,8 +47,8 @@ impl Via {
         if is_protected || self.from.to_canonical().is_loopback() {
             return Ok(());
         }
-        let message = "without a password the console and its commands are for this machine only; start the node with MNEMON_PASSWORD, or connect \
-                       through ssh -L 7072:127.0.0.1:7072 HOST";
+        let message = "without a password, the console and its commands accept only local connections; start the node \
+         with MNEMON_PASSWORD, or connect through ssh -L 7072:127.0.0.1:7072 HOST";
         Err(forbidden(message.to_owned()))
     }
 }
@@ -154,7 +154,7 @@ pub(crate) async fn login(
     let name = shared.node.name().to_owned();
     let cookie = shared.sessions.begin(&name, (caller.user.clone(), login.password), via.is_secure);
     let Some(cookie) = cookie else {
-        let message = "the system gives no random numbers; look at /dev/urandom";
+        let message = "cannot get random numbers from the operating system; check /dev/urandom";
         return Refused { status: StatusCode::INTERNAL_SERVER_ERROR, error: "ERR", message: message.into() }
             .into_response();
     };

@@ -10,7 +10,7 @@ use mnemon_tls::TlsError;
 #[non_exhaustive]
 pub enum HttpError {
     /// Binding the listen address failed.
-    #[error("HTTP cannot listen on {address}: {cause}; choose another address")]
+    #[error("cannot listen for HTTP on {address}: {cause}; choose another address")]
     Bind {
         /// The address.
         address: SocketAddr,

@@ -70,7 +70,7 @@ const BAD_QUERY: Refused = Refused {
     status: StatusCode::BAD_REQUEST,
     error: "BADQUERY",
     message: Cow::Borrowed(
-        "write ?url= and the address with % escapes, as `curl -G --data-urlencode url=ADDRESS` does",
+        "expected ?url= with a percent-encoded URL, for example `curl -G --data-urlencode url=ADDRESS`",
     ),
 };
 
@@ -81,7 +81,7 @@ pub(crate) async fn fetch(
     mut headers: HeaderMap,
 ) -> Response {
     let Some(fetcher) = shared.node.fetcher().map(Arc::clone) else {
-        let message = "this node fetches nothing for others; `mnemon serve --fetch-host NAME` allows a host";
+        let message = "fetching is disabled on this node; allow a host with `mnemon serve --fetch-host NAME`";
         return Refused { status: StatusCode::NOT_FOUND, error: "NOFETCH", message: message.into() }
             .into_response();
     };

@@ -31,14 +31,14 @@ impl From<Refused> for Failure {
 pub(crate) const BAD_METHOD: Refused = Refused {
     status: StatusCode::METHOD_NOT_ALLOWED,
     error: "BADMETHOD",
-    message: Cow::Borrowed("this path only shows things; use GET or HEAD"),
+    message: Cow::Borrowed("this path is read-only; use GET or HEAD"),
 };
 
 /// The error for an oversized body.
 pub(crate) const TOO_LONG: Refused = Refused {
     status: StatusCode::PAYLOAD_TOO_LARGE,
     error: "TOOLARGE",
-    message: Cow::Borrowed("the body is too long; send less, or none where none is needed"),
+    message: Cow::Borrowed("the request body is too long, or this path takes no body"),
 };
 
 /// Checks the request's method and its declared body length.
@@ -64,7 +64,7 @@ pub(crate) fn check_content(request: &axum::extract::Request) -> Result<(), Refu
     if *request.method() != Method::POST || is_json {
         return Ok(());
     }
-    let message = "a request that changes something needs the header content-type: application/json";
+    let message = "requests that make changes require the header content-type: application/json";
     Err(Refused { status: StatusCode::UNSUPPORTED_MEDIA_TYPE, error: "BADCONTENT", message: message.into() })
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn check_host(hosts: &[String], headers: &HeaderMap) -> Result<(), Re
     if host.is_none_or(|host| is_address(host) || is_among(hosts, host)) {
         return Ok(());
     }
-    let message = "without a password this API answers only to an IP address, localhost or a name given by --http-host as the host";
+    let message = "without a password, the Host header must be an IP address, localhost or a name given with --http-host";
     Err(Refused { status: StatusCode::FORBIDDEN, error: "NOPERM", message: message.into() })
 }
 
@@ -98,7 +98,7 @@ pub(crate) fn check_origin(headers: &HeaderMap) -> Result<(), Refused> {
     if !has_origin(headers) || own.is_some_and(|(host, (_, from))| from.eq_ignore_ascii_case(host)) {
         return Ok(());
     }
-    let message = "only pages of this node may change anything, and the header origin names another address";
+    let message = "cross-origin requests may not make changes: the Origin header does not match this node";
     Err(Refused { status: StatusCode::FORBIDDEN, error: "BADORIGIN", message: message.into() })
 }
 

@@ -42,8 +42,8 @@ const RATE_OVER_MS: u64 = 1_000;
 
 /// The per-table series: name prefix, unit and description.
 const OF_TABLE: [(&str, &str, &str); OF_EACH] = [
-    ("table_bytes:", BYTES, "Memory of the table's rows."),
-    ("table_rows:", COUNT, "Rows of the table, expired ones that are not yet deleted included."),
+    ("table_bytes:", BYTES, "Memory used by the table's rows."),
+    ("table_rows:", COUNT, "Rows in the table, including expired rows not yet deleted."),
 ];
 
 /// The history of a node's metrics.
@@ -125,7 +125,7 @@ impl History {
         if let Some((directory, saved)) = self.directory.as_deref().zip(saved)
             && let Err(cause) = file::write(directory, &saved)
         {
-            tracing::warn!(%cause, "the history of metrics was not written; the last minutes of it end with the node");
+            tracing::warn!(%cause, "cannot write the metrics history; its latest samples will be lost when the node stops");
         }
     }
 
@@ -135,7 +135,7 @@ impl History {
     /// Additionally `NOHISTORY` if the node has no history.
     pub fn ask(node: &dyn MonitoredNode, question: &str) -> Result<String, Failure> {
         let Some(history) = node.history() else {
-            let message = "this node keeps no history of its metrics; /metrics has them as they are";
+            let message = "this node stores no metrics history; /metrics has the current values";
             return Err(Failure { error: "NOHISTORY".to_owned(), message: message.to_owned() });
         };
         history.answer(node, question)
@@ -249,7 +249,7 @@ impl State {
             let column = columns.iter().find(|column| column.name.name == *name).ok_or_else(|| {
                 let names: Vec<&str> = columns.iter().map(|column| column.name.name.as_str()).collect();
                 let message =
-                    format!("there is no series {name:?} on {node}; there are: {}", names.join(", "));
+                    format!("there is no series {name:?} on {node}; the series are: {}", names.join(", "));
                 Failure { error: "NOSERIES".to_owned(), message }
             })?;
             let value = |row: &Row| row.values.get(column.at).copied().filter(|value| !value.is_nan());

@@ -39,7 +39,7 @@ impl Journal {
         let text = match read(&path) {
             Ok(text) => text,
             Err(cause) => {
-                tracing::error!(file = %path.display(), %cause, "{what} cannot be read: what comes is kept in memory only");
+                tracing::error!(file = %path.display(), %cause, "cannot read {what}; new entries are stored in memory only");
                 return None;
             }
         };
@@ -47,7 +47,7 @@ impl Journal {
             && path.exists()
             && let Err(cause) = std::fs::set_permissions(&path, Permissions::from_mode(mode))
         {
-            tracing::warn!(file = %path.display(), %cause, "{what} may be open to other users of the machine");
+            tracing::warn!(file = %path.display(), %cause, "{what} may be accessible to other users of the machine");
         }
         let is_behind = !text.is_empty() && !text.ends_with('\n');
         Some((Self { path, what, lines: text.lines().count(), lines_max, mode, is_behind }, text))
@@ -64,7 +64,7 @@ impl Journal {
             && !std::mem::replace(&mut self.is_behind, true)
         {
             let what = self.what;
-            tracing::error!(file = %self.path.display(), %cause, "{what} cannot be written: it is tried again at the next change");
+            tracing::error!(file = %self.path.display(), %cause, "cannot write {what}; retrying at the next change");
         }
     }
 

@@ -44,7 +44,7 @@ pub(crate) async fn follow(
 ) -> Response {
     let Some(paths) = read(&query.unwrap_or_default()) else {
         let message = format!(
-            "write path= for each of 1 to {PATHS_MAX} paths that are shown as JSON, as they stand behind /api/v1/, encoded"
+            "specify 1 to {PATHS_MAX} JSON endpoints, each with path=, percent-encoded and relative to /api/v1/"
         );
         return Refused { status: StatusCode::BAD_REQUEST, error: "BADQUERY", message: message.into() }
             .into_response();

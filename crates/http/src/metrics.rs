@@ -54,8 +54,7 @@ pub(crate) fn expose(node: &dyn MonitoredNode, http: &HttpStats) -> String {
     about_commits(node, &mut text);
     about_tables(&node.catalog().tables_here(), &mut text);
     about_damage(node.catalog(), &mut text);
-    let help =
-        "Changes of tables that are under way or wait: new indexes, new shapes, moves between RAM and disc.";
+    let help = "Running or queued table changes: index builds, transforms, and moves between RAM and disk.";
     text.single("mnemon_table_changes", Kind::Gauge, help, node.catalog().changes().len());
     if let Some(facts) = node.disc() {
         data_directory::about_disc(&facts, &mut text);
@@ -81,12 +80,13 @@ fn about_node(node: &dyn MonitoredNode, text: &mut Exposition) {
     let clock = node.catalog().clock_status();
     let help = "How far the system clock is ahead of the node's time.";
     text.single("mnemon_clock_ahead_seconds", Kind::Gauge, help, clock.ahead_ms as f64 / 1e3);
-    let help = "How often the node's time was stepped to that of the system clock.";
+    let help = "Times the node's clock was stepped to match the system clock.";
     text.single("mnemon_clock_steps_total", Kind::Counter, help, clock.steps);
 }
 
 fn about_checks(checks: &[Check], text: &mut Exposition) {
-    let mut metric = text.metric("mnemon_check_ok", Kind::Gauge, "1 while a check of /readyz holds, else 0.");
+    let mut metric =
+        text.metric("mnemon_check_ok", Kind::Gauge, "1 if the /readyz check passes, otherwise 0.");
     for check in checks {
         metric.sample("", &[("check", check.name)], u8::from(check.failure.is_none()));
     }
@@ -95,7 +95,7 @@ fn about_checks(checks: &[Check], text: &mut Exposition) {
 /// Reports only this node's alarms. Other nodes export their own.
 fn about_alarms(node: &dyn MonitoredNode, text: &mut Exposition) {
     let alarms = node.alarm_log().map(|log| log.current(node)).unwrap_or_default();
-    let help = "Alarms of this node that go on: 1 is a warning, 2 critical.";
+    let help = "Active alarms of this node: 1 is a warning, 2 is critical.";
     let mut metric = text.metric("mnemon_alarm", Kind::Gauge, help);
     for alarm in alarms.iter().filter(|alarm| alarm.node == node.name()) {
         let value = if alarm.severity == Severity::Critical { 2 } else { 1 };
@@ -108,44 +108,42 @@ fn about_commits(node: &dyn MonitoredNode, text: &mut Exposition) {
     text.single(
         "mnemon_commits_total",
         Kind::Counter,
-        "Commits, expiry and eviction included.",
+        "Commits, including expiry and eviction.",
         catalog.commits(),
     );
     text.single(
         "mnemon_transaction_conflicts_total",
         Kind::Counter,
-        "Attempts of transactions that lost against others.",
+        "Transaction attempts aborted by a conflict.",
         catalog.conflicts(),
     );
     let open = catalog.open_snapshots();
-    text.single("mnemon_snapshots_open", Kind::Gauge, "Snapshots that are open.", open);
+    text.single("mnemon_snapshots_open", Kind::Gauge, "Open snapshots.", open);
 }
 
 /// A per-table metric.
 type PerTable = (&'static str, Kind, &'static str, fn(&TableInfo) -> u64);
 
 const PER_TABLE: [PerTable; 6] = [
-    ("mnemon_table_rows", Kind::Gauge, "Rows, expired ones not yet deleted included.", |info| {
+    ("mnemon_table_rows", Kind::Gauge, "Rows, including expired rows not yet deleted.", |info| {
         info.size as u64
     }),
-    ("mnemon_table_bytes", Kind::Gauge, "Bytes of the rows.", |info| info.memory_bytes as u64),
+    ("mnemon_table_bytes", Kind::Gauge, "Size of the rows in bytes.", |info| info.memory_bytes as u64),
     ("mnemon_table_expiring_rows", Kind::Gauge, "Rows that have a time to live.", |info| {
         info.expiring as u64
     }),
     ("mnemon_table_subscribers", Kind::Gauge, "Live subscriptions.", |info| info.subscribers as u64),
-    ("mnemon_table_expired_total", Kind::Counter, "Rows deleted because their time had passed.", |info| {
-        info.expired
-    }),
+    ("mnemon_table_expired_total", Kind::Counter, "Rows deleted because they expired.", |info| info.expired),
     (
         "mnemon_table_evicted_total",
         Kind::Counter,
-        "Rows deleted to keep the table within its bounds.",
+        "Rows evicted to keep the table within its size limits.",
         |info| info.evicted,
     ),
 ];
 
 fn about_tables(tables: &[Arc<Table>], text: &mut Exposition) {
-    let help = "Tables, the databases in use included.";
+    let help = "Tables, including numbered databases in use.";
     text.single("mnemon_tables", Kind::Gauge, help, tables.len());
     let mut oldest_first: Vec<&Arc<Table>> = tables.iter().collect();
     oldest_first.sort_by_key(|table| table.id());
@@ -167,9 +165,9 @@ fn about_tables(tables: &[Arc<Table>], text: &mut Exposition) {
 /// Writes one sample per damaged table, up to the label limit. A healthy node has none.
 fn about_damage(catalog: &Catalog, text: &mut Exposition) {
     let damaged = catalog.damaged();
-    let help = "Tables that cannot be used because a file of theirs is damaged.";
+    let help = "Tables that are unavailable because of a damaged file.";
     text.single("mnemon_tables_damaged", Kind::Gauge, help, damaged.len());
-    let help = "Always 1; the label names a table that cannot be used because a file of it is damaged.";
+    let help = "Always 1; the label names a table that is unavailable because of a damaged file.";
     let mut metric = text.metric("mnemon_table_damaged", Kind::Gauge, help);
     for of in damaged.iter().take(TABLE_LABELS_MAX) {
         metric.sample("", &[("table", &of.table)], 1);
@@ -178,8 +176,13 @@ fn about_damage(catalog: &Catalog, text: &mut Exposition) {
 
 fn about_resp(counts: &Counts, text: &mut Exposition) {
     let commands = counts.commands;
-    text.single("mnemon_resp_commands_total", Kind::Counter, "Commands of Redis clients.", commands);
-    text.single("mnemon_resp_clients", Kind::Gauge, "Redis clients that are connected.", counts.connected);
+    text.single(
+        "mnemon_resp_commands_total",
+        Kind::Counter,
+        "Commands received from Redis clients.",
+        commands,
+    );
+    text.single("mnemon_resp_clients", Kind::Gauge, "Connected Redis clients.", counts.connected);
     let accepted = counts.accepted;
     text.single("mnemon_resp_connections_total", Kind::Counter, "Connections accepted.", accepted);
     text.single(
@@ -189,7 +192,7 @@ fn about_resp(counts: &Counts, text: &mut Exposition) {
         counts.bytes_in,
     );
     text.single("mnemon_resp_sent_bytes_total", Kind::Counter, "Bytes written to clients.", counts.bytes_out);
-    let help = "What a limit has refused: connections, requests or clients cut off.";
+    let help = "Connections, requests and clients refused or disconnected by a limit.";
     let mut refused = text.metric("mnemon_resp_refused_total", Kind::Counter, help);
     for (limit, count) in &counts.refused {
         refused.sample("", &[("limit", limit)], count);
@@ -198,7 +201,7 @@ fn about_resp(counts: &Counts, text: &mut Exposition) {
 
 fn about_latency(latencies: &[Latency], text: &mut Exposition) {
     let help =
-        "How long commands run, without the network; fast ones are timed one in 64, which counts for all.";
+        "Command latency, excluding the network. Fast commands are sampled 1 in 64 and weighted accordingly.";
     let mut metric = text.metric("mnemon_resp_command_duration_seconds", Kind::Histogram, help);
     for latency in latencies {
         let family = ("family", latency.family);
@@ -217,49 +220,54 @@ fn about_latency(latencies: &[Latency], text: &mut Exposition) {
 fn about_backups(backups: &Backups, text: &mut Exposition) {
     let statistics = backups.statistics();
     if let Some(newest_ms) = statistics.newest_ms {
-        let help = "When the newest backup known was taken, in seconds since the epoch.";
+        let help = "Time of the newest known backup, in seconds since the Unix epoch.";
         text.single("mnemon_backup_last_timestamp_seconds", Kind::Gauge, help, newest_ms as f64 / 1e3);
     }
     if let Some(age_ms) = backups.newest_age_ms() {
-        let help = "How long ago the newest backup known was taken.";
+        let help = "Age of the newest known backup.";
         text.single("mnemon_backup_age_seconds", Kind::Gauge, help, age_ms as f64 / 1e3);
     }
     if let Some(last) = &statistics.last {
-        let help = "How long the last backup took.";
+        let help = "Duration of the last backup.";
         let seconds = last.duration_ms as f64 / 1e3;
         text.single("mnemon_backup_last_duration_seconds", Kind::Gauge, help, seconds);
-        text.single("mnemon_backup_last_bytes", Kind::Gauge, "Bytes of the last backup's file.", last.bytes);
+        text.single(
+            "mnemon_backup_last_bytes",
+            Kind::Gauge,
+            "Size of the last backup file in bytes.",
+            last.bytes,
+        );
         text.single("mnemon_backup_last_rows", Kind::Gauge, "Rows in the last backup.", last.rows);
     }
-    text.single("mnemon_backups_total", Kind::Counter, "Backups taken since the start.", statistics.taken);
-    let help = "Backups that failed since the start.";
+    text.single("mnemon_backups_total", Kind::Counter, "Backups taken since startup.", statistics.taken);
+    let help = "Backups that failed since startup.";
     text.single("mnemon_backup_failures_total", Kind::Counter, help, statistics.failed);
-    let help = "Backups restored since the start.";
+    let help = "Backups restored since startup.";
     text.single("mnemon_restores_total", Kind::Counter, help, statistics.restored);
 }
 
 fn about_http(stats: &HttpStats, text: &mut Exposition) {
     let mut answers =
-        text.metric("mnemon_http_requests_total", Kind::Counter, "HTTP requests by how they were answered.");
+        text.metric("mnemon_http_requests_total", Kind::Counter, "HTTP requests by response status.");
     for (code, counter) in [("2xx", &stats.ok), ("4xx", &stats.refused), ("5xx", &stats.failed)] {
         answers.sample("", &[("code", code)], counter.load(Relaxed));
     }
     let rejected = stats.rejected.load(Relaxed);
-    let help = "HTTP connections closed because there were too many.";
+    let help = "HTTP connections closed at the connection limit.";
     text.single("mnemon_http_rejected_total", Kind::Counter, help, rejected);
 }
 
 fn about_process(text: &mut Exposition) {
     if let Some(seconds) = process::cpu_seconds() {
-        text.single("process_cpu_seconds_total", Kind::Counter, "Processor time of the process.", seconds);
+        text.single("process_cpu_seconds_total", Kind::Counter, "CPU time of the process.", seconds);
     }
     if let Some(bytes) = mnemon_store::memory::held() {
-        text.single("process_resident_memory_bytes", Kind::Gauge, "Memory the process holds.", bytes);
+        text.single("process_resident_memory_bytes", Kind::Gauge, "Resident memory of the process.", bytes);
     }
     if let Some(open) = process::open_files() {
         text.single("process_open_fds", Kind::Gauge, "File descriptors in use.", open);
     }
     if let Some(most) = process::max_files() {
-        text.single("process_max_fds", Kind::Gauge, "File descriptors it may use.", most);
+        text.single("process_max_fds", Kind::Gauge, "Maximum number of file descriptors.", most);
     }
 }

@@ -112,7 +112,8 @@ pub type ClusterAnswer<T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + Se
 /// The error for a cluster operation on a node that is not in a cluster.
 #[must_use]
 pub fn no_cluster() -> Failure {
-    let message = "this node is in no cluster; `mnemon serve --cluster HOST:PORT` founds one".to_owned();
+    let message =
+        "this node is not in a cluster; create one with `mnemon serve --cluster HOST:PORT`".to_owned();
     Failure { error: "NOCLUSTER".to_owned(), message }
 }
 
@@ -248,7 +249,7 @@ pub trait MonitoredNode: Send + Sync + 'static {
         _database: usize,
         _words: Vec<String>,
     ) -> ClusterAnswer<serde_json::Value> {
-        let message = "this node serves no Redis clients, and no commands".to_owned();
+        let message = "this node does not serve Redis clients, so it cannot run commands".to_owned();
         Box::pin(async { Err(Failure { error: "UNSUPPORTED".to_owned(), message }) })
     }
 

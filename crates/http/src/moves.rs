@@ -78,7 +78,8 @@ pub(crate) async fn answer_leave(node: Arc<dyn MonitoredNode>) -> Result<String,
 }
 
 fn interrupted() -> Failure {
-    let message = "the action was interrupted; see how far it is on the overview, and ask again".to_owned();
+    let message =
+        "the action was interrupted; check its progress on the Overview page, then retry".to_owned();
     Failure { error: "ERR".to_owned(), message }
 }
 

@@ -33,7 +33,8 @@ fn describe(version: &str) -> Value {
         "info": {
             "title": "Mnemon",
             "version": version,
-            "description": "What operators ask a node. Fields are added within a version; readers ignore those that they do not know.",
+            "description": "The operator API of a Mnemon node. Fields may be added within a version; clients must \
+             ignore unknown fields.",
         },
         "paths": paths,
         "components": { "schemas": schemas.take_definitions(true), "securitySchemes": security },
@@ -60,8 +61,8 @@ fn operation(entry: &Entry, schemas: &mut SchemaGenerator) -> Value {
         "summary": entry.summary,
         "parameters": parameters,
         "responses": {
-            "2XX": { "description": "It is done, or has begun.", "content": content },
-            "default": { "description": "What failed and what to try.", "content": failure },
+            "2XX": { "description": "The request has completed or started.", "content": content },
+            "default": { "description": "The error and a suggested remedy.", "content": failure },
         },
     });
     if let Some(schema) = entry.takes {
@@ -69,7 +70,7 @@ fn operation(entry: &Entry, schemas: &mut SchemaGenerator) -> Value {
         operation["requestBody"] = json!({ "content": { "application/json": { "schema": schema } } });
     }
     if let Some(role) = route.role {
-        operation["description"] = json!(format!("Needs the role {role}."));
+        operation["description"] = json!(format!("Requires the role {role}."));
         operation["security"] = json!([{ "user": [] }, { "default": [] }]);
     }
     operation

@@ -49,8 +49,8 @@ pub async fn answer(node: Arc<dyn MonitoredNode>, question: String) -> Result<St
         _ => History::ask(&*node, &question),
     });
     answered.await.unwrap_or_else(|stopped| {
-        tracing::error!(cause = %stopped, "a question of an operator could not be answered");
-        let message = "the request failed; the node's log says why".to_owned();
+        tracing::error!(cause = %stopped, "an operator request failed");
+        let message = "the request failed; see the node's log for the cause".to_owned();
         Err(Failure { error: "ERR".to_owned(), message })
     })
 }
@@ -92,7 +92,7 @@ pub(crate) fn take_node(query: &str) -> Result<(Option<String>, String), Failure
     let node = nodes.last().map(|word| word.trim_start_matches("node="));
     let node = node.map(|name| {
         decoded(name).ok_or_else(|| {
-            let message = "the node's name is not encoded well".to_owned();
+            let message = "the node name has invalid percent-encoding".to_owned();
             Failure { error: "BADQUERY".to_owned(), message }
         })
     });
@@ -144,10 +144,10 @@ pub(crate) async fn ask_all(
                 Ok(Ok(text)) => Ok(text),
                 // Older versions support fewer queries.
                 Ok(Err(failure)) if failure.error == "BADQUERY" => {
-                    Err("its version does not tell this; upgrade it".to_owned())
+                    Err("its version does not support this request; upgrade it".to_owned())
                 }
                 Ok(Err(failure)) => Err(failure.message),
-                Err(_) => Err(format!("it has not answered within {} s", ANSWER_WITHIN.as_secs())),
+                Err(_) => Err(format!("it did not reply within {} s", ANSWER_WITHIN.as_secs())),
             };
             Asked { node: name, now_ms: node.catalog().now_ms(), answer }
         });
@@ -173,7 +173,7 @@ pub(crate) async fn ask_reachable<T: DeserializeOwned>(
 pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Failure> {
     serde_json::from_str(text).map_err(|cause| Failure {
         error: "UNSUPPORTED".to_owned(),
-        message: format!("another node's message cannot be read ({cause}); upgrade the older node"),
+        message: format!("cannot decode a message from another node ({cause}); upgrade the older node"),
     })
 }
 

@@ -56,7 +56,7 @@ pub(crate) async fn details(
             let name = node.unwrap_or_else(|| shared.node.name().to_owned());
             peers::respond(peers::ask(shared.node, &name, format!("{word}?{pid}")).await)
         }
-        Ok(_) => peers::respond(Err(failure("BADQUERY", "unknown parameter; there is node=".to_owned()))),
+        Ok(_) => peers::respond(Err(failure("BADQUERY", "unknown parameter; expected node=".to_owned()))),
         Err(refused) => peers::respond(Err(refused)),
     }
 }
@@ -112,7 +112,7 @@ pub(crate) fn answer_top(node: &dyn MonitoredNode, query: &str) -> Result<String
         "mailbox" => |of| of.mailbox,
         "handled" => |of| of.handled,
         "memory" => |of| of.memory as u64,
-        _ => return Err(failure("BADQUERY", "write sort=busy, mailbox, handled or memory".to_owned())),
+        _ => return Err(failure("BADQUERY", "expected sort=busy, mailbox, handled or memory".to_owned())),
     };
     let limit = limit_of(&rest.join("&"))?;
     let system = system(node)?;
@@ -160,7 +160,8 @@ pub(crate) async fn answer_end(node: &dyn MonitoredNode, pid: &str) -> Result<St
     let system = system(node)?;
     let info = find(system, pid)?;
     if info.parent.is_none() && info.name.as_deref() == Some("node") {
-        let message = "this process holds all others of the node; restart the node instead".to_owned();
+        let message =
+            "this process is the root of the node's supervision tree; restart the node instead".to_owned();
         return Err(failure("ROOTPROCESS", message));
     }
     let process = name(system, info.pid);
@@ -168,7 +169,7 @@ pub(crate) async fn answer_end(node: &dyn MonitoredNode, pid: &str) -> Result<St
     let ended = system.watch(info.pid);
     system.exit(info.pid, ExitReason::Kill);
     if tokio::time::timeout_at(until, ended).await.is_err() {
-        let message = format!("{pid} is at work, and ends when it pauses");
+        let message = format!("{pid} is busy and will exit when it next yields");
         return Err(failure("BUSY", message));
     }
     let is_successor =
@@ -185,12 +186,12 @@ pub(crate) async fn answer_end(node: &dyn MonitoredNode, pid: &str) -> Result<St
 }
 
 fn system(node: &dyn MonitoredNode) -> Result<&System, Failure> {
-    node.system().ok_or_else(|| failure("UNSUPPORTED", "this node tells nothing of its processes".to_owned()))
+    node.system().ok_or_else(|| failure("UNSUPPORTED", "this node does not report its processes".to_owned()))
 }
 
 fn find(system: &System, pid: &str) -> Result<ProcessInfo, Failure> {
     let found = pid.parse::<Pid>().map_err(|cause| failure("BADQUERY", format!("{pid:?}: {cause}")))?;
-    system.info(found).ok_or_else(|| failure("NOPROCESS", format!("the process {pid} has ended")))
+    system.info(found).ok_or_else(|| failure("NOPROCESS", format!("the process {pid} has exited")))
 }
 
 fn name(system: &System, pid: Pid) -> ProcessName {

@@ -72,7 +72,7 @@ impl FromStr for RoleSpec {
             Some(Self { user: user.to_owned(), role })
         });
         found.ok_or_else(|| {
-            "write NAME=viewer, NAME=operator or NAME=admin, for example ada=viewer".to_owned()
+            "expected NAME=viewer, NAME=operator or NAME=admin, for example ada=viewer".to_owned()
         })
     }
 }

@@ -31,7 +31,8 @@ pub(crate) async fn guide(State(shared): State<Shared>, RawQuery(query): RawQuer
         _ => Err(()),
     };
     let Ok(since_ms) = since else {
-        let message = "write since= with the time at which the restarts began, in milliseconds since 1970";
+        let message =
+            "since= takes the start time of the rolling restart, in milliseconds since the Unix epoch";
         return Refused { status: StatusCode::BAD_REQUEST, error: "BADQUERY", message: message.into() }
             .into_response();
     };
@@ -46,12 +47,12 @@ pub(crate) async fn restart(State(shared): State<Shared>, Path(name): Path<Strin
     };
     let plan = plan(&shared, None).await;
     let Some(node) = plan.nodes.iter().find(|node| node.name == name) else {
-        let message = format!("there is no node {name:?}; GET /api/v1/nodes lists those there are");
+        let message = format!("there is no node {name:?}; GET /api/v1/nodes lists the nodes");
         return json(StatusCode::NOT_FOUND, &Failure { error: "NONODE".to_owned(), message });
     };
     let risks = risks(&plan.nodes, &shared.node.placement(), lag(&shared), &name);
     if !wanted.anyway && !risks.is_empty() {
-        let message = format!("{}; with \"anyway\": true it is noted all the same", risks.join("; "));
+        let message = format!("{}; send \"anyway\": true to proceed regardless", risks.join("; "));
         return json(StatusCode::CONFLICT, &Failure { error: "NOTSAFE".to_owned(), message });
     }
     json(StatusCode::OK, node)
@@ -97,15 +98,13 @@ fn members(node: &dyn MonitoredNode) -> Vec<Node> {
 }
 
 fn describe(member: Node, asked: Option<&Asked>, passed_ms: u64) -> NodeToRestart {
-    let answer = asked.map_or_else(|| Err("it was not asked".to_owned()), |asked| asked.answer.clone());
+    let answer = asked.map_or_else(|| Err("it was not queried".to_owned()), |asked| asked.answer.clone());
     let status =
         answer.and_then(|text| serde_json::from_str::<Status>(&text).map_err(|cause| cause.to_string()));
     let (how, command) = command(&member.start);
     let of = NodeToRestart { name: member.name, role: member.role, how, command, ..NodeToRestart::default() };
     match status {
-        Err(cause) => {
-            NodeToRestart { problem: Some(format!("it does not run, or cannot be asked: {cause}")), ..of }
-        }
+        Err(cause) => NodeToRestart { problem: Some(format!("it is down or unreachable: {cause}")), ..of },
         Ok(status) => NodeToRestart {
             version: Some(status.version),
             uptime_s: Some(status.uptime_s),
@@ -124,12 +123,12 @@ fn command(start: &str) -> (String, String) {
         return (on_machine(), format!("systemctl restart {unit}"));
     }
     if let Some(pod) = start.strip_prefix("kubectl describe pod ") {
-        return ("Kubernetes starts its pod again:".to_owned(), format!("kubectl delete pod {pod}"));
+        return ("Kubernetes restarts its pod:".to_owned(), format!("kubectl delete pod {pod}"));
     }
     if let Some(container) = start.strip_prefix("start its container again: ") {
         return (format!("Restart its container {container}."), String::new());
     }
-    let how = "On its machine, stop it with Ctrl-C or SIGTERM, and start it again with its settings";
+    let how = "On its machine, stop it with Ctrl-C or SIGTERM, then start it with the same settings";
     if start.is_empty() { (format!("{how}."), String::new()) } else { (format!("{how}:"), start.to_owned()) }
 }
 
@@ -142,10 +141,10 @@ fn risks(nodes: &[NodeToRestart], groups: &[Group], lag: u64, name: &str) -> Vec
     let left = nodes.iter().filter(votes).filter(|of| of.name != name && of.problem.is_none()).count();
     let need = voting / 2 + 1;
     if nodes.len() == 1 {
-        risks.push(format!("{name} is the only node: nobody is served until it is back"));
+        risks.push(format!("{name} is the only node: clients cannot be served until it has restarted"));
     } else if left < need {
         risks.push(format!(
-            "without {name}, {left} of {voting} voting nodes are left, and {need} are needed: tables of several nodes cannot be used until it is back"
+            "without {name}, {left} of {voting} voting nodes remain, but a quorum is {need}: replicated tables are unavailable until it rejoins"
         ));
     }
     let only =
@@ -156,7 +155,8 @@ fn risks(nodes: &[NodeToRestart], groups: &[Group], lag: u64, name: &str) -> Vec
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         let named = tables[..tables.len().min(NAMED)].join(", ");
         risks.push(format!(
-            "without {name}, too few copies are up of {named}{more}: they cannot be used until it is back"
+            "without {name}, too few copies of {named}{more} are up: these tables are unavailable until \
+             it rejoins"
         ));
     }
     if lag > LAG_MAX {
@@ -185,7 +185,7 @@ mod tests {
         assert!(told(&[None, None, None], "n2").is_empty());
         let two = told(&[None, None], "n2");
         assert!(
-            two.len() == 1 && two[0].contains("1 of 2 voting nodes are left, and 2 are needed"),
+            two.len() == 1 && two[0].contains("1 of 2 voting nodes remain, but a quorum is 2"),
             "{two:?}"
         );
         let one_away = told(&[None, None, Some("it does not run")], "n2");

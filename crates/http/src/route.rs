@@ -113,9 +113,8 @@ pub(crate) async fn table(
 }
 
 pub(crate) fn no_table(name: &str) -> Response {
-    let message = format!(
-        "there is no table {name:?}; `mnemon ctl tables` and GET /api/v1/tables list those there are"
-    );
+    let message =
+        format!("there is no table {name:?}; `mnemon ctl tables` and GET /api/v1/tables list the tables");
     json(StatusCode::NOT_FOUND, &Failure { error: "NOTABLE".to_owned(), message })
 }
 
@@ -138,7 +137,7 @@ pub(crate) async fn aside(
         Ok(response) => response,
         Err(stopped) => {
             tracing::error!(cause = %stopped, "an HTTP request failed");
-            let message = "the request failed; the node's log says why";
+            let message = "the request failed; see the node's log for the cause";
             Refused { status: StatusCode::INTERNAL_SERVER_ERROR, error: "ERR", message: message.into() }
                 .into_response()
         }
@@ -146,7 +145,7 @@ pub(crate) async fn aside(
 }
 
 pub(crate) fn unknown_path() -> Response {
-    let message = "nothing is here; try /healthz, /metrics or /api/v1/status";
+    let message = "unknown path; try /healthz, /metrics or /api/v1/status";
     Refused { status: StatusCode::NOT_FOUND, error: "NOPATH", message: message.into() }.into_response()
 }
 

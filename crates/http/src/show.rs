@@ -194,7 +194,8 @@ const BAD_PAGE: Refused = Refused {
     status: StatusCode::BAD_REQUEST,
     error: "BADQUERY",
     message: Cow::Borrowed(
-        "unknown or bad query parameter: write limit=1…10000 and after= with the last answer's `next`",
+        "unknown or invalid query parameter; expected limit=1…10000, and after= with the `next` value \
+         of the previous response",
     ),
 };
 

@@ -35,7 +35,9 @@ impl http_body::Body for Stream {
             return Poll::Ready(None);
         }
         let next = ready!(self.pieces.poll_recv(context));
-        let piece = next.unwrap_or_else(|| Err(io::Error::other("its maker stopped before its end")));
+        let piece = next.unwrap_or_else(|| {
+            Err(io::Error::other("the producer stopped before the response body was complete"))
+        });
         self.ended = !matches!(piece, Ok(Some(_)));
         Poll::Ready(piece.transpose().map(|chunk| chunk.map(http_body::Frame::data)))
     }

@@ -16,13 +16,13 @@ use crate::guard::{Refused, TOO_LONG};
 const TOO_SLOW: Refused = Refused {
     status: StatusCode::REQUEST_TIMEOUT,
     error: "TOOSLOW",
-    message: Cow::Borrowed("nothing more of the body has arrived for too long; send it without such pauses"),
+    message: Cow::Borrowed("timed out waiting for more of the request body; send it without long pauses"),
 };
 
 const BROKEN: Refused = Refused {
     status: StatusCode::BAD_REQUEST,
     error: "BADREQUEST",
-    message: Cow::Borrowed("the body broke off or is not encoded as its head says"),
+    message: Cow::Borrowed("the request body is truncated or does not match the encoding in its headers"),
 };
 
 /// Reads the request body into memory. There is no total time limit, but no pause may exceed `within`.

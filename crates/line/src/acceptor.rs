@@ -48,13 +48,13 @@ pub(crate) fn child(acceptor: Arc<Acceptor>) -> ChildSpec {
 async fn accept(acceptor: Arc<Acceptor>, me: Context) -> ExitReason {
     let listener = match acceptor.listener.try_clone().and_then(tokio::net::TcpListener::from_std) {
         Ok(listener) => listener,
-        Err(error) => return ExitReason::error(format!("the listener cannot be watched: {error}")),
+        Err(error) => return ExitReason::error(format!("cannot poll the listener: {error}")),
     };
     loop {
         match listener.accept().await {
             Ok((stream, _)) => admit(&acceptor, stream, me.system()).await,
             Err(error) => {
-                tracing::warn!(%error, "could not accept a client of the line protocol; trying again");
+                tracing::warn!(%error, "cannot accept a line protocol connection; retrying");
                 tokio::time::sleep(RETRY_AFTER).await;
             }
         }
@@ -80,7 +80,7 @@ async fn admit(acceptor: &Arc<Acceptor>, stream: TcpStream, system: &System) {
     let client = client.restart(Restart::Temporary).shutdown(Shutdown::Timeout(STOP_WITHIN));
     let started = async { DynamicSupervisor::named(system, CLIENTS)?.start_child(client).await };
     if let Err(cause) = started.await {
-        tracing::warn!(%cause, "a client of the line protocol was sent away");
+        tracing::warn!(%cause, "a line protocol connection was rejected");
         if let Some(stream) = socket.lock().take() {
             // A new socket's buffer always has space for this short write.
             drop(stream.try_write(b"ERROR\r\n"));

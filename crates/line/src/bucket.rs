@@ -51,7 +51,7 @@ impl From<mnemon_term::Error> for BucketError {
 }
 
 fn full() -> BucketError {
-    BucketError::Failed("the bucket has as many keys as it may".to_owned())
+    BucketError::Failed("the bucket has reached its key limit".to_owned())
 }
 
 impl Bucket {

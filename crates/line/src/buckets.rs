@@ -29,13 +29,13 @@ pub enum BucketEvent {
 #[non_exhaustive]
 pub enum CreateError {
     /// The bucket limit is reached.
-    #[error("there are {0} buckets already; raise `max_buckets` or use those there are")]
+    #[error("the limit of {0} buckets is reached; raise `max_buckets` or use an existing bucket")]
     TooMany(usize),
     /// The name is not valid for a table.
-    #[error("no table can be made for the bucket: {0}")]
+    #[error("cannot create a table for the bucket: {0}")]
     Table(String),
     /// A process involved in the creation failed. It is restarted shortly.
-    #[error("the bucket was not made: {0}; try again")]
+    #[error("the bucket was not created: {0}; retry")]
     Process(#[from] mnemon_otp::Error),
 }
 
@@ -143,7 +143,7 @@ impl Buckets {
     /// Publishes an event. While the manager is restarting, it has no listeners and the event is dropped.
     pub(crate) fn tell(&self, event: BucketEvent) {
         if let Err(cause) = self.events().and_then(|events| events.notify(event)) {
-            tracing::warn!(%cause, "an event of a bucket was told to nobody");
+            tracing::warn!(%cause, "a bucket event was dropped");
         }
     }
 }

@@ -102,7 +102,7 @@ impl Connection {
                 Ok(()) => {}
                 Err(BucketError::NotFound) => self.out.extend_from_slice(b"NOT FOUND\r\n"),
                 Err(BucketError::Failed(cause)) => {
-                    tracing::warn!(cause, "a line could not be carried out; its client is cut off");
+                    tracing::warn!(cause, "a command failed; disconnecting its client");
                     self.out.extend_from_slice(b"ERROR\r\n");
                     return After::Close;
                 }
@@ -166,7 +166,7 @@ async fn subscribe(
         return Ok(());
     }
     if feeds.len() >= limits.max_subscriptions {
-        return Err(BucketError::Failed("the client follows as many buckets as it may".to_owned()));
+        return Err(BucketError::Failed("the client has reached its subscription limit".to_owned()));
     }
     feeds.push((name.into(), bucket.subscribe(limits.subscriber_queue).await?));
     Ok(())

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 #[non_exhaustive]
 pub enum LineError {
     /// The address cannot be bound.
-    #[error("the line protocol cannot listen on {address}: {cause}; choose another address")]
+    #[error("cannot listen for the line protocol on {address}: {cause}; choose another address")]
     Bind {
         /// The requested address.
         address: SocketAddr,

@@ -91,7 +91,7 @@ impl GenServer for Registrar {
 
     async fn handle_info(&mut self, info: Info, _: &mut Context) -> Next<Self> {
         if let Info::Message(Message::Down { pid, reason, .. }) = info {
-            tracing::debug!(%pid, %reason, "a bucket has ended");
+            tracing::debug!(%pid, %reason, "a bucket has exited");
             self.forget(pid);
         }
         Next::Wait
@@ -136,7 +136,7 @@ impl Registrar {
         if tables(catalog).count() >= max {
             return Err(CreateError::TooMany(max));
         }
-        let table = table_name(&name).ok_or_else(|| refused("its name is no text in UTF-8".to_owned()))?;
+        let table = table_name(&name).ok_or_else(|| refused("its name is not valid UTF-8".to_owned()))?;
         let schema =
             catalog.schema(table).attribute("key", AttributeType::Any).attribute("value", AttributeType::Any);
         let schema = self.buckets.0.copies.iter().cloned().fold(schema, SchemaBuilder::placement);

@@ -226,7 +226,7 @@ impl GenServer for Controller {
         let Info::Message(Message::Exit { from, reason }) = info else { return Next::Wait };
         let Some(at) = self.running.iter().position(|running| running.pid == from) else { return Next::Wait };
         let ended = self.running.remove(at);
-        tracing::error!(application = ended.spec.name, %reason, "an application ended");
+        tracing::error!(application = ended.spec.name, %reason, "an application exited");
         ended.spec.tell_stopped();
         match ended.start {
             StartType::Temporary => Next::Wait,
@@ -252,7 +252,7 @@ impl ApplicationSpec {
         if let Some(stopped) = &self.stopped
             && crate::panics::catch(|| stopped()).is_err()
         {
-            tracing::error!(application = self.name, "a panic after an application had stopped");
+            tracing::error!(application = self.name, "an application panicked after it had stopped");
         }
     }
 }

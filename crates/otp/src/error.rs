@@ -13,10 +13,12 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[non_exhaustive]
 pub enum Error {
     /// The target process has exited or never existed.
-    #[error("no such process: it has ended; look its name up again")]
+    #[error("no such process: it has exited; look up its name again")]
     NoProcess,
     /// The mailbox is full and stayed full for the time allowed.
-    #[error("the mailbox of {pid} is full ({capacity} messages): send slower, or wait for room")]
+    #[error(
+        "the mailbox of {pid} is full ({capacity} messages); send more slowly, or wait for free capacity"
+    )]
     MailboxFull {
         /// The owner of the mailbox.
         pid: Pid,
@@ -24,10 +26,10 @@ pub enum Error {
         capacity: u32,
     },
     /// No reply arrived in time. The request may or may not have been executed, and may still be.
-    #[error("no answer within {0:?}; the request may still be carried out")]
+    #[error("no reply within {0:?}; the request may still be executed")]
     Timeout(Duration),
     /// The process exited before replying.
-    #[error("the process ended before it answered: {0}")]
+    #[error("the process exited before it replied: {0}")]
     Exit(ExitReason),
     /// A process failed to start: its `init` stopped, panicked or was terminated.
     #[error("the process did not start: {0}")]
@@ -39,34 +41,34 @@ pub enum Error {
     #[error("already started as {0}")]
     AlreadyStarted(Pid),
     /// The key is already registered to a process in a registry with unique keys.
-    #[error("the key is taken by {0}")]
+    #[error("the key is already registered by {0}")]
     AlreadyRegistered(Pid),
     /// The system has reached its process limit.
-    #[error("the system has its {0} processes; raise `max_processes` or end some")]
+    #[error("the system has reached its limit of {0} processes; raise `max_processes` or stop some")]
     TooManyProcesses(u32),
     /// The system has reached its timer limit.
-    #[error("the system has its {0} timers; raise `max_timers` or cancel some")]
+    #[error("the system has reached its limit of {0} timers; raise `max_timers` or cancel some")]
     TooManyTimers(usize),
     /// The process does not support this request: it is not a behaviour, or is a behaviour of another type.
-    #[error("{0} does not answer this kind of request")]
+    #[error("{0} does not handle this kind of request")]
     NotSupported(Pid),
     /// The supervisor has no child with this ID.
     #[error("no child `{0}`; `which_children` lists them")]
     ChildNotFound(String),
     /// The supervisor already has a child specification with this ID.
-    #[error("child `{0}` is specified already: restart it, or delete it first")]
+    #[error("child `{0}` already exists; restart it, or delete it first")]
     ChildPresent(String),
     /// The child is running.
-    #[error("child `{0}` runs: terminate it first")]
+    #[error("child `{0}` is running; terminate it first")]
     ChildRunning(String),
     /// A dynamic supervisor has reached its child limit.
-    #[error("the supervisor has its {0} children")]
+    #[error("the supervisor has reached its limit of {0} children")]
     TooManyChildren(usize),
     /// An event manager has no such handler.
     #[error("no handler `{0}` is installed")]
     HandlerNotFound(String),
     /// An event manager already has a handler with this name.
-    #[error("handler `{0}` is installed already")]
+    #[error("handler `{0}` is already installed")]
     HandlerPresent(String),
     /// No application of this name was loaded.
     #[error("application `{0}` is not loaded")]
@@ -75,7 +77,7 @@ pub enum Error {
     #[error("application `{0}` is already started")]
     ApplicationAlreadyStarted(String),
     /// The application, or one of its dependencies, is not running.
-    #[error("application `{0}` is not started; `ensure_all_started` starts what it needs")]
+    #[error("application `{0}` is not started; `ensure_all_started` also starts dependencies")]
     ApplicationNotStarted(String),
     /// The application dependencies form a cycle.
     #[error("application `{0}` depends on itself")]

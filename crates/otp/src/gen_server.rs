@@ -95,7 +95,7 @@ pub trait GenServer: Sized + Send + 'static {
         let pid = ctx.pid();
         drop(cast);
         async move {
-            tracing::warn!(%pid, "a cast came to a server that handles none");
+            tracing::warn!(%pid, "a server without a cast handler received a cast");
             Next::Wait
         }
     }
@@ -105,7 +105,7 @@ pub trait GenServer: Sized + Send + 'static {
     fn handle_info(&mut self, info: Info, ctx: &mut Context) -> impl Future<Output = Next<Self>> + Send {
         let pid = ctx.pid();
         async move {
-            tracing::warn!(%pid, ?info, "a message came to a server that handles none");
+            tracing::warn!(%pid, ?info, "a server without a message handler received a message");
             Next::Wait
         }
     }

@@ -27,7 +27,7 @@ impl<'a> Element<'a> {
             Self::Bytes(bytes) => std::str::from_utf8(bytes)
                 .ok()
                 .and_then(|text| text.parse().ok())
-                .ok_or(RdbError::Damaged("a text stands where a number should")),
+                .ok_or(RdbError::Damaged("expected a number, found a string")),
         }
     }
 }
@@ -77,7 +77,7 @@ impl<'a> Iterator for Elements<'a> {
 }
 
 fn part(bytes: &[u8], count: usize) -> Result<(&[u8], &[u8])> {
-    bytes.split_at_checked(count).ok_or(RdbError::Damaged("an element reaches beyond the end"))
+    bytes.split_at_checked(count).ok_or(RdbError::Damaged("an element extends past the end of the data"))
 }
 
 fn next_of_listpack(all: &[u8]) -> Next<'_> {
@@ -91,7 +91,7 @@ fn next_of_listpack(all: &[u8]) -> Next<'_> {
         0xf0 => (5, true, u32::from_le_bytes(rest.array()?) as usize),
         0xf1..=0xf3 => (1, false, usize::from(first - 0xef)),
         0xf4 => (1, false, 8),
-        _ => return Err(RdbError::Damaged("an element of a listpack is written in an unknown way")),
+        _ => return Err(RdbError::Damaged("a listpack element has an unknown encoding")),
     };
     let (own, behind) = part(rest, length)?;
     let element = match first {
@@ -136,7 +136,7 @@ fn next_of_ziplist(all: &[u8]) -> Next<'_> {
         0xf0 => (false, 3),
         0xfe => (false, 1),
         0xf1..=0xfd => return Ok((Element::Int(i64::from(first & 0x0f) - 1), rest)),
-        _ => return Err(RdbError::Damaged("an element of a ziplist is written in an unknown way")),
+        _ => return Err(RdbError::Damaged("a ziplist element has an unknown encoding")),
     };
     let (own, behind) = part(rest, length)?;
     Ok((if is_text { Element::Bytes(own) } else { Element::Int(int(own)) }, behind))
@@ -147,7 +147,7 @@ pub(crate) fn intset(mut set: &[u8]) -> Result<impl Iterator<Item = i64>> {
     let width = u32::from_le_bytes(set.array()?) as usize;
     let count = u32::from_le_bytes(set.array()?) as usize;
     if !matches!(width, 2 | 4 | 8) || set.len() != count.saturating_mul(width) {
-        return Err(RdbError::Damaged("a set of integers does not have the length that it should"));
+        return Err(RdbError::Damaged("an intset has the wrong length"));
     }
     Ok(set.chunks(width).map(int))
 }

@@ -13,13 +13,13 @@ pub enum RdbError {
     #[error("the data is damaged: {0}")]
     Damaged(&'static str),
     /// The file does not start with an RDB header.
-    #[error("this is no RDB file")]
+    #[error("this is not an RDB file")]
     NotRdb,
     /// The file's format version is newer than supported.
-    #[error("the file has version {0} of the format, and versions up to {max} are read", max = crate::VERSION_MAX)]
+    #[error("the file has format version {0}, but only versions up to {max} are supported", max = crate::VERSION_MAX)]
     Version(u16),
     /// The value has no equivalent in Mnemon.
-    #[error("there is no counterpart of {0}")]
+    #[error("Mnemon does not support {0}")]
     Unsupported(&'static str),
     /// The file or connection cannot be read.
     #[error(transparent)]

@@ -130,7 +130,7 @@ pub(crate) fn pass_module(input: &mut impl Input) -> Result<()> {
             3 => input.take_bytes(4).map(drop)?,
             4 => input.take_bytes(8).map(drop)?,
             5 => input.pass_string()?,
-            _ => return Err(RdbError::Damaged("a module's value is written in an unknown way")),
+            _ => return Err(RdbError::Damaged("a module value has an unknown encoding")),
         }
     }
 }

@@ -28,7 +28,7 @@ pub(crate) trait Input {
             2 if first == 0x80 => u32::from_be_bytes(self.array()?).into(),
             2 if first == 0x81 => u64::from_be_bytes(self.array()?),
             3 => return Ok(Length::Encoded(low)),
-            _ => return Err(RdbError::Damaged("a length is written in an unknown way")),
+            _ => return Err(RdbError::Damaged("a length has an unknown encoding")),
         }))
     }
 
@@ -36,7 +36,7 @@ pub(crate) trait Input {
     fn number(&mut self) -> Result<u64> {
         match self.length()? {
             Length::Plain(number) => Ok(number),
-            Length::Encoded(_) => Err(RdbError::Damaged("a string stands where a number should")),
+            Length::Encoded(_) => Err(RdbError::Damaged("expected a number, found a string")),
         }
     }
 
@@ -51,7 +51,7 @@ pub(crate) trait Input {
                 let (packed, length) = (self.number()?, self.number()?);
                 return unpacked(self.take_bytes(packed)?, length).map(Cow::Owned);
             }
-            Length::Encoded(_) => return Err(RdbError::Damaged("a string is written in an unknown way")),
+            Length::Encoded(_) => return Err(RdbError::Damaged("a string has an unknown encoding")),
         };
         Ok(number.to_string().into_bytes().into())
     }
@@ -66,13 +66,13 @@ pub(crate) trait Input {
                 self.number()?;
                 packed
             }
-            Length::Encoded(_) => return Err(RdbError::Damaged("a string is written in an unknown way")),
+            Length::Encoded(_) => return Err(RdbError::Damaged("a string has an unknown encoding")),
         };
         self.take_bytes(length).map(drop)
     }
 }
 
-const ENDS: RdbError = RdbError::Damaged("it ends too early");
+const ENDS: RdbError = RdbError::Damaged("it is truncated");
 
 /// The prefix of a string or list.
 pub(crate) enum Length {
@@ -111,7 +111,7 @@ const RATIO_MAX: usize = 88;
 
 /// Decompresses LZF, which consists of literal runs and back-references.
 fn unpacked(mut packed: &[u8], length: u64) -> Result<Vec<u8>> {
-    const WRONG: RdbError = RdbError::Damaged("a compressed string does not have the length that it should");
+    const WRONG: RdbError = RdbError::Damaged("a compressed string has the wrong length");
     let length = usize::try_from(length).map_err(|_| WRONG)?;
     if length > packed.len().saturating_mul(RATIO_MAX).min(STRING_MAX) {
         return Err(WRONG);

@@ -24,7 +24,7 @@ const PACK_BYTES: usize = 4_096;
 /// greatly.
 const STREAM_BYTES_MAX: usize = 1 << 30;
 
-const CUT_OFF: RdbError = RdbError::Damaged("an entry of a stream is cut off");
+const CUT_OFF: RdbError = RdbError::Damaged("a stream entry is truncated");
 const NO_ORDER: RdbError = RdbError::Damaged("the entries of a stream are not in order");
 
 fn id(input: &mut &[u8]) -> Result<StreamId> {
@@ -49,7 +49,7 @@ pub(crate) fn read(input: &mut &[u8], version: u8) -> Result<Stream> {
         read_pack(first, listpack(&input.string()?), &mut stream, &mut bytes)?;
     }
     if input.number()? != stream.len() as u64 {
-        return Err(RdbError::Damaged("a stream does not have the length that it should"));
+        return Err(RdbError::Damaged("a stream has the wrong length"));
     }
     let mut facts = StreamMetadata { last: id(input)?, ..stream.facts() };
     if version >= 2 {
@@ -134,12 +134,16 @@ fn read_group(input: &mut &[u8], version: u8) -> Result<Group> {
             let id = raw_id(input.take_bytes(16)?)?;
             let (given_ms, count) = given
                 .remove(&id)
-                .ok_or(RdbError::Damaged("a consumer has an entry that its group has not"))?;
+                .ok_or(RdbError::Damaged("a consumer has a pending entry that its group does not list"))?;
             group.pending.insert(id, Pending { consumer: name.clone(), given_ms, count });
         }
         group.consumers.insert(name, heard_ms);
     }
-    if given.is_empty() { Ok(group) } else { Err(RdbError::Damaged("nobody has an entry of a group")) }
+    if given.is_empty() {
+        Ok(group)
+    } else {
+        Err(RdbError::Damaged("a pending entry of a group has no consumer"))
+    }
 }
 
 /// Appends a stream.

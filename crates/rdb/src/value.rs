@@ -11,9 +11,9 @@ use crate::{Value, checksum, is_known, stream};
 
 /// Valkey's marker for a field that does not expire.
 const NO_EXPIRY: i64 = -1;
-const TWICE: RdbError = RdbError::Damaged("an element is there twice");
-const NO_SCORE: RdbError = RdbError::Damaged("a score is no number");
-const FIELD_EXPIRY: RdbError = RdbError::Unsupported("fields of a hash that expire one by one");
+const TWICE: RdbError = RdbError::Damaged("an element is duplicated");
+const NO_SCORE: RdbError = RdbError::Damaged("a score is not a number");
+const FIELD_EXPIRY: RdbError = RdbError::Unsupported("hash fields with individual expiry times");
 
 /// Decodes a `DUMP` payload: a type, the value, the version and a checksum.
 ///
@@ -29,7 +29,7 @@ pub fn restore(payload: &[u8]) -> Result<Value> {
     let (kind, mut value) = value.split_first().ok_or(RdbError::Damaged("there is no value"))?;
     let restored = decode(Kind::of(*kind, version)?, &mut value)?;
     if !value.is_empty() {
-        return Err(RdbError::Damaged("there is something behind the value"));
+        return Err(RdbError::Damaged("extra bytes follow the value"));
     }
     Ok(restored)
 }
@@ -91,7 +91,7 @@ fn decode(kind: Kind, input: &mut &[u8]) -> Result<Value> {
             whole(hash)
         }
         Kind::Stream(version) => stream::read(input, version).map(CollectionType::into_collection),
-        Kind::Module => Err(RdbError::Unsupported("values of modules")),
+        Kind::Module => Err(RdbError::Unsupported("module values")),
     };
     collection.map(Value::Collection)
 }
@@ -107,7 +107,7 @@ fn list(kind: Kind, input: &mut &[u8]) -> Result<Collection> {
                 // An element that is too long for a listpack.
                 1 => list.push(End::Last, &input.string()?),
                 2 => append(&mut list, listpack(&input.string()?))?,
-                _ => return Err(RdbError::Damaged("a part of a list is of an unknown kind")),
+                _ => return Err(RdbError::Damaged("a list node has an unknown container type")),
             },
             _ => list.push(End::Last, &input.string()?),
         }
@@ -154,7 +154,7 @@ fn score_text(input: &mut &[u8]) -> Result<f64> {
 /// Calls `each` for every pair of elements.
 fn each_pair<'a>(mut elements: Elements<'a>, mut each: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<()> {
     while let Some(first) = elements.next() {
-        let second = elements.next().ok_or(RdbError::Damaged("an element has no counterpart"))?;
+        let second = elements.next().ok_or(RdbError::Damaged("the last pair of elements is incomplete"))?;
         each(&first?.bytes(), &second?.bytes())?;
     }
     Ok(())

@@ -107,9 +107,9 @@ impl StoreImage {
                 let tables = image.tables.into_iter().map(of).collect();
                 Ok(Self { clock: image.clock, time_ms: image.time_ms, tables })
             }
-            Some((format, _)) => {
-                Err(broken(format!("it has format {format}, known are up to {FORMAT_WITH_ROWS}")))
-            }
+            Some((format, _)) => Err(broken(format!(
+                "it has format {format}, but this version supports up to {FORMAT_WITH_ROWS}"
+            ))),
             None => Err(broken("it is empty".to_owned())),
         }
     }
@@ -183,7 +183,7 @@ impl Store {
                 _ => {
                     let tables = published.left;
                     return Err(StoreError::DiscFull(format!(
-                        "no room for a checkpoint of tables {tables:?}"
+                        "not enough space for a checkpoint of tables {tables:?}"
                     )));
                 }
             }
@@ -446,6 +446,6 @@ mod tests {
         let second = b"\x02\x09\x05\x02\0\x07\x02\0\0\x01\0\x01\x01\x03\x02{}\x01\x04\x08\x02\0\0\x01\0\x01\x01\x03\x02{}";
         assert_eq!(StoreImage::decode(second).unwrap(), image([None, Some(4)]));
         assert_eq!(image([None, Some(4)]).encode().unwrap(), second);
-        assert!(StoreImage::decode(b"\x03").unwrap_err().to_string().contains("known are up to 2"));
+        assert!(StoreImage::decode(b"\x03").unwrap_err().to_string().contains("supports up to 2"));
     }
 }

@@ -418,7 +418,7 @@ pub type Entries = Vec<Entry>;
 #[non_exhaustive]
 pub enum OpError {
     /// The value has the wrong type.
-    #[error("the value is of another type than the operation needs")]
+    #[error("the value has the wrong type for this operation")]
     WrongType,
     /// A string or field is not a decimal integer in the range of `i64`.
     #[error("the value is not an integer or out of range")]
@@ -427,7 +427,7 @@ pub enum OpError {
     #[error("the value is not a valid number")]
     NotANumber,
     /// The sum overflows `i64`.
-    #[error("the sum leaves the range of 64-bit integers")]
+    #[error("the sum overflows a 64-bit integer")]
     Overflow,
     /// The sum is not a finite number.
     #[error("the sum is not a finite number")]
@@ -436,30 +436,30 @@ pub enum OpError {
     #[error("the string would exceed 512 MiB")]
     TooLong,
     /// The sum is out of range for the attribute's type.
-    #[error("the sum {sum} leaves the range of the attribute's type")]
+    #[error("the sum {sum} is out of range for the attribute's type")]
     OutOfRange {
         /// The rejected sum.
         sum: i64,
     },
     /// There is no row, and no initial record was given.
-    #[error("there is no such record; write it before it is counted in")]
+    #[error("there is no such record; write it before incrementing it")]
     Missing,
     /// The record has no such attribute, or it is not an integer.
-    #[error("the attribute is missing or holds no integer")]
+    #[error("the attribute is missing or is not an integer")]
     NotACounter,
     /// The list has no element at the position.
     #[error("the list has no element at this position")]
     NoPosition,
     /// The ID of a new entry is not higher than the last ID.
-    #[error("the name of the entry is not higher than the last one of the stream")]
+    #[error("the entry ID is not greater than the stream's last ID")]
     IdTooLow,
     /// The stream has used the highest possible ID.
-    #[error("the stream has no more names for entries")]
+    #[error("the stream has exhausted its entry IDs")]
     NoMoreIds,
     /// The stream has no such group.
     #[error("the stream has no such group")]
     NoGroup,
     /// The group already exists.
-    #[error("the stream has this group already")]
+    #[error("the stream already has this group")]
     GroupExists,
 }

@@ -226,7 +226,7 @@ impl Snapshot {
     pub fn check(&self) -> Result<(), StoreError> {
         if self.state.expired.load(Ordering::SeqCst) {
             return Err(StoreError::SnapshotExpired(
-                "its deadline passed or its before-images grew too large",
+                "it exceeded its deadline or its memory limit for old row versions",
             ));
         }
         Ok(())

@@ -11,7 +11,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[non_exhaustive]
 pub enum Error {
     /// A float was NaN or infinite.
-    #[error("a float must be finite, not NaN or infinite; use an atom for what is no number")]
+    #[error("a float must be finite, not NaN or infinite; use an atom for such values")]
     NotFinite,
     /// An atom's name is longer than Erlang allows.
     #[error("an atom has at most {max} characters, this one has {chars}; use a binary for longer text", max = crate::Atom::MAX_CHARS)]
@@ -70,7 +70,7 @@ pub enum Error {
     JsonInteger(String),
     /// A tagged object (one key, starting with `$`) has an unknown tag or an invalid value.
     #[error(
-        "the tagged object {tag:?} is refused: {reason}; the tags are $atom (a string), $tuple (an array), $binary (base64) and $map (an array of [key, value])"
+        "the tagged object {tag:?} is invalid: {reason}; the tags are $atom (a string), $tuple (an array), $binary (base64) and $map (an array of [key, value])"
     )]
     JsonTag {
         /// The tag as written.

@@ -65,7 +65,7 @@ impl Acceptor {
                 None
             }
             Err(_) => {
-                tracing::debug!(client = peer, "a TLS handshake took too long");
+                tracing::debug!(client = peer, "a TLS handshake timed out");
                 None
             }
         }
@@ -90,11 +90,11 @@ impl Acceptor {
         let mut current = self.current.lock();
         match read {
             Ok(config) => {
-                tracing::info!(certificate = %self.settings.certificate.display(), "a renewed TLS certificate is in force");
+                tracing::info!(certificate = %self.settings.certificate.display(), "loaded a renewed TLS certificate");
                 *current = Current { config, file_version, looked: now, complained: false };
             }
             Err(cause) if !current.complained => {
-                tracing::warn!(%cause, "the TLS files have changed and cannot be used; the certificate before stays in force");
+                tracing::warn!(%cause, "the changed TLS files cannot be used; keeping the previous certificate");
                 current.complained = true;
             }
             Err(_) => {}

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 #[non_exhaustive]
 pub enum TlsError {
     /// The certificate or its key cannot be used.
-    #[error("cannot serve TLS with {}: {cause}; give PEM files of a certificate and of its private key", path.display())]
+    #[error("cannot serve TLS with {}: {cause}; provide a certificate and its private key as PEM files", path.display())]
     Identity {
         /// The file at fault.
         path: PathBuf,

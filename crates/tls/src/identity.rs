@@ -63,7 +63,7 @@ impl TlsSettings {
         })?;
         let mut config = configure(certificates, key).map_err(|cause| match cause {
             rustls::Error::InconsistentKeys(_) => {
-                refused(&self.key, format!("its private key is not that of {}", self.certificate.display()))
+                refused(&self.key, format!("its private key does not match {}", self.certificate.display()))
             }
             cause => refused(&self.certificate, cause.to_string()),
         })?;
@@ -93,13 +93,13 @@ fn contents(path: &Path, wanted: &str) -> String {
     let wants_key = wanted == "private key";
     let has_wanted = found.iter().any(|label| label == wanted || wants_key && label.ends_with(wanted));
     if found.is_empty() {
-        format!("it is no PEM file, so it has no {wanted}")
+        format!("it is not a PEM file, so it has no {wanted}")
     } else if has_wanted && wants_key && text.contains("ENCRYPTED") {
-        "its private key is encrypted; write it without a passphrase, as `openssl pkey` does".to_owned()
+        "its private key is encrypted; remove the passphrase with `openssl pkey`".to_owned()
     } else if has_wanted {
         format!("its {wanted} is damaged")
     } else {
-        format!("it has no {wanted}, but: {}", found.join(", "))
+        format!("it has no {wanted}; found: {}", found.join(", "))
     }
 }
 
@@ -123,10 +123,10 @@ mod tests {
         for (certificate, key, at_fault, told) in [
             (&key, &certificate, 0, "no certificate, but: private key"),
             (&request, &key, 0, "no certificate, but: certificate request"),
-            (&"not PEM".to_owned(), &key, 0, "no PEM file"),
+            (&"not PEM".to_owned(), &key, 0, "not a PEM file"),
             (&certificate, &certificate, 1, "no private key, but: certificate"),
             (&certificate, &locked, 1, "is encrypted"),
-            (&certificate, &other.signing_key.serialize_pem(), 1, "is not that of"),
+            (&certificate, &other.signing_key.serialize_pem(), 1, "does not match"),
         ] {
             std::fs::write(&paths[0], certificate).unwrap();
             std::fs::write(&paths[1], key).unwrap();

@@ -80,7 +80,7 @@ fn what_was_fetched_is_there_when_the_program_runs_again() {
     let text = String::from_utf8(shown.stdout).expect("text");
     let lines: Vec<&str> = text.lines().collect();
     assert!(lines[1].contains("/1 ") && lines[1].ends_with("hit"), "{text}");
-    assert!(lines[2].contains("410") && lines[2].ends_with("answers 410"), "{text}");
+    assert!(lines[2].contains("410") && lines[2].ends_with("returned status 410"), "{text}");
 }
 
 #[test]
@@ -195,8 +195,8 @@ fn http_clients_fetch_through_a_node_from_the_hosts_that_it_allows() {
     let port = address.port();
     for (url, status, cause) in [
         (format!("http://localhost:{port}/"), 403, "private network"),
-        ("http://127.0.0.2/".to_owned(), 403, "none of those"),
-        (format!("http://{address}/gone"), 502, "answers 410"),
+        ("http://127.0.0.2/".to_owned(), 403, "not an allowed host"),
+        (format!("http://{address}/gone"), 502, "returned status 410"),
         (format!("http://{address}/a?b=1&c=2"), 400, "escapes"),
         ("file:///etc/passwd".to_owned(), 400, "only http and https"),
     ] {

@@ -47,7 +47,7 @@ fn a_rolling_restart_takes_each_node_once_the_leader_last_and_waits_until_it_is_
     let (is_noted, refused) = lab.ask("POST /api/v1/rolling-restart/n2");
     assert!(!is_noted && refused["error"] == "NOTSAFE", "{refused}");
     assert!(
-        refused["message"].as_str().is_some_and(|text| text.contains("1 of 3 voting nodes are left")),
+        refused["message"].as_str().is_some_and(|text| text.contains("1 of 3 voting nodes remain")),
         "{refused}"
     );
 }

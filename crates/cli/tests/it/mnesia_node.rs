@@ -228,7 +228,7 @@ fn a_mnesia_that_cannot_be_copied_whole_is_refused_before_anything_is_changed() 
     erlang.write_cookie("cookie", "another");
     let output = finished(binary().args(import("shop@127.0.0.1", &[])));
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.code() == Some(2) && told.contains("another cookie"), "{told}");
+    assert!(output.status.code() == Some(2) && told.contains("a different cookie"), "{told}");
 }
 
 #[test]

@@ -92,5 +92,5 @@ fn what_is_no_data_directory_is_refused() {
     let output = repair(&empty, &["--dry-run"]);
     let said = text(&output.stderr);
     assert_eq!((output.status.code(), said.lines().count()), (Some(2), 1), "{said}");
-    assert!(said.contains("no file of a node"), "{said}");
+    assert!(said.contains("no Mnemon files"), "{said}");
 }

@@ -115,5 +115,5 @@ async fn wrong_secret_is_one_line_in_each_log_however_often_it_is_tried() {
     }
     let warnings = warnings.0.lock().clone();
     assert_eq!(warnings.len(), 2, "{warnings:#?}");
-    assert!(warnings.iter().all(|line| line.contains("has another secret than this one")), "{warnings:#?}");
+    assert!(warnings.iter().all(|line| line.contains("has a different secret")), "{warnings:#?}");
 }

@@ -59,7 +59,7 @@ pub(super) fn meta_len(fixed: &[u8; HEADER], name: &str) -> Result<usize, DiscEr
     let (magic, format, _, len) =
         (fields.array::<8>(), fields.u16().unwrap_or(0), fields.u16(), fields.u32().unwrap_or(u32::MAX));
     if magic != Some(MAGIC) {
-        return Err(DiscError::corrupt(name, 0, "it does not begin as a checkpoint does"));
+        return Err(DiscError::corrupt(name, 0, "it does not start with a checkpoint header"));
     }
     if format > CHECKPOINT_FORMAT {
         return Err(DiscError::UnknownFormat {
@@ -70,7 +70,7 @@ pub(super) fn meta_len(fixed: &[u8; HEADER], name: &str) -> Result<usize, DiscEr
     }
     match usize::try_from(len) {
         Ok(len) if len <= MAX_META_BYTES => Ok(len),
-        _ => Err(DiscError::corrupt(name, 12, "its header announces more than can be")),
+        _ => Err(DiscError::corrupt(name, 12, "its header declares a length above the limit")),
     }
 }
 
@@ -86,7 +86,7 @@ pub(super) fn decode_header(
     }
     let mut fields = Fields(&fixed[16..]);
     let (Some(table), Some(clock), Some(node)) = (fields.u64(), fields.u64(), fields.array::<16>()) else {
-        return Err(DiscError::corrupt(name, 0, "its header is cut off"));
+        return Err(DiscError::corrupt(name, 0, "its header is truncated"));
     };
     Ok((CheckpointHeader { table, clock, node: NodeId(node), meta }, checksum))
 }

@@ -36,13 +36,15 @@ impl Checkpoint {
     pub fn open(disc: &dyn Disc, name: &str, own: NodeId) -> Result<Self, DiscError> {
         let file = disc.open(name).map_err(|cause| match cause.kind() {
             std::io::ErrorKind::NotFound => {
-                DiscError::Missing { file: name.to_owned(), what: "a table's rows are in it".to_owned() }
+                DiscError::Missing { file: name.to_owned(), what: "it holds a table's rows".to_owned() }
             }
             _ => DiscError::io("open", name)(cause),
         })?;
         let read = |offset: u64, buffer: &mut [u8]| {
             read_exact(&*file, offset, buffer).map_err(|cause| match cause.kind() {
-                std::io::ErrorKind::UnexpectedEof => DiscError::corrupt(name, offset, "the file is cut off"),
+                std::io::ErrorKind::UnexpectedEof => {
+                    DiscError::corrupt(name, offset, "the file is truncated")
+                }
                 _ => DiscError::io("read", name)(cause),
             })
         };
@@ -58,14 +60,15 @@ impl Checkpoint {
             return Err(DiscError::Foreign { file, found, own });
         }
         let end = len.checked_sub(TRAILER as u64).filter(|end| *end >= begin);
-        let end = end.ok_or_else(|| DiscError::corrupt(name, len, "the file is cut off"))?;
+        let end = end.ok_or_else(|| DiscError::corrupt(name, len, "the file is truncated"))?;
         let mut last = [0; TRAILER];
         read(end, &mut last)?;
         let bad = |what| DiscError::corrupt(name, end, what);
-        let trailer = Trailer::decode(&last).ok_or_else(|| bad("it does not end as a checkpoint does"))?;
+        let trailer =
+            Trailer::decode(&last).ok_or_else(|| bad("it does not end with a checkpoint footer"))?;
         let index_len = end.checked_sub(trailer.index_offset).unwrap_or(u64::MAX);
         if index_len != u64::from(trailer.blocks) * INDEX_ENTRY as u64 || trailer.index_offset < begin {
-            return Err(bad("its index is not where it should be"));
+            return Err(bad("its index has an invalid position"));
         }
         let mut index = vec![0; usize::try_from(index_len).unwrap_or(usize::MAX)];
         read(trailer.index_offset, &mut index)?;
@@ -73,7 +76,7 @@ impl Checkpoint {
             return Err(DiscError::corrupt(name, trailer.index_offset, "its index fails its checksum"));
         }
         let offsets = offsets(&index, &trailer, begin)
-            .ok_or_else(|| DiscError::corrupt(name, trailer.index_offset, "its index contradicts itself"))?;
+            .ok_or_else(|| DiscError::corrupt(name, trailer.index_offset, "its index is inconsistent"))?;
         Ok(Self { name: name.to_owned(), file, header, salt, trailer, offsets })
     }
 
@@ -158,7 +161,7 @@ impl Checkpoint {
         let (header, payload) =
             BlockHeader::decode(&stored, self.salt).ok_or_else(|| bad("fails its checksum"))?;
         if usize::try_from(header.number) != Ok(number) {
-            return Err(bad("stands in the place of another"));
+            return Err(bad("is in the wrong position"));
         }
         let raw_len = usize::try_from(header.raw).unwrap_or(usize::MAX);
         let raw = if raw_len == payload.len() {
@@ -168,13 +171,13 @@ impl Checkpoint {
             let raw = lz4_flex::block::decompress(payload, raw_len);
             raw.ok().filter(|raw| raw.len() == raw_len).ok_or_else(|| bad("cannot be decompressed"))?
         } else {
-            return Err(bad("announces more than can be"));
+            return Err(bad("declares a length above the limit"));
         };
         let block = Block { raw };
         let mut entries = block.entries();
         let count = entries.by_ref().count();
         if usize::try_from(header.entries) != Ok(count) || !entries.rest.is_empty() {
-            return Err(bad("does not hold the entries it should"));
+            return Err(bad("does not hold the expected entries"));
         }
         Ok(block)
     }
@@ -191,7 +194,7 @@ impl Checkpoint {
         if entries == self.trailer.entries {
             Ok(())
         } else {
-            let what = format!("{entries} entries, {} announced", self.trailer.entries);
+            let what = format!("found {entries} entries, expected {}", self.trailer.entries);
             Err(DiscError::corrupt(&self.name, self.trailer.index_offset, what))
         }
     }

@@ -143,7 +143,7 @@ pub fn open<E: From<DiscError>>(
     let found = walk.found;
     if state.next < from {
         let what =
-            format!("the log ends before entry {}, the checkpoints need it from {from} on", state.next);
+            format!("the log ends before entry {}, but recovery needs it from entry {from} on", state.next);
         return Err(DiscError::Missing { file: "the end of the log".to_owned(), what }.into());
     }
     // Do this even if the log has a close mark: a readable mark has not necessarily reached the disk.
@@ -217,12 +217,9 @@ fn first_needed(firsts: &[u64], from: u64) -> Result<usize, DiscError> {
     match (firsts.first(), firsts.partition_point(|first| *first <= from.max(1)).checked_sub(1)) {
         (_, Some(place)) => Ok(place),
         (None, None) if from <= 1 => Ok(0),
-        (None, None) => {
-            missing("the log".to_owned(), format!("the checkpoints need it from entry {from} on"))
-        }
+        (None, None) => missing("the log".to_owned(), format!("recovery needs it from entry {from} on")),
         (Some(first), None) => {
-            let what =
-                format!("entries {from} to {} are needed and there is no segment with them", first - 1);
+            let what = format!("entries {from} to {} are needed, but no segment contains them", first - 1);
             missing(segment_name(from), what)
         }
     }
@@ -299,8 +296,9 @@ impl Walk<'_> {
             // The next header confirms that this segment ends here, so the remaining bytes are irrelevant.
             Some(next) if next == expected => Ok(()),
             Some(next) => {
-                let what =
-                    format!("entry {expected} is bad or missing, and the next segment begins with {next}");
+                let what = format!(
+                    "entry {expected} is corrupt or missing, and the next segment begins with {next}"
+                );
                 Err(DiscError::corrupt(name, offset, what))
             }
             None => match scan.judge() {

@@ -94,7 +94,7 @@ impl Reader {
             return if self.shared.state.lock().segments().contains(&sequence) && sequence != first {
                 Ok(Step::End)
             } else {
-                let what = format!("entry {sequence} is bad");
+                let what = format!("entry {sequence} is corrupt");
                 Err(self.explain(DiscError::corrupt(&segment_name(first), offset, what)))
             };
         };

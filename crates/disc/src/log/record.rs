@@ -82,7 +82,7 @@ impl Assembler {
         }
         self.begun = true;
         if self.partial.take().is_some() && !leads {
-            return Err("an entry ends in its middle");
+            return Err("an entry is incomplete");
         }
         let content = match header.kind {
             FrameKind::First => {
@@ -100,7 +100,7 @@ impl Assembler {
     fn go_on<'a>(&mut self, frame: Frame<'a>) -> Result<Option<Record<'a>>, &'static str> {
         let stream = frame.header.stream;
         let Some(partial) = &mut self.partial else {
-            return if self.begun { Err("a part of an entry has no beginning") } else { Ok(None) };
+            return if self.begun { Err("an entry's first part is missing") } else { Ok(None) };
         };
         if partial.stream != stream {
             return Err("parts of an entry belong to different streams");
@@ -116,5 +116,5 @@ impl Assembler {
 }
 
 fn argument(payload: &[u8]) -> Result<u64, &'static str> {
-    payload.try_into().map(u64::from_le_bytes).map_err(|_| "a mark has no argument")
+    payload.try_into().map(u64::from_le_bytes).map_err(|_| "a mark has no valid argument")
 }

@@ -79,7 +79,7 @@ impl<'a> Scan<'a> {
             };
             if header.floor() > self.expected {
                 let what = format!(
-                    "entry {} is bad, and had been synced when entry {} was written",
+                    "entry {} is corrupt, although it had been synced when entry {} was written",
                     self.expected, header.sequence
                 );
                 return End::Corrupt { what };
@@ -95,7 +95,7 @@ impl<'a> Scan<'a> {
         }
         match first_good {
             Some((until, sequence)) if !self.lacks_a_sector(until) => End::Corrupt {
-                what: format!("entry {} is bad, and good entry {sequence} follows", self.expected),
+                what: format!("entry {} is corrupt, but valid entry {sequence} follows it", self.expected),
             },
             _ => End::Torn { frames: good },
         }

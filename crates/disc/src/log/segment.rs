@@ -49,7 +49,7 @@ impl SegmentHeader {
     /// frames.
     pub(crate) fn decode(bytes: &[u8], name: &str, own: NodeId) -> Result<(Self, u32), DiscError> {
         let corrupt = |what: &str| DiscError::corrupt(name, 0, what);
-        let header = bytes.get(..HEADER).ok_or_else(|| corrupt("the segment's header is cut off"))?;
+        let header = bytes.get(..HEADER).ok_or_else(|| corrupt("the segment's header is truncated"))?;
         let mut fields = Fields(header);
         let (Some(magic), Some(format), Some(_), Some(first), Some(node), Some(len)) = (
             fields.array::<8>(),
@@ -59,7 +59,7 @@ impl SegmentHeader {
             fields.array::<16>(),
             fields.u64(),
         ) else {
-            return Err(corrupt("the segment's header is cut off"));
+            return Err(corrupt("the segment's header is truncated"));
         };
         let stored = Fields(&header[HEADER - 4..]).u32();
         let checksum = crc32c::crc32c(&header[..HEADER - 4]);
@@ -75,7 +75,7 @@ impl SegmentHeader {
             return Err(DiscError::Foreign { file: name.to_owned(), found, own });
         }
         if name != segment_name(first) {
-            return Err(corrupt("the segment's header and the file's name differ: it was renamed"));
+            return Err(corrupt("the segment's header does not match its file name; the file was renamed"));
         }
         Ok((header, checksum))
     }

@@ -111,7 +111,7 @@ impl Durable {
 /// A future that completes when an entry is durable. The sync is requested on the first poll, so entries
 /// appended before then share it. Dropping the future does not affect the entry.
 #[derive(Debug)]
-#[must_use = "nothing is awaited until it is polled or waited for"]
+#[must_use = "this does nothing unless it is polled or waited for"]
 pub struct Synced {
     shared: Arc<Shared>,
     sequence: u64,

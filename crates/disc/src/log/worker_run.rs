@@ -59,7 +59,7 @@ pub enum WorkerExit {
 /// As a future, it completes when the worker exits. Dropping the last handle recalls the worker from its
 /// thread.
 #[derive(Debug)]
-#[must_use = "a worker leaves its thread when its run is dropped"]
+#[must_use = "dropping a run recalls the worker from its thread"]
 pub struct WorkerRun {
     shared: Arc<Shared>,
     worker_kind: WorkerKind,

@@ -46,9 +46,9 @@ pub(super) fn section<'s>(sections: &'s [Section], name: &[u8]) -> Option<&'s Se
 pub(super) fn sections(path: &Path, shown: &str) -> Result<Vec<Section>, DiscError> {
     let failed = |cause: io::Error| match cause.kind() {
         io::ErrorKind::NotFound => {
-            DiscError::Missing { file: shown.to_owned(), what: "rows of a table are in it".to_owned() }
+            DiscError::Missing { file: shown.to_owned(), what: "it holds a table's rows".to_owned() }
         }
-        io::ErrorKind::UnexpectedEof => DiscError::corrupt(shown, 0, "the file is cut off"),
+        io::ErrorKind::UnexpectedEof => DiscError::corrupt(shown, 0, "the file is truncated"),
         _ => DiscError::io("read", shown)(cause),
     };
     let mut file = File::open(path).map_err(failed)?;
@@ -59,18 +59,18 @@ pub(super) fn sections(path: &Path, shown: &str) -> Result<Vec<Section>, DiscErr
         found.map(|()| bytes).map_err(failed)
     };
     let bad = |offset: u64, what: &str| DiscError::corrupt(shown, offset, what);
-    let end = file_len.checked_sub(TRAILER).ok_or_else(|| bad(0, "the file is cut off"))?;
+    let end = file_len.checked_sub(TRAILER).ok_or_else(|| bad(0, "the file is truncated"))?;
     let trailer = read(end, TRAILER)?;
     let (checksum, offset, len) =
-        parse_trailer(&trailer).ok_or_else(|| bad(end, "it does not end as a file of rows does"))?;
+        parse_trailer(&trailer).ok_or_else(|| bad(end, "it does not end with a row file footer"))?;
     if len > TABLE_MAX || offset.checked_add(len) != Some(end) {
-        return Err(bad(end, "its table of contents is not where it should be"));
+        return Err(bad(end, "its table of contents has an invalid position"));
     }
     let table = read(offset, len)?;
     if xxhash_rust::xxh3::xxh3_128(&table) != checksum {
         return Err(bad(offset, "its table of contents fails its checksum"));
     }
-    parse_table(&table).ok_or_else(|| bad(offset, "its table of contents contradicts itself"))
+    parse_table(&table).ok_or_else(|| bad(offset, "its table of contents is inconsistent"))
 }
 
 fn parse_trailer(trailer: &[u8]) -> Option<(u128, u64, u64)> {

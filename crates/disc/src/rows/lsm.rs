@@ -108,7 +108,7 @@ impl LsmTrees {
 
 impl RowTrees for LsmTrees {
     fn create(&self, table: u64, generation: u64) -> Result<Arc<dyn RowTree>, DiscError> {
-        self.make_directory().map_err(DiscError::io("make the directory", "rows"))?;
+        self.make_directory().map_err(DiscError::io("create the directory", "rows"))?;
         let name = tree_name(table, generation);
         // Hold the lock until the tree is registered as open, or `retain` could remove its directory as
         // unused.
@@ -401,6 +401,6 @@ pub(super) fn guarded<T>(
         Ok(Err(lsm_tree::Error::Io(cause))) => Err(DiscError::io(operation, &file)(cause)),
         Ok(Err(cause)) => Err(DiscError::corrupt(&file, 0, cause.to_string())),
         // The library trusts data with valid checksums and panics if it is inconsistent.
-        Err(_) => Err(DiscError::corrupt(&file, 0, "its files contradict one another")),
+        Err(_) => Err(DiscError::corrupt(&file, 0, "its files are inconsistent")),
     }
 }

@@ -78,7 +78,7 @@ fn pop_if_same(heads: &mut BinaryHeap<Reverse<(Vec<u8>, usize)>>, key: &[u8]) ->
 fn listed(path: &Path, name: &str, list: &str) -> Result<Vec<Listed>, DiscError> {
     let file = path.join(list);
     let shown = format!("rows/{name}/{list}");
-    let bad = || DiscError::corrupt(&shown, 0, "it does not list runs");
+    let bad = || DiscError::corrupt(&shown, 0, "its list of runs is invalid");
     let all = contents::sections(&file, &shown)?;
     let section = contents::section(&all, b"tables").ok_or_else(bad)?;
     let bytes = std::fs::read(&file).map_err(DiscError::io("read", &shown))?;

@@ -23,8 +23,8 @@ impl Variables {
     pub(super) fn condition(&self, guard: &Term) -> Result<Condition, ErrorReply> {
         let refused = || {
             let text = format!(
-                "the guard {guard:.100?} is not understood; there are ==, =:=, /=, =/=, <, =<, >, >= between a variable and a value, and \
-                 andalso, orelse, not"
+                "the guard {guard:.100?} is not supported; use ==, =:=, /=, =/=, <, =<, >, >= between a \
+                 variable and a value, and andalso, orelse, not"
             );
             ErrorReply::new("bad_query", text)
         };
@@ -53,7 +53,7 @@ impl Variables {
         let Some(variable) = variable(term)? else { return Ok(None) };
         let known = self.0.iter().find(|(known, _)| *known == variable).map(|(_, place)| *place);
         known.map(Some).ok_or_else(|| {
-            let text = format!("the guard uses '${variable}', which stands for no attribute in the head");
+            let text = format!("the guard uses '${variable}', which the head does not bind to an attribute");
             ErrorReply::new("bad_query", text)
         })
     }

@@ -101,7 +101,8 @@ impl Part {
                 [Term::Atom(name), value] if name.as_str() == "const" => Self::Value(value.clone()),
                 _ => {
                     let text = format!(
-                        "the result {term:.100?} is a call, which is not understood; write a tuple as {{{{...}}}}"
+                        "the result {term:.100?} is a function call, which is not supported; write a \
+                         tuple as {{{{...}}}}"
                     );
                     return Err(ErrorReply::new("bad_query", text));
                 }

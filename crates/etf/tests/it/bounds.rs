@@ -81,8 +81,8 @@ fn bytes_that_are_no_term_are_told_with_their_place() {
         (0, "an atom has more than 255 characters")
     );
     assert_eq!(malformed(&[116, 0, 0, 0, 2, 97, 1, 106, 97, 1, 106]), (0, "a map has the same key twice"));
-    assert_eq!(malformed(&[&[99][..], &[b'x'; 31]].concat()), (0, "the text of a float is no number"));
-    assert_eq!(malformed(&[80, 0, 0, 0, 9, 1, 2, 3]), (0, "a compressed term is no stream of zlib"));
+    assert_eq!(malformed(&[&[99][..], &[b'x'; 31]].concat()), (0, "the text of a float is not a number"));
+    assert_eq!(malformed(&[80, 0, 0, 0, 9, 1, 2, 3]), (0, "a compressed term is not a valid zlib stream"));
     let not_finite = Error::Foreign { what: Foreign::NotFinite, offset: 0 };
     assert_eq!(refused(&[70, 0x7F, 0xF8, 0, 0, 0, 0, 0, 0], Limits::default()), not_finite);
     assert_eq!(decode(&[7], Limits::default()), Err(Error::Version { found: 7 }));

@@ -65,7 +65,7 @@ async fn a_password_in_a_url_is_not_stored_and_still_separates_entries() {
     }
     let key = recording.keys.lock().unwrap().last().unwrap().clone();
     for url in [with("s3cret2"), plain.clone(), key] {
-        assert_eq!(cache.get(&url).await.unwrap_err().to_string(), format!("{plain} answers 401"));
+        assert_eq!(cache.get(&url).await.unwrap_err().to_string(), format!("{plain} returned status 401"));
     }
     cache.forget(&with("s3cret")).await.unwrap();
     assert_eq!(cache.get(&with("s3cret")).await.unwrap().source(), Source::Origin);

@@ -16,7 +16,7 @@ const DEFAULTS: [(&str, Option<f64>, Option<f64>, &str); 14] = [
     ("out_of_memory", Some(1.0), Some(100.0), "refusals in 10 seconds"),
     ("overload", Some(1.0), Some(100.0), "clients in 10 seconds"),
     ("log_long", Some(1_024.0), Some(4_096.0), "MiB"),
-    ("evictions", None, None, "rows a second"),
+    ("evictions", None, None, "rows per second"),
     ("replication", Some(10_000.0), Some(100_000.0), "entries"),
     ("certificate", Some(14.0), Some(3.0), "days left"),
     ("backup_old", None, None, "hours"),
@@ -108,18 +108,18 @@ impl FromStr for AlarmLimit {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let usage = "write NAME=WARNING:CRITICAL, as queue=5000:20000, or NAME=off";
+        let usage = "expected NAME=WARNING:CRITICAL or NAME=off, for example queue=5000:20000";
         let (name, limits) = text.trim().split_once('=').ok_or(usage)?;
         let known = DEFAULTS.iter().find(|(known, ..)| *known == name);
         let Some(&(name, _, _, unit)) = known else {
             let names: Vec<&str> = DEFAULTS.iter().map(|(name, ..)| *name).collect();
-            return Err(format!("there is no alarm {name:?}; there are {}", names.join(", ")));
+            return Err(format!("there is no alarm {name:?}; the alarms are {}", names.join(", ")));
         };
         let read = |text: &str| match text {
             "off" => Ok(None),
             _ => match text.parse::<f64>() {
                 Ok(limit) if limit.is_finite() && limit >= 0.0 => Ok(Some(limit)),
-                _ => Err(format!("{text:?} is no number of {unit}; {usage}")),
+                _ => Err(format!("{text:?} is not a valid number of {unit}; {usage}")),
             },
         };
         let (warning, critical) = limits.split_once(':').unwrap_or((limits, "off"));
@@ -129,7 +129,9 @@ impl FromStr for AlarmLimit {
             if is_falling { warning < critical } else { warning > critical }
         });
         if is_mixed {
-            return Err(format!("{text}: the critical value would be reached before the warning"));
+            return Err(format!(
+                "{text}: the critical threshold would be reached before the warning threshold"
+            ));
         }
         Ok(Self { name, warning, critical })
     }
@@ -146,7 +148,7 @@ mod tests {
         assert_eq!(read("cpu=off").unwrap(), "cpu=off:off");
         assert_eq!(read("certificate=30:7").unwrap(), "certificate=30:7");
         for (text, told) in [
-            ("disc=1:2", "there are disc_full"),
+            ("disc=1:2", "the alarms are disc_full"),
             ("cpu", "NAME=WARNING"),
             ("cpu=1:x", "\"x\""),
             ("cpu=-1", "\"-1\""),

@@ -167,53 +167,51 @@ impl Totals {
             && TICKS_PER_SECOND * (self.own_seconds - before.own_seconds) >= OWN_PART * (worked - worked_before)
         {
             let percent = 100.0 * (worked - worked_before) / (all - all_before);
-            let text = format!(
-                "the machine's processors are busy for {percent:.0} % of the time: clients wait longer"
-            );
+            let text = format!("the machine's CPU usage is {percent:.0} %, which increases latency");
             read(
                 "cpu",
                 percent,
                 text,
-                "See on the page Metrics, or with SLOWLOG GET, what takes the time. More nodes, or faster queries, take load off.",
+                "Find slow commands on the Metrics page or with SLOWLOG GET. Optimise them or add nodes.",
             );
         }
         let syncs = self.syncs.saturating_sub(before.syncs);
         if syncs > 0 {
             let ms = 1e3 * (self.sync_seconds - before.sync_seconds) / syncs as f64;
-            let text =
-                format!("a sync of the log takes {ms:.0} ms: writes that wait for the disc take as long");
+            let text = format!("log syncs take {ms:.0} ms, which delays every write that waits for the disk");
             read(
                 "slow_syncs",
                 ms,
                 text,
-                "See what else uses the disc, or move the data directory to a faster one.",
+                "Check what else uses the disk, or move the data directory to a faster one.",
             );
         }
         let refused = self.refused.saturating_sub(before.refused);
-        let text = format!("{refused} commands or clients were refused in 10 s for want of memory");
+        let text = format!("{refused} commands or clients were refused in 10 s because of a memory limit");
         read(
             "out_of_memory",
             refused as f64,
             text,
-            "Delete what is not needed, or raise max_memory or max_client_memory.",
+            "Delete unneeded data, or raise max_memory or max_client_memory.",
         );
         let shed = self.shed.saturating_sub(before.shed);
         read(
             "overload",
             shed as f64,
             format!(
-                "{shed} clients were refused or cut off in 10 s: too many connections or waiting replies"
+                "{shed} clients were refused or disconnected in 10 s: too many connections or unread replies"
             ),
-            "See on the page Clients who connects. Pool connections, spread them over more nodes, or raise max_clients.",
+            "Check the Clients page. Pool connections, spread them over more nodes, or raise max_clients.",
         );
         let seconds = self.clock_ms.saturating_sub(before.clock_ms).max(1) as f64 / 1e3;
         let evicted = self.evicted.saturating_sub(before.evicted) as f64 / seconds;
-        let text = format!("{evicted:.0} rows a second are evicted to keep tables within their bounds");
+        let text =
+            format!("{evicted:.0} rows per second are evicted to keep tables within their size limits");
         read(
             "evictions",
             evicted,
             text,
-            "Raise the bounds of these tables if their rows are missed; T.INFO shows them.",
+            "If the evicted rows are still needed, raise the limits of these tables; T.INFO shows them.",
         );
         readings
     }
@@ -229,19 +227,20 @@ fn levels(node: &dyn MonitoredNode, limits: &AlarmLimits) -> Vec<Reading> {
     let held = memory::held().zip(memory::limit());
     if let Some(percent) = held.map(|(held, most)| share((held as f64, most as f64))) {
         let text = format!(
-            "the process holds {percent:.0} % of the memory that it may have: past that the system ends it"
+            "the process uses {percent:.0} % of its memory limit; the operating system kills it at the limit"
         );
         read(
             "memory",
             percent,
             text,
-            "Delete what is not needed, set max_memory below what the machine has, or give it more.",
+            "Delete unneeded data, set max_memory below the available memory, or add memory.",
         );
     }
     let files = process::open_files().zip(process::max_files());
     if let Some(percent) = files.map(|(open, most)| share((open as f64, most as f64))) {
-        let text =
-            format!("{percent:.0} % of the process's file descriptors are in use: then no client gets in");
+        let text = format!(
+            "{percent:.0} % of the process's file descriptors are in use; at the limit, clients cannot connect"
+        );
         read(
             "descriptors",
             percent,
@@ -255,27 +254,21 @@ fn levels(node: &dyn MonitoredNode, limits: &AlarmLimits) -> Vec<Reading> {
         "many_processes",
         load.processes as f64,
         text,
-        "See with mnemon ctl tree who starts them and whether they end.",
+        "Run mnemon ctl tree to see what starts them and whether they exit.",
     );
     if let Some(lag) = load.replication_lag {
-        let text = format!(
-            "a node is {lag} entries of the cluster's log behind: it answers late or with old values"
-        );
-        read(
-            "replication",
-            lag as f64,
-            text,
-            "See which node is slow: its disc, its processors, or the network to it.",
-        );
+        let text =
+            format!("a node is {lag} entries behind the cluster's log, so its reads are delayed or stale");
+        read("replication", lag as f64, text, "Find the slow node and check its disk, CPU and network.");
     }
     if let Some(age_ms) = node.backups().and_then(|backups| backups.newest_age_ms()) {
         let hours = age_ms as f64 / HOUR_MS;
-        let text = format!("the last backup is {hours:.0} hours old: what was written since is in none");
+        let text = format!("the last backup is {hours:.0} hours old; later writes are not backed up");
         read(
             "backup_old",
             hours,
             text,
-            "See with mnemon ctl status why none was taken; mnemon ctl backup create takes one.",
+            "Run mnemon ctl status to see why no backup was taken. Take one with mnemon ctl backup create.",
         );
     }
     readings.extend(node.disc().map(|disc| log_length(disc.log_bytes)));
@@ -290,8 +283,10 @@ fn log_length(bytes: u64) -> Reading {
         name: "log_long",
         subject: String::new(),
         value,
-        text: format!("the log has {value:.0} MiB: it fills the disc, and a start after a crash replays it"),
-        cure: "See on the page Logs whether checkpoints fail. Restore or drop damaged tables, which keep the log from being freed.",
+        text: format!(
+            "the log has grown to {value:.0} MiB; it uses disk space and must be replayed after a crash"
+        ),
+        cure: "Check the Logs page for failed checkpoints. Restore or drop damaged tables, which prevent log truncation.",
         limit: None,
     }
 }
@@ -308,10 +303,9 @@ fn fullness((used, all): (f64, f64), was_full: bool, limits: &AlarmLimits) -> Op
         name: "disc_full",
         subject: String::new(),
         value: percent,
-        text: format!(
-            "the disc of the data directory is {percent:.0} % full: when it is full, writes are refused"
-        ),
-        cure: "Free space there: old backups first, then T.CLEAR or T.DROP; or move the directory to a larger disc.",
+        text: format!("the data directory's disk is {percent:.0} % full; writes are refused when it is full"),
+        cure: "Free disk space: delete old backups first, then use T.CLEAR or T.DROP. Or move the directory \
+         to a larger disk.",
         limit: None,
     })
 }
@@ -334,8 +328,8 @@ fn queue(node: &dyn MonitoredNode, load: Load, limits: &AlarmLimits) -> Option<R
         trees.extend(tree.children);
     }
     let (waiting, subject) = longest?;
-    let text = format!("{waiting} messages wait for the process {subject}: it does less than it is asked to");
-    let cure = "See with mnemon ctl tree what it does. Have its callers wait for answers, or let several processes share the work.";
+    let text = format!("{waiting} messages are queued for the process {subject}, which cannot keep up");
+    let cure = "Inspect it with mnemon ctl tree. Make its callers wait for replies, or spread the work over several processes.";
     Some(Reading { name: "queue", subject, value: waiting as f64, text, cure, limit: None })
 }
 
@@ -346,14 +340,16 @@ fn certificates(
 ) -> impl Iterator<Item = Reading> {
     all.into_iter().map(move |(path, valid)| {
         let days = (valid.end as f64 - now_ms as f64) / DAY_MS;
-        let when = if days < 0.0 { "has ended".to_owned() } else { format!("ends in {days:.0} days") };
+        let when = if days < 0.0 { "has expired".to_owned() } else { format!("expires in {days:.0} days") };
         let subject = path.display().to_string();
         Reading {
             name: "certificate",
             value: days,
-            text: format!("the certificate {subject} {when}: clients that check it refuse to connect then"),
+            text: format!(
+                "the certificate {subject} {when}; clients that verify certificates reject an expired one"
+            ),
             subject,
-            cure: "Put a renewed one in its place; the node takes it over without a restart.",
+            cure: "Replace it with a renewed certificate. The node reloads it without a restart.",
             limit: Some(limits.of_certificate(valid.end.saturating_sub(valid.start) as f64 / DAY_MS)),
         }
     })
@@ -365,7 +361,7 @@ fn failed_backup(node: &dyn MonitoredNode) -> Option<Alarm> {
     Some(Alarm {
         name: "backup_failed".to_owned(),
         text: format!("the last backup failed: {cause}"),
-        cure: "Mend the cause and take one: mnemon ctl backup create.".to_owned(),
+        cure: "Fix the cause, then run mnemon ctl backup create.".to_owned(),
         ..Alarm::default()
     })
 }
@@ -407,7 +403,7 @@ mod tests {
                 .next()
                 .unwrap()
                 .text
-                .contains("has ended")
+                .contains("has expired")
         );
     }
 

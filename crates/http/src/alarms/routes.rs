@@ -82,13 +82,15 @@ async fn act(
     match done.await {
         Ok(true) => json(StatusCode::OK, &wanted),
         Ok(false) => {
-            let message =
-                format!("no alarm {:?} goes on; `mnemon ctl alarms` lists those that do", named.trim_end());
+            let message = format!(
+                "alarm {:?} is not active; `mnemon ctl alarms` lists the active alarms",
+                named.trim_end()
+            );
             json(StatusCode::NOT_FOUND, &Failure { error: "NOALARM".to_owned(), message })
         }
         Err(stopped) => {
-            tracing::error!(cause = %stopped, "an alarm could not be changed");
-            let message = "the request failed; the node's log says why".to_owned();
+            tracing::error!(cause = %stopped, "cannot update an alarm");
+            let message = "the request failed; see the node's log for the cause".to_owned();
             json(StatusCode::INTERNAL_SERVER_ERROR, &Failure { error: "ERR".to_owned(), message })
         }
     }

@@ -32,7 +32,7 @@ pub struct Change {
 }
 
 impl fmt::Display for Change {
-    /// Formats the progress: `add index age: indexing, 400 of 1000 rows (40 %), since 3 s`.
+    /// Formats the progress: `add index age: indexing, 400 of 1000 rows (40 %), running for 3 s`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { what, phase, done, total, age_s, .. } = self;
         write!(f, "{what}: {phase}")?;
@@ -40,8 +40,8 @@ impl fmt::Display for Change {
             let percent = (u128::from(*done) * 100 / u128::from(*total)).min(100);
             write!(f, ", {done} of {total} rows ({percent} %)")?;
         }
-        write!(f, ", since {age_s} s")?;
-        if self.cancelled { f.write_str(", cancelled: it is being taken back") } else { Ok(()) }
+        write!(f, ", running for {age_s} s")?;
+        if self.cancelled { f.write_str(", cancelled and rolling back") } else { Ok(()) }
     }
 }
 
@@ -70,9 +70,9 @@ mod tests {
             age_s: 3,
             cancelled: false,
         };
-        assert_eq!(indexing.to_string(), "add index age: indexing, 400 of 1000 rows (40 %), since 3 s");
+        assert_eq!(indexing.to_string(), "add index age: indexing, 400 of 1000 rows (40 %), running for 3 s");
         let cancelled = Change { done: 0, total: 0, cancelled: true, ..indexing };
-        let text = "add index age: indexing, since 3 s, cancelled: it is being taken back";
+        let text = "add index age: indexing, running for 3 s, cancelled and rolling back";
         assert_eq!(cancelled.to_string(), text);
     }
 }

@@ -23,7 +23,7 @@ impl Copies {
     /// Opens the file of copies, which is next to the node's own audit file.
     pub(super) fn open(own: &Path) -> Self {
         let path = own.with_extension("copies.jsonl");
-        let opened = Journal::open(path, "the audit of other nodes", FILE_MAX, draft::COMMON);
+        let opened = Journal::open(path, "the copy of other nodes' audit logs", FILE_MAX, draft::COMMON);
         let Some((journal, text)) = opened else { return Self::default() };
         let mut copies = Self { entries: Vec::new(), file: Some(journal) };
         for entry in text.lines().filter_map(|line| serde_json::from_str(line).ok()) {

@@ -43,7 +43,7 @@ pub(super) fn read(directory: &Path) -> Option<Saved> {
     let bytes = is_sane.then(|| fs::read(&path).ok())??;
     let saved = decode(&bytes);
     if saved.is_none() {
-        tracing::warn!(path = %path.display(), "the history of metrics is damaged or of a newer version; it begins anew");
+        tracing::warn!(path = %path.display(), "the metrics history is damaged or was written by a newer version; starting a new one");
     }
     saved
 }

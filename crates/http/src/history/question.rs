@@ -24,11 +24,13 @@ impl Question {
         for word in query.split('&').filter(|word| !word.is_empty()) {
             match word.split_once('=') {
                 Some(("series", name)) => {
-                    series.push(decoded(name).ok_or_else(|| bad("a series' name is not encoded well"))?);
+                    series.push(
+                        decoded(name).ok_or_else(|| bad("a series name has invalid percent-encoding"))?,
+                    );
                 }
                 Some(("from", time)) => from = read_time(time)?,
                 Some(("to", time)) => to = read_time(time)?,
-                _ => return Err(bad("unknown parameter; there are series=, from=, to= and node=")),
+                _ => return Err(bad("unknown parameter; expected series=, from=, to= or node=")),
             }
         }
         let absolute = |time: i64| match u64::try_from(time) {
@@ -38,7 +40,7 @@ impl Question {
         let (from_ms, to_ms) = (absolute(from), absolute(to));
         if series.is_empty() || series.len() > SERIES_MAX {
             let message = format!(
-                "name 1 to {SERIES_MAX} series, each with series=; GET /api/v1/metrics/series lists them"
+                "specify 1 to {SERIES_MAX} series, each with series=; GET /api/v1/metrics/series lists them"
             );
             return Err(bad(&message));
         }
@@ -50,7 +52,7 @@ impl Question {
 }
 
 fn read_time(time: &str) -> Result<i64, Failure> {
-    let message = "write from= and to= in milliseconds since 1970, or negative: so long ago";
+    let message = "from= and to= take milliseconds since the Unix epoch, or a negative offset from now";
     time.parse().map_err(|_| bad(message))
 }
 

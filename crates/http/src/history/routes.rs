@@ -15,7 +15,7 @@ pub(crate) async fn names(State(shared): State<Shared>, RawQuery(query): RawQuer
             peers::respond(peers::ask(shared.node, &name, "series".to_owned()).await)
         }
         Ok(_) => {
-            let message = "unknown parameter; there is node=".to_owned();
+            let message = "unknown parameter; expected node=".to_owned();
             peers::respond(Err(Failure { error: "BADQUERY".to_owned(), message }))
         }
         Err(refused) => peers::respond(Err(refused)),

@@ -98,7 +98,8 @@ impl Query {
             let (name, value) = word.split_once('=').unwrap_or((word, ""));
             // HTML forms encode a space as a plus sign.
             let value = decoded(&value.replace('+', " "));
-            let value = value.ok_or_else(|| bad(&format!("the value of {name} is not encoded well")))?;
+            let value =
+                value.ok_or_else(|| bad(&format!("the value of {name} has invalid percent-encoding")))?;
             let filter = &mut wanted.filter;
             match name {
                 "node" => wanted.node = Some(value).filter(|node| !node.is_empty()),
@@ -108,23 +109,23 @@ impl Query {
                     let is_level = ["error", "warn", "info", "debug", "trace"].contains(&value.as_str());
                     filter.level = Some(value)
                         .filter(|_| is_level)
-                        .ok_or_else(|| bad("write level=error, warn, info, debug or trace"))?;
+                        .ok_or_else(|| bad("expected level=error, warn, info, debug or trace"))?;
                 }
                 "limit" => {
                     let limit = value.parse().ok().filter(|limit| (1..=LINES_MAX).contains(limit));
-                    filter.limit = limit.ok_or_else(|| bad(&format!("write limit=1…{LINES_MAX}")))?;
+                    filter.limit = limit.ok_or_else(|| bad(&format!("expected limit=1…{LINES_MAX}")))?;
                 }
                 "before" | "after" => {
                     let is_second = !wanted.cursor.0.is_empty();
                     let cursor = Cursor::read(&value).filter(|_| !is_second);
-                    let message =
-                        "write either before= with the `older` of an answer, or after= with its `newer`";
+                    let message = "specify either before= with the `older` value of a response, or after= with \
+                         its `newer` value";
                     wanted.cursor = cursor.ok_or_else(|| bad(message))?;
                     filter.direction = if name == "before" { Direction::Older } else { Direction::Newer };
                 }
                 _ => {
                     let known = "level=, text=, node=, limit=, before= and after=";
-                    return Err(bad(&format!("unknown parameter; there are {known}")));
+                    return Err(bad(&format!("unknown parameter; the parameters are {known}")));
                 }
             }
         }

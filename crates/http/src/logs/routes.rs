@@ -17,7 +17,7 @@ use crate::route::{Shared, json};
 /// Handles a query from the merging node. O(retained lines).
 pub(crate) fn answer(node: &dyn MonitoredNode, question: &str) -> Result<String, Failure> {
     let Some(log) = node.logs() else {
-        let message = "this program keeps no log lines for its node; give it a LogBuffer".to_owned();
+        let message = "this program does not store the node's log lines; configure a LogBuffer".to_owned();
         return Err(Failure { error: "NOLOGS".to_owned(), message });
     };
     let filter: Filter = serde_json::from_str(question)
@@ -54,7 +54,7 @@ async fn collect(node: Arc<dyn MonitoredNode>, query: Query) -> Result<Logs, Fai
     let mut names = peers::names(&*node);
     if let Some(wanted) = &query.node {
         if !names.contains(wanted) {
-            let message = format!("there is no node {wanted:?}; there are: {}", names.join(", "));
+            let message = format!("there is no node {wanted:?}; the nodes are: {}", names.join(", "));
             return Err(Failure { error: "NONODE".to_owned(), message });
         }
         names.retain(|name| name == wanted);

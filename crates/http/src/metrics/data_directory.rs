@@ -7,8 +7,10 @@ use crate::monitored_node::DiscStatistics;
 type Single = (&'static str, Kind, &'static str, fn(&DiscStatistics) -> f64);
 
 const SINGLES: [Single; 8] = [
-    ("mnemon_disc_log_bytes", Kind::Gauge, "Bytes of the log on disc.", |facts| facts.log_bytes as f64),
-    ("mnemon_disc_log_waiting_bytes", Kind::Gauge, "Bytes that wait to be written to the log.", |facts| {
+    ("mnemon_disc_log_bytes", Kind::Gauge, "Size of the log on disk in bytes.", |facts| {
+        facts.log_bytes as f64
+    }),
+    ("mnemon_disc_log_waiting_bytes", Kind::Gauge, "Bytes waiting to be written to the log.", |facts| {
         facts.waiting_bytes as f64
     }),
     ("mnemon_disc_log_entries_total", Kind::Counter, "Entries written to the log.", |facts| {
@@ -20,19 +22,21 @@ const SINGLES: [Single; 8] = [
     (
         "mnemon_disc_synced_entries_total",
         Kind::Counter,
-        "Entries made durable by syncs; divided by the syncs, the size of a group.",
+        "Entries made durable by syncs; divide by the number of syncs for the mean group commit size.",
         |facts| facts.synced_entries as f64,
     ),
-    ("mnemon_disc_largest_group", Kind::Gauge, "The most entries that one sync made durable.", |facts| {
-        facts.largest_group as f64
-    }),
-    ("mnemon_disc_checkpoints_total", Kind::Counter, "Checkpoints made.", |facts| facts.checkpoints as f64),
     (
-        "mnemon_disc_checkpoint_failures_total",
-        Kind::Counter,
-        "Checkpoints that could not be made.",
-        |facts| facts.failed_checkpoints as f64,
+        "mnemon_disc_largest_group",
+        Kind::Gauge,
+        "Largest number of entries made durable by one sync.",
+        |facts| facts.largest_group as f64,
     ),
+    ("mnemon_disc_checkpoints_total", Kind::Counter, "Completed checkpoints.", |facts| {
+        facts.checkpoints as f64
+    }),
+    ("mnemon_disc_checkpoint_failures_total", Kind::Counter, "Failed checkpoints.", |facts| {
+        facts.failed_checkpoints as f64
+    }),
 ];
 
 pub(super) fn about_disc(facts: &DiscStatistics, text: &mut Exposition) {
@@ -41,19 +45,19 @@ pub(super) fn about_disc(facts: &DiscStatistics, text: &mut Exposition) {
     }
     about_syncs(facts, text);
     if let Some(seconds) = facts.load_seconds {
-        let help = "How long loading all tables took at the start.";
+        let help = "Time taken to load all tables at startup.";
         text.single("mnemon_disc_load_seconds", Kind::Gauge, help, seconds);
     }
     if let Some(last) = &facts.last_checkpoint {
-        let help = "Time since the last checkpoint was done.";
+        let help = "Time since the last checkpoint completed.";
         text.single("mnemon_disc_checkpoint_age_seconds", Kind::Gauge, help, last.age_s);
-        let help = "How long the last checkpoint took.";
+        let help = "Duration of the last checkpoint.";
         text.single("mnemon_disc_checkpoint_seconds", Kind::Gauge, help, last.took_seconds);
     }
 }
 
 fn about_syncs(facts: &DiscStatistics, text: &mut Exposition) {
-    let help = "How long syncs of the log take.";
+    let help = "Log sync latency.";
     let mut metric = text.metric("mnemon_disc_sync_duration_seconds", Kind::Histogram, help);
     let mut total = 0;
     for bucket in &facts.sync_buckets {

@@ -13,11 +13,11 @@ use crate::{
 
 type Parameter = (&'static str, &'static str);
 
-const LIMIT: Parameter = ("limit", "The most entries: 1,000 unless it is given, 10,000 at most.");
-const AFTER: Parameter = ("after", "Where to go on: the `next` of the last answer.");
-const NODE: Parameter = ("node", "The node that is meant; the asked one unless it is given.");
+const LIMIT: Parameter = ("limit", "Maximum number of entries: 1,000 by default, 10,000 at most.");
+const AFTER: Parameter = ("after", "Pagination cursor: the `next` value of the previous response.");
+const NODE: Parameter = ("node", "The target node; by default, the node that receives the request.");
 const VERBOSE: Parameter = ("verbose", "Lists the checks.");
-const EXCLUDE: Parameter = ("exclude", "A check that does not count.");
+const EXCLUDE: Parameter = ("exclude", "A check to exclude.");
 
 /// All paths.
 pub(crate) fn entries() -> Vec<Entry> {
@@ -29,10 +29,10 @@ pub(crate) fn entries() -> Vec<Entry> {
 fn own() -> Vec<Entry> {
     vec![
         open("/livez", |state, query| route::probe(Probe::Live, state, query))
-            .says("Whether the process does its work; otherwise it should be restarted.")
+            .says("Liveness check. Restart the process if it fails.")
             .query(&[VERBOSE, EXCLUDE]),
         open("/readyz", |state, query| route::probe(Probe::Ready, state, query))
-            .says("Whether clients should be sent here.")
+            .says("Readiness check: whether to route clients to this node.")
             .query(&[VERBOSE, EXCLUDE]),
         open("/healthz", |state, query| route::probe(Probe::Health, state, query))
             .says("Both.")
@@ -41,28 +41,29 @@ fn own() -> Vec<Entry> {
         show("/api/v1/openapi.json", Viewer, openapi::document)
             .says("This document.")
             .answers_text("application/json"),
-        show("/api/v1/status", Viewer, route::status).says("How the node is doing.").answers::<api::Status>(),
+        show("/api/v1/status", Viewer, route::status).says("The node's status.").answers::<api::Status>(),
         show("/api/v1/clients", Viewer, route::clients)
-            .says("The Redis clients that are connected.")
+            .says("The connected Redis clients.")
             .query(&[LIMIT, AFTER])
             .answers::<api::Clients>(),
         show("/api/v1/audit", Viewer, audit::list)
-            .says("What was changed over HTTP on any node, and by whom.")
+            .says("The audit log of changes made over HTTP on any node.")
             .query(&[LIMIT])
             .answers::<api::Audit>(),
         show("/api/v1/metrics/series", Viewer, history::names)
-            .says("The metrics that are kept with their past.")
+            .says("The metric series that have a history.")
             .query(&[NODE])
             .answers::<api::MetricsSeries>(),
         show("/api/v1/metrics/history", Viewer, history::history)
-            .says("Metrics with their past.")
+            .says("The history of metric series.")
             .query(&[
-                ("series", "The name of a series; given once for each, up to 32."),
+                ("series", "The name of a series. Repeat for up to 32 series."),
                 (
                     "from",
-                    "Milliseconds since 1970, or negative: so long ago. An hour ago unless it is given.",
+                    "Start time in milliseconds since the Unix epoch, or a negative offset from now. \
+                     Default: one hour ago.",
                 ),
-                ("to", "The same; now unless it is given."),
+                ("to", "End time, in the same format. Default: now."),
                 NODE,
             ])
             .answers::<api::MetricsHistory>(),
@@ -74,32 +75,31 @@ fn of_console() -> Vec<Entry> {
     vec![
         open("/", console::index).says("The console.").answers_text("text/html"),
         show("/console/plain", Viewer, console::plain)
-            .says("What is most important, for browsers without scripts.")
+            .says("A summary page for browsers without JavaScript.")
             .answers_text("text/html"),
-        open("/console/{file}", console::file).says("A part of the console.").answers_text("*/*"),
+        open("/console/{file}", console::file)
+            .says("A script or stylesheet of the console.")
+            .answers_text("*/*"),
         act("/api/v1/login", None, "", console::login)
-            .says("Begins a session: the answer has a cookie that stands for the password.")
+            .says("Starts a session. The response sets a cookie that is used instead of the password.")
             .takes::<api::Login>()
             .answers::<LetGo>(),
         act("/api/v1/logout", None, "", console::logout).says("Ends the session.").answers::<LetGo>(),
         show("/api/v1/session", Viewer, console::session)
-            .says("Who asks, and with which role.")
+            .says("The current user and role.")
             .answers::<api::Session>(),
         show("/api/v1/live", Viewer, live::follow)
-            .says("Answers of other paths, and again when they have changed, as server-sent events.")
-            .query(&[(
-                "path",
-                "A path as it stands behind `/api/v1/`, encoded; given once for each, up to 16.",
-            )])
+            .says("Streams the responses of other paths as server-sent events whenever they change.")
+            .query(&[("path", "A percent-encoded path relative to `/api/v1/`. Repeat for up to 16 paths.")])
             .answers_text("text/event-stream"),
         // The handler requires a higher role for mutating commands.
         act("/api/v1/command", Viewer, "", console::command)
-            .says("Runs a command as Redis clients send it. One that changes something is for admins.")
+            .says("Runs a Redis command. Commands that make changes require the role admin.")
             .takes::<api::Command>()
             .answers::<api::CommandAnswer>(),
         show("/api/v1/fetch", Viewer, fetch::fetch)
-            .says("The answer of another HTTP service, where its host is allowed.")
-            .query(&[("url", "The address.")])
+            .says("Fetches a response from an allowed HTTP host.")
+            .query(&[("url", "The URL to fetch.")])
             .answers_text("*/*"),
     ]
 }
@@ -115,17 +115,17 @@ fn of_tables() -> Vec<Entry> {
             .answers::<api::Table>(),
         show("/api/v1/tables/{name}/export", Viewer, backups::export_table)
             .says("The records of a table.")
-            .query(&[("format", "`jsonl` or `csv`."), ("expiry", "Also tells when records expire.")])
+            .query(&[("format", "`jsonl` or `csv`."), ("expiry", "Includes the records' expiry times.")])
             .answers_text("*/*"),
         act("/api/v1/tables/{name}/import", Admin, "import into", backups::import_table)
-            .says("Writes records, a JSON object a line, into a table.")
+            .says("Writes records to a table, one JSON object per line.")
             .answers::<api::Imported>(),
         act("/api/v1/tables/{name}/cancel-change", Operator, "cancel the change of", changes::cancel)
-            .says("Cancels the long change of a table that is under way.")
+            .says("Cancels a table's long-running change.")
             .query(&[NODE])
             .answers::<api::Cancelled>(),
         show("/api/v1/changes", Viewer, changes::list)
-            .says("Long changes of tables that are under way.")
+            .says("Long-running table changes in progress.")
             .answers::<api::Changes>(),
         act("/api/v1/tables/{name}/copies", Admin, "", moves::copy)
             .says("Adds a copy of a table on a node, or moves one there.")
@@ -136,7 +136,7 @@ fn of_tables() -> Vec<Entry> {
             .query(&[LIMIT, AFTER])
             .answers::<api::ClusterTables>(),
         show("/api/v1/cluster/tables/{name}", Viewer, cluster_tables::one)
-            .says("A table wherever it is: its schema, sizes, leaders and replicas.")
+            .says("A table on any node: its schema, sizes, leaders and replicas.")
             .answers::<api::ClusterTable>(),
     ]
 }
@@ -149,18 +149,18 @@ fn of_backups() -> Vec<Entry> {
             .takes::<api::NewBackup>()
             .answers::<Job>(),
         act("/api/v1/backups/{name}/verify", Operator, "verify", backups::verify)
-            .says("Reads a backup to its end.")
+            .says("Verifies a backup by reading all of it.")
             .answers::<Job>(),
         act("/api/v1/backups/{name}/restore", Admin, "restore", backups::restore)
-            .says("Restores a backup, whole or some tables of it.")
+            .says("Restores all or some tables of a backup.")
             .takes::<api::Restore>()
             .answers::<Job>(),
         act("/api/v1/cancel-restore", Operator, "cancel the restore at the next start", backups::cancel)
-            .says("Cancels a restore that waits for the next start.")
+            .says("Cancels a restore that is scheduled for the next start.")
             .answers::<api::Imported>(),
         show("/api/v1/jobs/{id}", Viewer, backups::job)
-            .says("How work stands that takes long.")
-            .query(&[("wait", "Answers when it has ended, or after some seconds.")])
+            .says("The status of a long-running job.")
+            .query(&[("wait", "Waits a few seconds for the job to finish before responding.")])
             .answers::<Job>(),
     ]
 }
@@ -169,51 +169,51 @@ fn of_cluster() -> Vec<Entry> {
     vec![
         show("/api/v1/nodes", Viewer, cluster::nodes).says("The nodes of the cluster.").answers::<api::Nodes>(),
         act("/api/v1/nodes/{name}/forget", Admin, "forget", cluster::forget)
-            .says("Has the cluster forget a node that is gone for good.")
+            .says("Removes a permanently lost node from the cluster.")
             .answers::<LetGo>(),
         act("/api/v1/nodes/{name}/drain", Admin, "", moves::drain)
-            .says("Has any node hand its copies to the others, leave the cluster, and stop.")
+            .says("Drains a node: it moves its copies to other nodes, leaves the cluster and stops.")
             .answers::<api::ActionState>(),
         show("/api/v1/cluster", Viewer, cluster::report)
-            .says("The version, links and jobs of each node that answers.")
+            .says("The version, links and jobs of each reachable node.")
             .answers::<api::ClusterReport>(),
         act("/api/v1/leave", Admin, "leave the cluster", cluster::leave)
-            .says("Has the node leave its cluster, and stop.")
+            .says("Makes this node leave its cluster and stop.")
             .answers::<LetGo>(),
         show("/api/v1/rolling-restart", Viewer, rolling_restart::guide)
             .says("Which node to restart next, and whether that is safe now.")
-            .query(&[("since", "When the restarts began: the `now_ms` of the first answer.")])
+            .query(&[("since", "Start of the rolling restart: the `now_ms` value of the first response.")])
             .answers::<api::RollingRestart>(),
         act("/api/v1/rolling-restart/{name}", Operator, "restart", rolling_restart::restart)
-            .says("Notes in the audit that a node is about to be restarted, and tells how. The node is not restarted by it.")
+            .says("Records a planned restart in the audit log and returns instructions. Does not restart the node.")
             .takes::<api::RestartNode>()
             .answers::<api::NodeToRestart>(),
         show("/api/v1/placement", Viewer, cluster::placement)
-            .says("The tables that some nodes have, by the nodes that have them.")
+            .says("Tables placed on a subset of the nodes, grouped by those nodes.")
             .answers::<api::Placement>(),
         show("/api/v1/recovery", Viewer, cluster::recovery)
-            .says("What would be kept if the cluster went on with this node alone.")
+            .says("Previews what would be preserved by a recovery that keeps only this node.")
             .answers::<api::Recovery>(),
         act("/api/v1/recover", Admin, "recover", cluster::recover)
-            .says("Lets a cluster that has lost its majority for good go on with this node alone.")
+            .says("Recovers a cluster that has permanently lost its quorum, keeping only this node.")
             .takes::<api::Recover>()
             .answers::<api::Recover>(),
         act("/api/v1/cut-off", Admin, "cut off", cluster::cut_off)
-            .says("Cuts a node of `mnemon lab` off from others.")
+            .says("Disconnects a node of `mnemon lab` from other nodes.")
             .takes::<api::CutOff>()
             .answers::<api::CutOff>(),
         show("/api/v1/splits", Viewer, cluster::splits)
             .says("The network splits that the node has seen.")
             .answers::<api::Splits>(),
         show("/api/v1/logs", Viewer, logs::list)
-            .says("The last log lines of all nodes, the newest first.")
+            .says("Recent log lines of all nodes, newest first.")
             .query(&[
-                ("level", "The least severe level: `error`, `warn`, `info`, `debug` or `trace`."),
-                ("text", "What a line or its module has to contain, in upper or lower case."),
-                ("node", "The node whose lines are wanted; all unless it is given."),
-                ("limit", "The most lines: 200 unless it is given, 1,000 at most."),
-                ("before", "Older lines: the `older` of the last answer."),
-                ("after", "Lines that were logged since: the `newer` of the last answer."),
+                ("level", "Minimum level: `error`, `warn`, `info`, `debug` or `trace`."),
+                ("text", "Text that the line or its module must contain, ignoring case."),
+                ("node", "Returns only this node's lines. Default: all nodes."),
+                ("limit", "Maximum number of lines: 200 by default, 1,000 at most."),
+                ("before", "Returns older lines: the `older` value of the previous response."),
+                ("after", "Returns newer lines: the `newer` value of the previous response."),
             ])
             .answers::<api::Logs>(),
     ]
@@ -222,18 +222,18 @@ fn of_cluster() -> Vec<Entry> {
 fn of_alarms() -> Vec<Entry> {
     vec![
         show("/api/v1/alarms", Viewer, alarms::list)
-            .says("What is wrong with the node and its cluster.")
+            .says("The active alarms of the node and its cluster.")
             .answers::<api::Alarms>(),
         show("/api/v1/alarms/history", Viewer, alarms::history)
-            .says("Alarms that were raised, of all nodes.")
+            .says("The alarm history of all nodes.")
             .query(&[LIMIT])
             .answers::<api::AlarmHistory>(),
         act("/api/v1/alarms/acknowledge", Operator, "acknowledge an alarm", alarms::acknowledge)
-            .says("Says that somebody sees to an alarm.")
+            .says("Acknowledges an alarm, to show that someone is handling it.")
             .takes::<api::AlarmAction>()
             .answers::<api::AlarmAction>(),
         act("/api/v1/alarms/clear", Operator, "clear an alarm", alarms::clear)
-            .says("Clears an alarm by hand.")
+            .says("Clears an alarm manually.")
             .takes::<api::AlarmAction>()
             .answers::<api::AlarmAction>(),
     ]
@@ -242,19 +242,19 @@ fn of_alarms() -> Vec<Entry> {
 fn of_processes() -> Vec<Entry> {
     vec![
         show("/api/v1/tree", Viewer, processes::tree)
-            .says("The processes of a node, below those that started them.")
-            .query(&[("limit", "The most processes that are shown of those that one has started."), NODE])
+            .says("The supervision tree of a node.")
+            .query(&[("limit", "Maximum number of children shown per process."), NODE])
             .answers::<api::Tree>(),
         show("/api/v1/processes", Viewer, processes::top)
-            .says("The processes of a node that have most to do.")
+            .says("The busiest processes of a node.")
             .query(&[("sort", "`busy`, `handled`, `mailbox` or `memory`."), LIMIT, NODE])
             .answers::<api::Processes>(),
         show("/api/v1/processes/{pid}", Viewer, processes::details)
-            .says("A process. Operators are also told its state, if it has one to tell.")
+            .says("Details of a process. Operators also see its state, if it reports one.")
             .query(&[NODE])
             .answers::<api::ProcessDetails>(),
         act("/api/v1/processes/{pid}/end", Operator, "end the process", processes::end)
-            .says("Ends a process, which its supervisor starts again.")
+            .says("Kills a process. Its supervisor restarts it.")
             .takes::<api::EndProcess>()
             .answers::<api::EndedProcess>(),
     ]

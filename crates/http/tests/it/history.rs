@@ -171,7 +171,7 @@ fn the_paths_list_the_series_and_tell_what_is_wrong() {
         ("history?series=nothing", 404, "latency_p99.9"),
         ("history", 400, "series="),
         ("history?series=commands&from=yesterday", 400, "milliseconds"),
-        ("history?series=commands&node=other", 409, "in no cluster"),
+        ("history?series=commands&node=other", 409, "not in a cluster"),
         ("series?limit=5", 400, "node="),
     ] {
         let answer = site.get(&format!("/api/v1/metrics/{query}"));

@@ -109,13 +109,13 @@ impl<E: 'static> Installed<E> {
         let Self { name, mut handler, owner } = self;
         let ends = [catch(|| handler.terminate(reason)), dispose(handler)];
         if ends.iter().any(Result::is_err) {
-            tracing::error!(handler = name, "an event handler panicked on its way out");
+            tracing::error!(handler = name, "an event handler panicked while terminating");
         }
         if let Some((owner, monitor)) = owner {
             me.demonitor(monitor);
             let gone = HandlerGone { handler: name, manager: me.pid(), reason: reason.clone() };
             if let Err(error) = me.send(owner, gone) {
-                tracing::warn!(%owner, %error, "the owner of an event handler could not be told that it is gone");
+                tracing::warn!(%owner, %error, "cannot notify the owner of a removed event handler");
             }
         }
     }

@@ -302,7 +302,7 @@ impl GenServer for Dynamic {
     }
 
     fn state_text(&self) -> String {
-        format!("{} children of {} at most", self.count(), self.max_children)
+        format!("{} of at most {} children", self.count(), self.max_children)
     }
 }
 

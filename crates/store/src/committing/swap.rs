@@ -186,7 +186,11 @@ impl Store {
                     home = Some(self.copy(moved.to)?);
                 }
                 None if last <= moment.0 => return Ok(home.map(|home| (home, moment.0))),
-                None => return Err(StoreError::SnapshotExpired("the tables it reads were exchanged since")),
+                None => {
+                    return Err(StoreError::SnapshotExpired(
+                        "the tables it reads were swapped after it was opened",
+                    ));
+                }
             }
         }
     }

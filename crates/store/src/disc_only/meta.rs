@@ -45,7 +45,7 @@ impl Meta {
     pub(crate) fn read(tree: &dyn RowTree) -> Result<Self, DiscError> {
         let broken =
             |what: String| DiscError::Corrupt { file: format!("the rows of {tree:?}"), offset: 0, what };
-        let bytes = tree.get(META_KEY)?.ok_or_else(|| broken("they do not say what they hold".to_owned()))?;
+        let bytes = tree.get(META_KEY)?.ok_or_else(|| broken("the metadata is missing".to_owned()))?;
         Self::decode(&bytes).map_err(broken)
     }
 
@@ -53,8 +53,10 @@ impl Meta {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
         match bytes.split_first() {
             Some((&FORMAT, meta)) => postcard::from_bytes(meta).map_err(|cause| cause.to_string()),
-            Some((format, _)) => Err(format!("they have format {format}, known is {FORMAT}")),
-            None => Err("what they say they hold is empty".to_owned()),
+            Some((format, _)) => {
+                Err(format!("the metadata has format {format}, but this version supports {FORMAT}"))
+            }
+            None => Err("the metadata is empty".to_owned()),
         }
     }
 }

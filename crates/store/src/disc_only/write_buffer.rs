@@ -203,14 +203,14 @@ impl Store {
     /// # Errors
     /// `Disc` if none is configured.
     pub(crate) fn space(&self) -> Result<&WriteBuffer, StoreError> {
-        let none = || StoreError::Disc("there is no data directory for rows".to_owned());
+        let none = || StoreError::Disc("disk-only tables require a data directory".to_owned());
         self.space.get().ok_or_else(none)
     }
 }
 
 fn behind() -> StoreError {
     StoreError::DiscFull(
-        "rows are written more slowly than they come; try again, or write less at once".to_owned(),
+        "rows arrive faster than the disk can write them; retry, or write less at once".to_owned(),
     )
 }
 

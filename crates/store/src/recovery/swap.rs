@@ -92,7 +92,7 @@ impl Replay {
 /// The error for rows lost because the table they were swapped with has since been cleared and written.
 fn gone(with: TableId) -> DiscError {
     let file = format!("the first checkpoint of table {}", with.0);
-    DiscError::Missing { file, what: "it held the rows, before two tables exchanged theirs".to_owned() }
+    DiscError::Missing { file, what: "it held the rows before the two tables were swapped".to_owned() }
 }
 
 fn swap<T>(of: &mut HashMap<TableId, T>, (one, other): Pair) {
@@ -127,7 +127,7 @@ pub(super) fn damaged_with(table: TableId, cause: &StoreError) -> StoreError {
         StoreError::Disc(cause) | StoreError::Encoding(cause) => cause.clone(),
         other => other.to_string(),
     };
-    StoreError::Disc(format!("its rows had changed places with those of table {}: {cause}", table.0))
+    StoreError::Disc(format!("its rows were swapped with those of table {}: {cause}", table.0))
 }
 
 impl Store {

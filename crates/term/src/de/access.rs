@@ -129,7 +129,7 @@ impl<'de> Variant<'de> {
         match self.content {
             Some((terms, _)) if found == expected => Ok(terms),
             _ => Err(Error::Shape(format!(
-                "the variant {:?} has {expected} values, found {found}; write a tuple of its name and its values",
+                "the variant {:?} has {expected} values, found {found}; use a tuple of its name and its values",
                 self.name
             ))),
         }

@@ -71,7 +71,7 @@ impl<'de> Deserializer<'de> for RecordDeserializer<'de> {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, _: V) -> Result<V::Value> {
-        Err(refusal("a map (nor a struct with `flatten`)"))
+        Err(refusal("a map (or a struct with `flatten`)"))
     }
 
     fn deserialize_enum<V: Visitor<'de>>(

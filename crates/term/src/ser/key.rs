@@ -83,7 +83,7 @@ impl fmt::Display for KeyError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Compound => f.write_str("the value is compound"),
-            Self::Other => f.write_str("the value is no integer"),
+            Self::Other => f.write_str("the value is not an integer"),
             Self::Failed(error) => error.fmt(f),
         }
     }

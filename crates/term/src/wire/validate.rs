@@ -42,7 +42,7 @@ impl Check {
 
     /// Checks the term at the start of `bytes` and returns the remaining bytes.
     fn term<'a>(&self, bytes: &'a [u8], tail: usize, depth: u8) -> Result<&'a [u8]> {
-        let cut = || self.at(bytes, tail, "a term is cut off or its tag is unknown");
+        let cut = || self.at(bytes, tail, "a term is truncated or its tag is unknown");
         let &tag = bytes.first().ok_or_else(cut)?;
         let (own, rest) = span(bytes).and_then(|len| bytes.split_at_checked(len)).ok_or_else(cut)?;
         let canonical = |is: bool, reason| {
@@ -54,7 +54,7 @@ impl Check {
         let Some((term, _)) = read(own, depth) else {
             return Err(self.at(bytes, tail, "a term's content is invalid"));
         };
-        let long = "a longer form than needed";
+        let long = "a term is not in its shortest encoding";
         match term {
             TermRef::Int(value) => canonical(own.len() == int_len(value), long)?,
             TermRef::Float(value) => canonical(value != 0.0 || value.is_sign_positive(), "a negative zero")?,

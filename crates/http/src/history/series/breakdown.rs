@@ -9,21 +9,21 @@ macro_rules! by_family {
                 concat!("commands:", $family),
                 "Commands by family",
                 PER_SECOND,
-                "Commands of this family, estimated from those that were timed.",
+                "Commands of this family, estimated from a sample.",
                 Measure::Rate(|of| Some(of.families.get($family)?.durations.count() as f64)),
             ),
             series(
                 concat!("latency_p99:", $family),
                 "Latency by family",
                 SECONDS,
-                "99 % of this family's commands ran no longer.",
+                "99th percentile latency of this family's commands.",
                 Measure::Quantile(0.99, |of| Some(&of.families.get($family)?.durations)),
             ),
             series(
                 concat!("command_time:", $family),
                 "Time by family",
                 PERCENT,
-                "Time that this family's commands ran; 100 % is a second each second.",
+                "Time spent in this family's commands; 100 % is one second per second.",
                 Measure::Rate(|of| Some(of.families.get($family)?.seconds * 100.0)),
             ),
         )*]
@@ -48,11 +48,11 @@ pub(super) const BY_FAMILY: &[Series] = &by_family! {
 };
 
 pub(super) const BY_LIMIT: &[Series] = &by_limit! {
-    "clients": "Connections refused because there were too many.",
-    "request": "Clients closed for a request that was too large or malformed.",
-    "output": "Clients cut off because too many replies waited for them.",
-    "stalled": "Clients cut off because they read no replies.",
-    "idle": "Clients closed because they were idle.",
+    "clients": "Connections refused at the connection limit.",
+    "request": "Clients disconnected for an oversized or malformed request.",
+    "output": "Clients disconnected because too many replies were queued for them.",
+    "stalled": "Clients disconnected because they stopped reading replies.",
+    "idle": "Clients disconnected because they were idle.",
     "memory": "Commands refused at max_memory.",
-    "client_memory": "Clients cut off at max_client_memory.",
+    "client_memory": "Clients disconnected at max_client_memory.",
 };
