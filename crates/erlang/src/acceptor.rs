@@ -1,4 +1,4 @@
-//! The process that accepts Erlang nodes and gives each a process of its own.
+//! The process that accepts connections from Erlang nodes and starts one process per node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -14,25 +14,25 @@ use tokio::time::timeout;
 use crate::connections::Connections;
 use crate::handshake;
 
-/// The name under which the supervisor of the connected nodes runs.
+/// The registered name of the supervisor of the connected nodes.
 pub(crate) const PEERS: &str = "erlang.peers";
-/// How long to wait when the process has no more file descriptors, or a part is just being started again.
+/// The retry delay when file descriptors are exhausted or a component is restarting.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// How long the handshake may take, as Erlang has it.
+/// The handshake timeout, the same as in Erlang.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(7);
 /// How long a connection may take to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(1);
 
-/// What accepting needs.
+/// The state of the acceptor.
 pub(crate) struct Acceptor {
-    /// Stays open while the process that accepts is started again: who connects meanwhile waits.
+    /// Stays open while the acceptor process restarts, so new connections wait in the backlog.
     pub(crate) listener: std::net::TcpListener,
     pub(crate) connections: Arc<Connections>,
-    /// Nodes that have connected so far.
+    /// The number of connections accepted so far.
     pub(crate) admitted: AtomicU64,
 }
 
-/// How the acceptor stands among the server's children.
+/// The acceptor's child specification.
 pub(crate) fn child(acceptor: Arc<Acceptor>) -> ChildSpec {
     ChildSpec::new("door", move |me| {
         let acceptor = acceptor.clone();
@@ -49,22 +49,22 @@ pub(crate) fn child(acceptor: Arc<Acceptor>) -> ChildSpec {
 async fn accept(acceptor: Arc<Acceptor>, me: Context) -> ExitReason {
     let listener = match acceptor.listener.try_clone().and_then(tokio::net::TcpListener::from_std) {
         Ok(listener) => listener,
-        Err(error) => return ExitReason::error(format!("the listener cannot be watched: {error}")),
+        Err(error) => return ExitReason::error(format!("cannot poll the listener: {error}")),
     };
     loop {
         match listener.accept().await {
             Ok((stream, _)) => admit(&acceptor, stream, me.system()).await,
             Err(error) => {
-                tracing::warn!(%error, "could not accept an Erlang node; trying again");
+                tracing::warn!(%error, "cannot accept a connection from an Erlang node; retrying");
                 tokio::time::sleep(RETRY_AFTER).await;
             }
         }
     }
 }
 
-/// Starts a process for the node, or closes the connection when there are as many as may be.
+/// Starts a process for the node, or closes the connection if the node limit is reached.
 async fn admit(acceptor: &Arc<Acceptor>, stream: TcpStream, system: &System) {
-    // Answers are sent in whole batches, so waiting for more to send only costs time.
+    // Replies are already batched, so Nagle's algorithm would only add latency.
     drop(stream.set_nodelay(true));
     let socket = Mutex::new(Some(stream));
     let (number, own) = (acceptor.admitted.fetch_add(1, Relaxed) + 1, acceptor.clone());
@@ -79,20 +79,19 @@ async fn admit(acceptor: &Arc<Acceptor>, stream: TcpStream, system: &System) {
     let peer = peer.restart(Restart::Temporary).shutdown(Shutdown::Timeout(STOP_WITHIN));
     let started = async { DynamicSupervisor::named(system, PEERS)?.start_child(peer).await };
     if let Err(cause) = started.await {
-        tracing::warn!(%cause, "an Erlang node was sent away");
+        tracing::warn!(%cause, "a connection from an Erlang node was rejected");
     }
 }
 
 async fn serve(acceptor: Arc<Acceptor>, mut stream: TcpStream) -> ExitReason {
-    let from =
-        stream.peer_addr().map_or_else(|_| "an address that is gone".to_owned(), |addr| addr.to_string());
+    let from = stream.peer_addr().map_or_else(|_| "an unknown address".to_owned(), |addr| addr.to_string());
     let greeted =
         timeout(HANDSHAKE_WITHIN, handshake::accept(&mut stream, &acceptor.connections.service().identity))
             .await;
     let name = match greeted.unwrap_or_else(|late| Err(late.into())) {
         Ok(name) => name,
         Err(cause) => {
-            tracing::warn!(from, %cause, "an Erlang node was not let in");
+            tracing::warn!(from, %cause, "the handshake with an Erlang node failed");
             return ExitReason::Normal;
         }
     };

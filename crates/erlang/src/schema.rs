@@ -1,4 +1,4 @@
-//! Requests about tables as such: making, listing, describing and dropping them.
+//! Schema requests: creating, listing, describing and dropping tables.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use crate::copies::Copies;
 use crate::read::text_of;
 use crate::tables::Tables;
 
-/// The answer to such a request; `None` when it is none.
+/// Executes a schema request. Returns `None` if the request is not one.
 ///
 /// # Errors
-/// What the caller is told.
+/// The error reply for the caller.
 pub(crate) async fn request(
     tables: &Tables,
     verb: &str,
@@ -46,7 +46,7 @@ pub(crate) async fn request(
     Ok(Some(Answer::ok()))
 }
 
-/// The tables that the nodes may use, wherever their rows are.
+/// The tables that Erlang nodes may use, whether local or remote.
 fn names(tables: &Tables) -> Term {
     let here = tables.catalog.user_tables().into_iter().map(|table| table.name());
     let mut names: Vec<String> = here.chain(tables.catalog.remote_tables()).collect();
@@ -81,7 +81,7 @@ fn with_options(mut builder: SchemaBuilder, options: &Term) -> Result<SchemaBuil
     copies.apply(builder)
 }
 
-/// The value of an option as `T.CREATE` spells it.
+/// Converts the value of an option to the syntax of `T.CREATE`.
 fn word_of(value: &Term) -> Result<String, ErrorReply> {
     match value {
         Term::Int(number) => Ok(number.to_string()),
@@ -95,7 +95,7 @@ fn word_of(value: &Term) -> Result<String, ErrorReply> {
 
 /// The options in a list of pairs or a map.
 fn options_of(options: &Term) -> Result<Vec<(String, &Term)>, ErrorReply> {
-    let refused = || ErrorReply::request("options are a list of {Name, Value}, or a map");
+    let refused = || ErrorReply::request("options must be a list of {Name, Value} or a map");
     match options {
         Term::Map(pairs) => {
             pairs.iter().map(|(name, value)| Ok((text_of(name, "an option")?, value))).collect()
@@ -145,7 +145,7 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
         "max_entries" => builder.max_entries(bound()?),
         "max_bytes" => builder.max_bytes(bound()?),
         _ => {
-            let text = format!("there is no option {option}; there are {OPTIONS}");
+            let text = format!("there is no option {option}; the options are {OPTIONS}");
             return Err(ErrorReply::new("bad_schema", text));
         }
     })
@@ -154,7 +154,7 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
 fn kind(word: &str) -> Result<Kind, ErrorReply> {
     let found = Kind::ALL.into_iter().find(|kind| kind.as_str() == word);
     found.ok_or_else(|| {
-        ErrorReply::new("bad_schema", format!("unknown type {word:?}; it is set, ordered_set or bag"))
+        ErrorReply::new("bad_schema", format!("unknown type {word:?}; expected set, ordered_set or bag"))
     })
 }
 
@@ -169,7 +169,7 @@ fn attributes(value: &Term) -> Result<Vec<Attribute>, ErrorReply> {
                 let takes: AttributeType = text_of(takes, "a type")?.parse()?;
                 Ok(Attribute::new(text_of(name, "an attribute")?, takes))
             }
-            _ => Err(ErrorReply::new("bad_schema", "an attribute with a type is {Name, Type}")),
+            _ => Err(ErrorReply::new("bad_schema", "a typed attribute must be {Name, Type}")),
         },
         name => Ok(Attribute::new(text_of(name, "an attribute")?, AttributeType::Any)),
     };
@@ -178,10 +178,10 @@ fn attributes(value: &Term) -> Result<Vec<Attribute>, ErrorReply> {
 
 fn natural(term: &Term, what: &str) -> Result<u64, ErrorReply> {
     let number = term.as_int().and_then(|number| u64::try_from(number).ok());
-    number.ok_or_else(|| ErrorReply::request(format!("{what} takes a number from 0, not {term:.64?}")))
+    number.ok_or_else(|| ErrorReply::request(format!("{what} takes a non-negative integer, not {term:.64?}")))
 }
 
-/// What `mnesia:table_info` tells, as a map.
+/// The equivalent of `mnesia:table_info`, as a map.
 pub(crate) fn describe(table: &Table) -> Term {
     let (schema, info) = (table.schema(), table.info());
     let atoms = |names: Vec<&str>| Term::list(names.into_iter().filter_map(|name| Term::try_atom(name).ok()));

@@ -1,4 +1,4 @@
-//! Writes to a table that also run in a transaction.
+//! Table writes, which can also run in a transaction.
 
 use std::sync::Arc;
 
@@ -8,11 +8,11 @@ use mnemon_term::{Record, Term};
 use crate::answer::{Answer, ErrorReply};
 use crate::read::text_of;
 
-/// What is written to one table.
+/// A write to one table.
 #[derive(Debug)]
 pub(crate) enum Write {
     Put(Prepared<Record>),
-    /// For so many milliseconds.
+    /// A write with a TTL in milliseconds.
     PutFor(Prepared<Record>, u64),
     PutNew(Prepared<Record>),
     Delete(Term),
@@ -24,7 +24,7 @@ pub(crate) enum Write {
     },
 }
 
-/// What has come of it.
+/// The result of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Written {
     Done,
@@ -53,10 +53,10 @@ impl From<Written> for Term {
 }
 
 impl Write {
-    /// The write that a request means; `None` when it is none.
+    /// Parses a write request. Returns `None` if the request is not a write.
     ///
     /// # Errors
-    /// For a record that is not of the table.
+    /// Fails if the record does not fit the table.
     pub(crate) fn parse(table: &Table, verb: &str, args: &[Term]) -> Result<Option<Self>, ErrorReply> {
         let key = |key: &Term| table.schema().spell(0, key.clone());
         Ok(Some(match (verb, args) {
@@ -66,13 +66,14 @@ impl Write {
                     .as_int()
                     .and_then(|ttl_ms| u64::try_from(ttl_ms).ok())
                     .filter(|ttl_ms| *ttl_ms > 0);
-                let refused = || ErrorReply::request("a time to live is a number of milliseconds above 0");
+                let refused =
+                    || ErrorReply::request("a time to live must be a positive number of milliseconds");
                 Self::PutFor(record_of(table, record)?, ttl_ms.ok_or_else(refused)?)
             }
             ("insert_new", [record]) => Self::PutNew(record_of(table, record)?),
             ("delete", [deleted]) => Self::Delete(key(deleted)),
             ("delete_object", [record]) => Self::DeleteObject(record_of(table, record)?),
-            // As Mnesia has it: the attribute behind the key.
+            // As in Mnesia, the counter is the attribute after the key.
             ("update_counter", [counted, by]) => Self::Count {
                 key: key(counted),
                 attribute: Prepared::new(table.schema_epoch(), 1),
@@ -82,7 +83,8 @@ impl Write {
                 let (epoch, name) = (table.schema_epoch(), text_of(attribute, "an attribute")?);
                 let place = table.schema().place_of(&name).filter(|place| *place > 0).ok_or_else(|| {
                     let known = table.schema().attribute_names().split_off(1).join(", ");
-                    let text = format!("there is no attribute {name:?} to count in; there are {known}");
+                    let text =
+                        format!("there is no attribute {name:?} to increment; the attributes are {known}");
                     ErrorReply::new("bad_record", text)
                 })?;
                 Self::Count { key: key(counted), attribute: Prepared::new(epoch, place), by: increment(by)? }
@@ -96,12 +98,12 @@ impl Write {
         !matches!(self, Self::Delete(_) | Self::DeleteObject(_))
     }
 
-    /// Whether its answer tells what was there.
+    /// Whether the reply to this write reveals stored data.
     pub(crate) fn tells(verb: &str) -> bool {
         verb == "update_counter"
     }
 
-    /// Writes it as a commit of its own.
+    /// Applies the write as a separate commit.
     pub(crate) async fn run(&self, table: &TableVersion) -> Result<Written, TableError> {
         match self {
             Self::Put(record) => table.write(record.as_ref()).await?,
@@ -116,7 +118,7 @@ impl Write {
         Ok(Written::Done)
     }
 
-    /// Writes it with the rest of a transaction.
+    /// Applies the write in a transaction.
     pub(crate) async fn run_within(
         &self,
         transaction: &Transaction,
@@ -125,7 +127,7 @@ impl Write {
         match self {
             Self::Put(record) => transaction.write(table, record.as_ref()).await?,
             Self::PutFor(..) => {
-                let cause = "a record with a time to live of its own is written outside of transactions";
+                let cause = "a record with its own time to live cannot be written in a transaction";
                 return Err(TableError::Unsupported { table: table.name(), cause });
             }
             Self::PutNew(record) => {
@@ -141,13 +143,13 @@ impl Write {
     }
 }
 
-/// A record as Mnesia has it: a tuple of the table's name and the attributes.
+/// Parses a record in Mnesia's form: a tuple of the table name and the attributes.
 fn record_of(table: &Table, term: &Term) -> Result<Prepared<Record>, ErrorReply> {
-    // Before the schema that the record is held against.
+    // Read the epoch before the schema that the record is checked against.
     let (epoch, schema) = (table.schema_epoch(), table.schema());
     let refused = |cause: String| {
         let attributes = schema.attribute_names().join(", ");
-        let text = format!("a record of this table is {{{}, {attributes}}}, {cause}", schema.name());
+        let text = format!("a record of this table must be {{{}, {attributes}}}, {cause}", schema.name());
         ErrorReply::new("bad_record", text)
     };
     let Term::Tuple(parts) = term else { return Err(refused(format!("found {term:.64?}"))) };
@@ -164,5 +166,6 @@ fn record_of(table: &Table, term: &Term) -> Result<Prepared<Record>, ErrorReply>
 }
 
 fn increment(term: &Term) -> Result<i64, ErrorReply> {
-    term.as_int().ok_or_else(|| ErrorReply::request(format!("an increment is an integer, not {term:.64?}")))
+    term.as_int()
+        .ok_or_else(|| ErrorReply::request(format!("an increment must be an integer, not {term:.64?}")))
 }

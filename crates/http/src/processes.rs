@@ -1,7 +1,7 @@
-//! The processes of any node: as a tree, those that have most to do, one by itself; and the end of one.
+//! Inspecting the processes of any node (as a tree, ranked by load, or individually), and stopping a process.
 //!
-//! What must stay true: looking at processes disturbs none. Only behaviours are asked for their state, as any other process would leave the question in its
-//! mailbox.
+//! Invariant: inspection does not disturb any process. Only behaviours are asked for their state, because any
+//! other process would leave the request in its mailbox.
 
 use std::time::Duration;
 
@@ -22,17 +22,17 @@ use crate::role::Role;
 use crate::route::Shared;
 use crate::show::limit_of;
 
-/// How long a process may take to tell its state.
+/// The timeout for a process to report its state.
 const STATE_WITHIN: Duration = Duration::from_secs(1);
-/// Bytes of a state that are shown.
+/// The maximum number of bytes of a state that are shown.
 const STATE_BYTES_MAX: usize = 16 << 10;
-/// Related processes that are named.
+/// The maximum number of related processes that are listed.
 const NAMED: usize = 100;
-/// How long a process may take to end, and another one to take its place.
+/// The timeout for a process to exit and be replaced.
 const SUCCESSOR_WITHIN: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// `GET /api/v1/tree`; `limit` is for the processes that one process has started.
+/// `GET /api/v1/tree`. `limit` applies to the children of each process.
 pub(crate) async fn tree(State(shared): State<Shared>, RawQuery(query): RawQuery) -> Response {
     peers::relay(shared, "tree", &query.unwrap_or_default()).await
 }
@@ -49,14 +49,14 @@ pub(crate) async fn details(
     Path(pid): Path<String>,
     RawQuery(query): RawQuery,
 ) -> Response {
-    // A state may have anything in it.
+    // A state may contain sensitive data, so it requires the operator role.
     let word = if caller.role >= Role::Operator { "process-state" } else { "process" };
     match peers::take_node(&query.unwrap_or_default()) {
         Ok((node, rest)) if rest.is_empty() => {
             let name = node.unwrap_or_else(|| shared.node.name().to_owned());
             peers::respond(peers::ask(shared.node, &name, format!("{word}?{pid}")).await)
         }
-        Ok(_) => peers::respond(Err(failure("BADQUERY", "unknown parameter; there is node=".to_owned()))),
+        Ok(_) => peers::respond(Err(failure("BADQUERY", "unknown parameter; expected node=".to_owned()))),
         Err(refused) => peers::respond(Err(refused)),
     }
 }
@@ -85,12 +85,12 @@ fn failure(error: &str, message: String) -> Failure {
     Failure { error: error.to_owned(), message }
 }
 
-/// Texts, numbers and lists: this cannot fail.
+/// Serialising strings, numbers and lists cannot fail.
 fn text(answer: &impl serde::Serialize) -> String {
     serde_json::to_string(answer).unwrap_or_default()
 }
 
-/// Answers `tree?limit=N`. O(processes × log processes).
+/// Handles `tree?limit=N`. O(processes × log processes).
 pub(crate) fn answer_tree(node: &dyn MonitoredNode, query: &str) -> Result<String, Failure> {
     let limit = limit_of(query)?;
     let trees = node.processes();
@@ -103,7 +103,7 @@ pub(crate) fn answer_tree(node: &dyn MonitoredNode, query: &str) -> Result<Strin
     }))
 }
 
-/// Answers `processes?sort=busy&limit=N`. O(processes × log processes).
+/// Handles `processes?sort=busy&limit=N`. O(processes × log processes).
 pub(crate) fn answer_top(node: &dyn MonitoredNode, query: &str) -> Result<String, Failure> {
     let (sorts, rest): (Vec<&str>, Vec<&str>) = query.split('&').partition(|word| word.starts_with("sort="));
     let sort = sorts.last().map_or("busy", |word| &word["sort=".len()..]);
@@ -112,7 +112,7 @@ pub(crate) fn answer_top(node: &dyn MonitoredNode, query: &str) -> Result<String
         "mailbox" => |of| of.mailbox,
         "handled" => |of| of.handled,
         "memory" => |of| of.memory as u64,
-        _ => return Err(failure("BADQUERY", "write sort=busy, mailbox, handled or memory".to_owned())),
+        _ => return Err(failure("BADQUERY", "expected sort=busy, mailbox, handled or memory".to_owned())),
     };
     let limit = limit_of(&rest.join("&"))?;
     let system = system(node)?;
@@ -124,7 +124,7 @@ pub(crate) fn answer_top(node: &dyn MonitoredNode, query: &str) -> Result<String
     Ok(text(&Processes { processes: all.into_iter().map(shown).collect(), count }))
 }
 
-/// Answers `process?PID`, or `process-state?PID`, which asks the process for its state.
+/// Handles `process?PID`, and `process-state?PID`, which also asks the process for its state.
 pub(crate) async fn answer_one(
     node: &dyn MonitoredNode,
     pid: &str,
@@ -155,12 +155,13 @@ pub(crate) async fn answer_one(
     Ok(text(&details))
 }
 
-/// Answers `end-process?PID`: ends it, and waits until another one has taken its place.
+/// Handles `end-process?PID`: kills the process and waits for its replacement.
 pub(crate) async fn answer_end(node: &dyn MonitoredNode, pid: &str) -> Result<String, Failure> {
     let system = system(node)?;
     let info = find(system, pid)?;
     if info.parent.is_none() && info.name.as_deref() == Some("node") {
-        let message = "this process holds all others of the node; restart the node instead".to_owned();
+        let message =
+            "this process is the root of the node's supervision tree; restart the node instead".to_owned();
         return Err(failure("ROOTPROCESS", message));
     }
     let process = name(system, info.pid);
@@ -168,7 +169,7 @@ pub(crate) async fn answer_end(node: &dyn MonitoredNode, pid: &str) -> Result<St
     let ended = system.watch(info.pid);
     system.exit(info.pid, ExitReason::Kill);
     if tokio::time::timeout_at(until, ended).await.is_err() {
-        let message = format!("{pid} is at work, and ends when it pauses");
+        let message = format!("{pid} is busy and will exit when it next yields");
         return Err(failure("BUSY", message));
     }
     let is_successor =
@@ -185,12 +186,12 @@ pub(crate) async fn answer_end(node: &dyn MonitoredNode, pid: &str) -> Result<St
 }
 
 fn system(node: &dyn MonitoredNode) -> Result<&System, Failure> {
-    node.system().ok_or_else(|| failure("UNSUPPORTED", "this node tells nothing of its processes".to_owned()))
+    node.system().ok_or_else(|| failure("UNSUPPORTED", "this node does not report its processes".to_owned()))
 }
 
 fn find(system: &System, pid: &str) -> Result<ProcessInfo, Failure> {
     let found = pid.parse::<Pid>().map_err(|cause| failure("BADQUERY", format!("{pid:?}: {cause}")))?;
-    system.info(found).ok_or_else(|| failure("NOPROCESS", format!("the process {pid} has ended")))
+    system.info(found).ok_or_else(|| failure("NOPROCESS", format!("the process {pid} has exited")))
 }
 
 fn name(system: &System, pid: Pid) -> ProcessName {
@@ -199,12 +200,12 @@ fn name(system: &System, pid: Pid) -> ProcessName {
     ProcessName { pid: pid.to_string(), name }
 }
 
-/// How many processes a tree has. Recurses as deep as [`mnemon_otp::MAX_TREE_DEPTH`].
+/// The number of processes in a tree. The recursion depth is bounded by [`mnemon_otp::MAX_TREE_DEPTH`].
 fn size(tree: &ProcessTree) -> u64 {
     1 + tree.children.iter().map(size).sum::<u64>()
 }
 
-/// As [`size`], recurses only so deep.
+/// The recursion depth is bounded as in [`size`].
 fn shown_tree(tree: ProcessTree, limit: usize) -> api::Process {
     let hidden = tree.children.len().saturating_sub(limit) as u64;
     let children = tree.children.into_iter().take(limit).map(|child| shown_tree(child, limit)).collect();

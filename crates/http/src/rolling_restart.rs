@@ -1,7 +1,9 @@
-//! A guide through a rolling restart: which node is next, whether it is safe now, and whether the last one is back.
+//! A guide for rolling restarts: which node is next, whether restarting it is safe, and whether the previous
+//! node has rejoined.
 //!
-//! No node restarts itself or another one, since who starts it is outside: the guide says what to run where. It keeps no state. A node was restarted
-//! when it has run for less time than the guide.
+//! Nodes are started externally, so no node restarts itself or another node. The guide only says which
+//! command to run where. It is stateless: a node counts as restarted if it started after the rolling restart
+//! began.
 
 use axum::body::Bytes;
 use axum::extract::{Path, RawQuery, State};
@@ -15,9 +17,9 @@ use crate::monitored_node::MonitoredNode;
 use crate::peers::{self, Asked};
 use crate::route::{Shared, json};
 
-/// Entries by which copies may be behind: under load some always are.
+/// The tolerated replication lag in entries. Some lag is normal under load.
 const LAG_MAX: u64 = 10_000;
-/// Tables that a risk names.
+/// The maximum number of tables named in a risk.
 const NAMED: usize = 8;
 
 /// `GET /api/v1/rolling-restart?since=TIME`
@@ -29,7 +31,8 @@ pub(crate) async fn guide(State(shared): State<Shared>, RawQuery(query): RawQuer
         _ => Err(()),
     };
     let Ok(since_ms) = since else {
-        let message = "write since= with the time at which the restarts began, in milliseconds since 1970";
+        let message =
+            "since= takes the start time of the rolling restart, in milliseconds since the Unix epoch";
         return Refused { status: StatusCode::BAD_REQUEST, error: "BADQUERY", message: message.into() }
             .into_response();
     };
@@ -44,12 +47,12 @@ pub(crate) async fn restart(State(shared): State<Shared>, Path(name): Path<Strin
     };
     let plan = plan(&shared, None).await;
     let Some(node) = plan.nodes.iter().find(|node| node.name == name) else {
-        let message = format!("there is no node {name:?}; GET /api/v1/nodes lists those there are");
+        let message = format!("there is no node {name:?}; GET /api/v1/nodes lists the nodes");
         return json(StatusCode::NOT_FOUND, &Failure { error: "NONODE".to_owned(), message });
     };
     let risks = risks(&plan.nodes, &shared.node.placement(), lag(&shared), &name);
     if !wanted.anyway && !risks.is_empty() {
-        let message = format!("{}; with \"anyway\": true it is noted all the same", risks.join("; "));
+        let message = format!("{}; send \"anyway\": true to proceed regardless", risks.join("; "));
         return json(StatusCode::CONFLICT, &Failure { error: "NOTSAFE".to_owned(), message });
     }
     json(StatusCode::OK, node)
@@ -66,7 +69,7 @@ async fn plan(shared: &Shared, since_ms: Option<u64>) -> RollingRestart {
     // Read first, so that a slow answer cannot make an earlier start look like a restart.
     let now_ms = node.catalog().now_ms();
     let answers = peers::ask_all(node, names, |_| "status?".to_owned()).await;
-    // Without a beginning none was restarted.
+    // Without a start time, no node counts as restarted.
     let passed_ms = since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms));
     let mut nodes: Vec<NodeToRestart> = members
         .into_iter()
@@ -75,16 +78,17 @@ async fn plan(shared: &Shared, since_ms: Option<u64>) -> RollingRestart {
             describe(member, asked, passed_ms)
         })
         .collect();
-    // The leader is last, so that the lead changes once; the asked node before it, so that the guide stays as long as it can.
+    // The leader goes last, so that leadership changes only once. The queried node goes just before it, so
+    // that the guide stays available as long as possible.
     nodes.sort_by_key(|of| (!of.is_restarted, of.role == "leader", of.name == node.name()));
-    // One that does not run is waited for, whatever it is that has ended it.
+    // Wait for any node that is down, whatever stopped it.
     let away = nodes.iter().find(|of| of.version.is_none());
     let next = away.or_else(|| nodes.iter().find(|of| !of.is_restarted)).map(|of| of.name.clone());
     let risks = next.as_deref().map(|next| risks(&nodes, &node.placement(), lag(shared), next));
     RollingRestart { now_ms, nodes, next, risks: risks.unwrap_or_default() }
 }
 
-/// The nodes of the cluster; without one, the node by itself.
+/// The nodes of the cluster, or just this node if it is not in a cluster.
 fn members(node: &dyn MonitoredNode) -> Vec<Node> {
     let members = node.nodes();
     if !members.is_empty() {
@@ -94,15 +98,13 @@ fn members(node: &dyn MonitoredNode) -> Vec<Node> {
 }
 
 fn describe(member: Node, asked: Option<&Asked>, passed_ms: u64) -> NodeToRestart {
-    let answer = asked.map_or_else(|| Err("it was not asked".to_owned()), |asked| asked.answer.clone());
+    let answer = asked.map_or_else(|| Err("it was not queried".to_owned()), |asked| asked.answer.clone());
     let status =
         answer.and_then(|text| serde_json::from_str::<Status>(&text).map_err(|cause| cause.to_string()));
     let (how, command) = command(&member.start);
     let of = NodeToRestart { name: member.name, role: member.role, how, command, ..NodeToRestart::default() };
     match status {
-        Err(cause) => {
-            NodeToRestart { problem: Some(format!("it does not run, or cannot be asked: {cause}")), ..of }
-        }
+        Err(cause) => NodeToRestart { problem: Some(format!("it is down or unreachable: {cause}")), ..of },
         Ok(status) => NodeToRestart {
             version: Some(status.version),
             uptime_s: Some(status.uptime_s),
@@ -114,23 +116,23 @@ fn describe(member: Node, asked: Option<&Asked>, passed_ms: u64) -> NodeToRestar
     }
 }
 
-/// How a node is restarted that was started by this command.
+/// The instructions and the command to restart a node that was started by `start`.
 fn command(start: &str) -> (String, String) {
     let on_machine = || "On its machine:".to_owned();
     if let Some(unit) = start.strip_prefix("systemctl start ") {
         return (on_machine(), format!("systemctl restart {unit}"));
     }
     if let Some(pod) = start.strip_prefix("kubectl describe pod ") {
-        return ("Kubernetes starts its pod again:".to_owned(), format!("kubectl delete pod {pod}"));
+        return ("Kubernetes restarts its pod:".to_owned(), format!("kubectl delete pod {pod}"));
     }
     if let Some(container) = start.strip_prefix("start its container again: ") {
         return (format!("Restart its container {container}."), String::new());
     }
-    let how = "On its machine, stop it with Ctrl-C or SIGTERM, and start it again with its settings";
+    let how = "On its machine, stop it with Ctrl-C or SIGTERM, then start it with the same settings";
     if start.is_empty() { (format!("{how}."), String::new()) } else { (format!("{how}:"), start.to_owned()) }
 }
 
-/// What speaks against restarting this node now.
+/// The reasons why restarting this node now is unsafe.
 fn risks(nodes: &[NodeToRestart], groups: &[Group], lag: u64, name: &str) -> Vec<String> {
     let troubled = nodes.iter().filter_map(|of| Some((&of.name, of.problem.as_ref()?)));
     let mut risks: Vec<String> = troubled.map(|(name, problem)| format!("{name}: {problem}")).collect();
@@ -139,10 +141,10 @@ fn risks(nodes: &[NodeToRestart], groups: &[Group], lag: u64, name: &str) -> Vec
     let left = nodes.iter().filter(votes).filter(|of| of.name != name && of.problem.is_none()).count();
     let need = voting / 2 + 1;
     if nodes.len() == 1 {
-        risks.push(format!("{name} is the only node: nobody is served until it is back"));
+        risks.push(format!("{name} is the only node: clients cannot be served until it has restarted"));
     } else if left < need {
         risks.push(format!(
-            "without {name}, {left} of {voting} voting nodes are left, and {need} are needed: tables of several nodes cannot be used until it is back"
+            "without {name}, {left} of {voting} voting nodes remain, but a quorum is {need}: replicated tables are unavailable until it rejoins"
         ));
     }
     let only =
@@ -153,7 +155,8 @@ fn risks(nodes: &[NodeToRestart], groups: &[Group], lag: u64, name: &str) -> Vec
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         let named = tables[..tables.len().min(NAMED)].join(", ");
         risks.push(format!(
-            "without {name}, too few copies are up of {named}{more}: they cannot be used until it is back"
+            "without {name}, too few copies of {named}{more} are up: these tables are unavailable until \
+             it rejoins"
         ));
     }
     if lag > LAG_MAX {
@@ -182,12 +185,12 @@ mod tests {
         assert!(told(&[None, None, None], "n2").is_empty());
         let two = told(&[None, None], "n2");
         assert!(
-            two.len() == 1 && two[0].contains("1 of 2 voting nodes are left, and 2 are needed"),
+            two.len() == 1 && two[0].contains("1 of 2 voting nodes remain, but a quorum is 2"),
             "{two:?}"
         );
         let one_away = told(&[None, None, Some("it does not run")], "n2");
         assert!(one_away.len() == 2 && one_away[0] == "n3: it does not run", "{one_away:?}");
-        // To start the one that is away takes nothing from the others.
+        // Starting the node that is down does not affect the remaining nodes.
         assert_eq!(told(&[None, None, Some("it does not run")], "n3").len(), 1);
         assert!(told(&[None], "n1")[0].contains("only node"));
         assert_eq!(risks(&nodes(&[None; 3]), &[], LAG_MAX + 1, "n1").len(), 1);

@@ -1,4 +1,4 @@
-//! Alarms over HTTP.
+//! The HTTP handlers for alarms.
 
 use axum::Extension;
 use axum::body::Bytes;
@@ -21,7 +21,7 @@ pub(crate) async fn list(State(shared): State<Shared>) -> Response {
     aside(shared.node, |node| json(StatusCode::OK, &Alarms { alarms: current(node) })).await
 }
 
-/// What is wrong now. O(tables).
+/// The active alarms. O(tables).
 pub(crate) fn current(node: &dyn MonitoredNode) -> Vec<Alarm> {
     node.alarm_log().map_or_else(|| conditions(node), |log| log.current(node))
 }
@@ -57,7 +57,7 @@ pub(crate) async fn clear(
     act(shared, caller, audited, body, "clear", AlarmLog::clear).await
 }
 
-/// What is done to an alarm: what was asked for, by whom, and when; whether there is such an alarm.
+/// An operation on an alarm. Takes the request, the user and the time, and returns whether the alarm exists.
 type Act = fn(&AlarmLog, &AlarmAction, &str, u64) -> bool;
 
 async fn act(
@@ -82,13 +82,15 @@ async fn act(
     match done.await {
         Ok(true) => json(StatusCode::OK, &wanted),
         Ok(false) => {
-            let message =
-                format!("no alarm {:?} goes on; `mnemon ctl alarms` lists those that do", named.trim_end());
+            let message = format!(
+                "alarm {:?} is not active; `mnemon ctl alarms` lists the active alarms",
+                named.trim_end()
+            );
             json(StatusCode::NOT_FOUND, &Failure { error: "NOALARM".to_owned(), message })
         }
         Err(stopped) => {
-            tracing::error!(cause = %stopped, "an alarm could not be changed");
-            let message = "the request failed; the node's log says why".to_owned();
+            tracing::error!(cause = %stopped, "cannot update an alarm");
+            let message = "the request failed; see the node's log for the cause".to_owned();
             json(StatusCode::INTERNAL_SERVER_ERROR, &Failure { error: "ERR".to_owned(), message })
         }
     }

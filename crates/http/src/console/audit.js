@@ -1,4 +1,4 @@
-// What was changed over HTTP, and by whom.
+// The audit log of changes made over HTTP.
 
 import { el, fill, number, table, watch } from "./page.js";
 
@@ -12,7 +12,7 @@ export async function audit(place) {
       ["From", (entry) => entry.address],
       ["Change", (entry) => entry.what + (entry.repeats ? `, ${number(entry.repeats + 1)} times` : "")],
       ["Result", (entry) => el("span", { class: ["ok", "started"].includes(entry.result) ? "" : "warn" }, entry.result)],
-    ], entries.toReversed(), "Nothing was changed over HTTP.")));
+    ], entries.toReversed(), "No changes have been made over HTTP.")));
   };
   await refresh();
   return refresh;

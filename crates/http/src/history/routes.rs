@@ -1,4 +1,4 @@
-//! The history over HTTP: this node's, and through it that of any other node of its cluster.
+//! HTTP handlers for the history of this node or, by relay, of any other node in its cluster.
 
 use axum::extract::{RawQuery, State};
 use axum::response::Response;
@@ -15,7 +15,7 @@ pub(crate) async fn names(State(shared): State<Shared>, RawQuery(query): RawQuer
             peers::respond(peers::ask(shared.node, &name, "series".to_owned()).await)
         }
         Ok(_) => {
-            let message = "unknown parameter; there is node=".to_owned();
+            let message = "unknown parameter; expected node=".to_owned();
             peers::respond(Err(Failure { error: "BADQUERY".to_owned(), message }))
         }
         Err(refused) => peers::respond(Err(refused)),

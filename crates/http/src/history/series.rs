@@ -1,4 +1,4 @@
-//! The series that every node has: their names, units and meanings, and how a value is made.
+//! The series that every node has: their names, units, descriptions and computation.
 
 mod breakdown;
 
@@ -6,17 +6,17 @@ use super::histogram::Histogram;
 use super::sample::Sample;
 use breakdown::{BY_FAMILY, BY_LIMIT};
 
-/// How a value is made from what was counted. `None`: this node has no such thing.
+/// How a value is computed from samples. A function returns `None` if the node lacks the measurement.
 pub(super) enum Measure {
-    /// What there is.
+    /// A gauge.
     Level(fn(&Sample) -> Option<f64>),
-    /// How fast a counter grows, a second.
+    /// The increase of a counter per second.
     Rate(fn(&Sample) -> Option<f64>),
-    /// How much of what came since was of one sort, in percent: that sort, and all.
+    /// A percentage of the events since the previous sample. The function returns the part and the total.
     Share(fn(&Sample) -> Option<(f64, f64)>),
-    /// How much of what there is is in use, in percent: that, and all.
+    /// The percentage of a resource in use. The function returns the used amount and the total.
     Used(fn(&Sample) -> Option<(f64, f64)>),
-    /// The duration that this share of what came since did not exceed.
+    /// A quantile of the durations since the previous sample.
     Quantile(f64, fn(&Sample) -> Option<&Histogram>),
 }
 
@@ -30,7 +30,7 @@ pub(super) struct Series {
 }
 
 impl Series {
-    /// The value now; NaN where there is none. `before`: what most of them are compared with.
+    /// The current value, or NaN if there is none. `before` is the previous sample, which most measures need.
     pub(super) fn value(&self, now: &Sample, before: Option<&Sample>) -> f32 {
         let value = match self.measure {
             Measure::Level(read) => read(now),
@@ -38,7 +38,7 @@ impl Series {
             Measure::Rate(read) => before.and_then(|before| {
                 let passed_ms = now.monotonic_ms.checked_sub(before.monotonic_ms).filter(|ms| *ms > 0)?;
                 let more = read(now)? - read(before)?;
-                // It began anew.
+                // A decrease means that the counter was reset.
                 (more >= 0.0).then(|| more * 1e3 / passed_ms as f64)
             }),
             Measure::Share(read) => before.and_then(|before| {
@@ -52,7 +52,7 @@ impl Series {
         value.map_or(f32::NAN, |value| value as f32)
     }
 
-    /// Whether a longer step has the highest value of its parts: a mean of percentiles means nothing.
+    /// Whether downsampling takes the maximum instead of the mean. A mean of percentiles is meaningless.
     pub(super) fn is_highest_kept(&self) -> bool {
         matches!(self.measure, Measure::Quantile(..))
     }
@@ -75,10 +75,10 @@ const BYTES_PER_SECOND: &str = "bytes per second";
 const SECONDS: &str = "seconds";
 const PERCENT: &str = "percent";
 
-/// How many series a node has beside those of its tables.
+/// The number of series per node, excluding per-table series.
 pub(super) const NODE_SERIES: usize = TOTALS.len() + BY_FAMILY.len() + BY_LIMIT.len();
 
-/// In the order in which they are listed. A name that is given here stays: files of older versions have it.
+/// All series in display order. Names must never change, because files from older versions contain them.
 pub(super) fn all() -> impl Iterator<Item = &'static Series> {
     TOTALS.iter().chain(BY_FAMILY).chain(BY_LIMIT)
 }
@@ -88,35 +88,35 @@ const TOTALS: &[Series] = &[
         "commands",
         COMMANDS,
         PER_SECOND,
-        "Commands of Redis clients.",
+        "Commands received from Redis clients.",
         Measure::Rate(|of| Some(of.counts.as_ref()?.commands as f64)),
     ),
     series(
         "latency_p50",
         COMMANDS,
         SECONDS,
-        "Half of the commands ran no longer, without the network.",
+        "Median command latency, excluding the network.",
         Measure::Quantile(0.5, |of| Some(&of.latencies)),
     ),
     series(
         "latency_p99",
         COMMANDS,
         SECONDS,
-        "99 % of the commands ran no longer.",
+        "99th percentile command latency.",
         Measure::Quantile(0.99, |of| Some(&of.latencies)),
     ),
     series(
         "latency_p99.9",
         COMMANDS,
         SECONDS,
-        "99.9 % of the commands ran no longer.",
+        "99.9th percentile command latency.",
         Measure::Quantile(0.999, |of| Some(&of.latencies)),
     ),
     series(
         "hit_rate",
         COMMANDS,
         PERCENT,
-        "Keys that clients looked for and found.",
+        "Key lookups that found the key.",
         Measure::Share(|of| {
             let counts = of.counts.as_ref()?;
             Some((counts.hits as f64, (counts.hits + counts.misses) as f64))
@@ -126,14 +126,14 @@ const TOTALS: &[Series] = &[
         "misses",
         COMMANDS,
         PER_SECOND,
-        "Keys that clients looked for and did not find.",
+        "Key lookups that did not find the key.",
         Measure::Rate(|of| Some(of.counts.as_ref()?.misses as f64)),
     ),
     series(
         "clients",
         COMMANDS,
         COUNT,
-        "Redis clients that are connected.",
+        "Connected Redis clients.",
         Measure::Level(|of| Some(of.counts.as_ref()?.connected as f64)),
     ),
     series(
@@ -147,43 +147,43 @@ const TOTALS: &[Series] = &[
         "refused",
         COMMANDS,
         PER_SECOND,
-        "Connections, requests and clients that a limit refused or cut off.",
+        "Connections, requests and clients refused or disconnected by a limit.",
         Measure::Rate(|of| Some(of.counts.as_ref()?.refused.iter().map(|(_, count)| *count as f64).sum())),
     ),
     series(
         "received_bytes",
         COMMANDS,
         BYTES_PER_SECOND,
-        "Read from Redis clients.",
+        "Bytes read from Redis clients.",
         Measure::Rate(|of| Some(of.counts.as_ref()?.bytes_in as f64)),
     ),
     series(
         "sent_bytes",
         COMMANDS,
         BYTES_PER_SECOND,
-        "Written to Redis clients.",
+        "Bytes written to Redis clients.",
         Measure::Rate(|of| Some(of.counts.as_ref()?.bytes_out as f64)),
     ),
     series(
         "commits",
         TABLES,
         PER_SECOND,
-        "Commits, expiry and eviction included.",
+        "Commits, including expiry and eviction.",
         Measure::Rate(|of| Some(of.commits as f64)),
     ),
     series(
         "conflicts",
         TABLES,
         PER_SECOND,
-        "Attempts of transactions that lost against others.",
+        "Transaction attempts aborted by a conflict.",
         Measure::Rate(|of| Some(of.conflicts as f64)),
     ),
-    series("rows", TABLES, COUNT, "Rows of all tables.", Measure::Level(|of| Some(of.rows as f64))),
+    series("rows", TABLES, COUNT, "Rows in all tables.", Measure::Level(|of| Some(of.rows as f64))),
     series(
         "bytes",
         TABLES,
         BYTES,
-        "Memory of the rows of all tables.",
+        "Memory used by the rows of all tables.",
         Measure::Level(|of| Some(of.bytes as f64)),
     ),
     series(
@@ -197,35 +197,35 @@ const TOTALS: &[Series] = &[
         "expired",
         TABLES,
         PER_SECOND,
-        "Rows deleted because their time had passed.",
+        "Rows deleted because they expired.",
         Measure::Rate(|of| Some(of.expired as f64)),
     ),
     series(
         "evicted",
         TABLES,
         PER_SECOND,
-        "Rows deleted to keep tables within their bounds.",
+        "Rows evicted to keep tables within their size limits.",
         Measure::Rate(|of| Some(of.evicted as f64)),
     ),
     series(
         "log_bytes",
         LOG,
         BYTES,
-        "The log on disc.",
+        "Size of the log on disk.",
         Measure::Level(|of| Some(of.disc.as_ref()?.log_bytes as f64)),
     ),
     series(
         "log_written_bytes",
         LOG,
         BYTES_PER_SECOND,
-        "Written to the log.",
+        "Bytes written to the log.",
         Measure::Rate(|of| Some(of.disc.as_ref()?.log_written_bytes as f64)),
     ),
     series(
         "log_waiting_bytes",
         LOG,
         BYTES,
-        "Waits to be written to the log.",
+        "Bytes waiting to be written to the log.",
         Measure::Level(|of| Some(of.disc.as_ref()?.waiting_bytes as f64)),
     ),
     series(
@@ -235,46 +235,40 @@ const TOTALS: &[Series] = &[
         "Entries written to the log.",
         Measure::Rate(|of| Some(of.disc.as_ref()?.log_entries as f64)),
     ),
-    series(
-        "syncs",
-        LOG,
-        PER_SECOND,
-        "Syncs of the log.",
-        Measure::Rate(|of| Some(of.disc.as_ref()?.syncs as f64)),
-    ),
+    series("syncs", LOG, PER_SECOND, "Log syncs.", Measure::Rate(|of| Some(of.disc.as_ref()?.syncs as f64))),
     series(
         "sync_p50",
         LOG,
         SECONDS,
-        "Half of the syncs took no longer.",
+        "Median log sync latency.",
         Measure::Quantile(0.5, |of| Some(&of.syncs)),
     ),
     series(
         "sync_p99",
         LOG,
         SECONDS,
-        "99 % of the syncs took no longer.",
+        "99th percentile log sync latency.",
         Measure::Quantile(0.99, |of| Some(&of.syncs)),
     ),
     series(
         "sync_p99.9",
         LOG,
         SECONDS,
-        "99.9 % of the syncs took no longer.",
+        "99.9th percentile log sync latency.",
         Measure::Quantile(0.999, |of| Some(&of.syncs)),
     ),
     series(
         "checkpoint_duration",
         LOG,
         SECONDS,
-        "How long the last checkpoint took.",
+        "Duration of the last checkpoint.",
         Measure::Level(|of| Some(of.disc.as_ref()?.last_checkpoint?.took_seconds)),
     ),
     series(
         "checkpoint_written_bytes",
         LOG,
         BYTES,
-        "What the last checkpoint wrote.",
+        "Bytes written by the last checkpoint.",
         Measure::Level(|of| Some(of.disc.as_ref()?.last_checkpoint?.bytes as f64)),
     ),
     series(
@@ -288,84 +282,84 @@ const TOTALS: &[Series] = &[
         "replication_lag",
         NODE,
         COUNT,
-        "Entries of the cluster's logs that this node has still to apply; of logs that it leads, those that the slowest node it reaches has still to get.",
+        "Replication lag: log entries that this node has yet to apply or, where it is the leader, that the slowest reachable replica has yet to receive.",
         Measure::Level(|of| of.load.replication_lag.map(|lag| lag as f64)),
     ),
     series(
         "processes",
         NODE,
         COUNT,
-        "Processes of the node, one for each client included.",
+        "Processes on the node, including one per client.",
         Measure::Level(|of| Some(of.load.processes as f64)),
     ),
     series(
         "waiting_messages",
         NODE,
         COUNT,
-        "Messages that wait in the mailboxes of all processes.",
+        "Messages queued in all mailboxes.",
         Measure::Level(|of| Some(of.load.waiting_messages as f64)),
     ),
     series(
         "longest_mailbox",
         NODE,
         COUNT,
-        "Messages that wait for the process that has most.",
+        "Messages queued in the fullest mailbox.",
         Measure::Level(|of| Some(of.load.longest_mailbox as f64)),
     ),
     series(
         "memory",
         NODE,
         BYTES,
-        "Memory that the node's program holds.",
+        "Resident memory of the node.",
         Measure::Level(|of| Some(of.resident_bytes? as f64)),
     ),
     series(
         "cpu",
         NODE,
         PERCENT,
-        "Processor time of the node's program; 100 % is one core.",
+        "CPU usage of the node; 100 % is one core.",
         Measure::Rate(|of| Some(of.processor_seconds? * 100.0)),
     ),
     series(
         "descriptors",
         NODE,
         COUNT,
-        "File descriptors that the node's program has open.",
+        "Open file descriptors of the node.",
         Measure::Level(|of| Some(of.descriptors? as f64)),
     ),
     series(
         "machine_cpu",
         MACHINE,
         PERCENT,
-        "Time that the machine's processors work; 100 % is all cores.",
+        "CPU usage of the machine; 100 % is all cores.",
         Measure::Share(|of| of.machine.processors),
     ),
     series(
         "machine_memory",
         MACHINE,
         PERCENT,
-        "The machine's memory in use.",
+        "Memory in use on the machine.",
         Measure::Used(|of| of.machine.memory),
     ),
     series(
         "machine_memory_free",
         MACHINE,
         BYTES,
-        "Memory that the machine has left.",
+        "Memory available on the machine.",
         Measure::Level(|of| of.machine.memory.map(|(used, all)| all - used)),
     ),
     series(
         "machine_disc",
         MACHINE,
         PERCENT,
-        "The disc of the data directory in use.",
+        "Used space on the data directory's disk.",
         Measure::Used(|of| of.machine.disc),
     ),
     series(
         "machine_disc_free",
         MACHINE,
         BYTES,
-        "Room that is left on the disc of the data directory.",
+        "Free space on the data directory's disk.",
         Measure::Level(|of| of.machine.disc.map(|(used, all)| all - used)),
     ),
 ];
