@@ -1,4 +1,4 @@
-//! A cache in front of something slow: bounded, with a time to live, each key loaded once however many ask.
+//! A bounded read-through cache with a time to live. Concurrent requests for a key share one load.
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 
@@ -16,7 +16,7 @@ struct Page {
     body: String,
 }
 
-/// Stands for a database or another service.
+/// Simulates a database or another service.
 #[derive(Default)]
 struct Origin {
     requests: AtomicU32,
@@ -25,7 +25,7 @@ struct Origin {
 impl Origin {
     async fn load(self: Arc<Self>, path: &'static str) -> io::Result<Load<Page>> {
         self.requests.fetch_add(1, Ordering::Relaxed);
-        // Others ask for the same page while this answer is under way.
+        // Let other tasks request the same page while this load is running.
         tokio::task::yield_now().await;
         let page = |body: String| Page { path: path.to_owned(), body };
         match path {
@@ -59,7 +59,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     println!("kept: {} pages", pages.size());
 
-    // The table never outgrows its bound; what is read seldom goes first.
+    // The table never exceeds its limit. Rarely read records are evicted first.
     let mut changes = pages.subscribe()?;
     for number in 0..1_500 {
         pages.write(&Page { path: format!("/{number}"), body: String::new() }).await?;

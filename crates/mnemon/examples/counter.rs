@@ -1,8 +1,10 @@
-//! Numbers for invoices: one server of the whole cluster gives them, in order and each once, whatever happens to its node.
+//! Invoice numbers from a cluster-wide singleton server, issued in order and without duplicates even if its
+//! node fails.
 //!
-//! A supervisor on each node has the server as its child. One of them gets the global name and runs it; when that node goes, another takes over,
-//! and goes on from the replicated table. Without arguments three nodes run in this program, and the one that counts is stopped. In three
-//! terminals each is a program of its own, which takes a number every second; stop any of them:
+//! Each node supervises the server as a child. The node that acquires the global name runs it. If that node
+//! stops, another takes over and continues from the replicated table. Without arguments, the example runs
+//! three nodes in one process and stops the active one. Alternatively, run one node in each of three
+//! terminals, where each takes a number every second, and stop any of them:
 //!
 //! ```text
 //! cargo run -p mnemon --example counter -- oslo 127.0.0.1:7101
@@ -49,7 +51,7 @@ impl GenServer for Invoices {
     async fn handle_call(&mut self, (): (), _: &ReplyTo<Self::Reply>, _: &mut Context) -> CallOutcome<Self> {
         match self.last.update_counter("invoices", "number", 1).await {
             Ok(number) => CallOutcome::reply((number, self.node.clone())),
-            // Whether the number was taken is not known: the next server reads it from the table.
+            // The outcome is unknown. The restarted server reads the last number from the table.
             Err(cause) => CallOutcome::no_reply().stop(ExitReason::error(cause.to_string())),
         }
     }
@@ -89,7 +91,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             () = take_numbers => {}
             _ = tokio::signal::ctrl_c() => {}
         }
-        // Another node takes the server over at once.
+        // Another node takes over the server immediately.
         node.shutdown().await;
         return Ok(());
     }

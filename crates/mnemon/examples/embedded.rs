@@ -1,4 +1,4 @@
-//! Tables inside a program: a struct a table, an index, a transaction, a subscription.
+//! Embedded tables: a struct as the record type, an index, a transaction and a subscription.
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 
@@ -27,7 +27,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("ids 2 and up: {}", users.range(2..).await?.len());
     println!("over 40: {:?}", users.select(&users.query(r#"{"age": {">": 40}}"#)?).await?);
 
-    // Both writes or none, and nobody sees the one without the other.
+    // Both writes are applied atomically, or neither is.
     let pay = async |from: u32, to: u32, coins: i64| {
         node.transaction(async |tx| {
             let left = tx.update_counter(&users, &from, "coins", -coins).await?;

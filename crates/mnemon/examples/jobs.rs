@@ -1,4 +1,5 @@
-//! A job queue: workers claim jobs by transactions, and the job of a worker that dies comes back after its time.
+//! A job queue. Workers claim jobs in transactions, and a dead worker's job becomes available again when its
+//! claim expires.
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 

@@ -1,4 +1,4 @@
-//! A leaderboard: points are counted without a transaction, and an index on the points gives the best players.
+//! A leaderboard. Points are added without a transaction, and an index on the points yields the top players.
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 

@@ -1,4 +1,4 @@
-//! A program that shares its tables with Redis clients: what they write it sees, and the other way round.
+//! Shares tables with Redis clients, so the program and the clients see each other's writes.
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 
@@ -17,14 +17,14 @@ struct Order {
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // Port 0 takes a free one; a real program gives its own, 127.0.0.1:7070 say.
+    // Port 0 selects a free port. A real program would use a fixed address such as 127.0.0.1:7070.
     let node = Node::builder().name("shop1").resp("127.0.0.1:0".parse()?).resp_threads(1).start().await?;
     let address = node.resp_addr().ok_or("a RESP address was given")?;
     println!("redis-cli -p {}", address.port());
     let orders = node.create_table::<Order>("orders").await?;
     orders.write(&Order { id: 1, article: "nuts".into(), pieces: 40 }).await?;
 
-    // The program's own work: it reacts to orders, wherever they come from.
+    // The application logic reacts to orders from any source.
     let mut changes = orders.subscribe()?;
     let worker = tokio::spawn(async move {
         while let Some(event) = changes.recv().await? {
@@ -36,7 +36,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         Ok::<_, mnemon::Error>(())
     });
 
-    // What `redis-cli` does, over a connection of its own and without a client's library.
+    // Act as `redis-cli` would, using a plain TCP connection and no client library.
     tokio::task::spawn_blocking(move || talk(address)).await??;
     worker.await??;
     println!("orders: {}", orders.size());

@@ -1,4 +1,4 @@
-//! A service that keeps its orders on disc: run it twice, and the second run finds what the first one wrote.
+//! A service that persists its orders. Run it twice: the second run reads the orders of the first.
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 
@@ -40,7 +40,8 @@ async fn save(orders: &Table<Order>, order: &Order) -> Result<(), Error> {
     let mut pause = Duration::from_millis(10);
     loop {
         match orders.write(order).await {
-            // Nothing was written, and the next attempt may succeed: the disc is full, or a majority of the nodes is missing.
+            // Nothing was written, and the next attempt may succeed: the disk is full, or a majority of the
+            // nodes is missing.
             Err(error) if error.is_retryable() && pause < Duration::from_secs(10) => {}
             // The order may be there or not. An order never changes, so a second write does no harm.
             Err(Error::OutcomeUnknown(_)) if pause < Duration::from_secs(10) => {}

@@ -1,7 +1,7 @@
-//! Weather stations: each node has a table of its own, and any of them asks all for what they have measured.
+//! Weather stations. Each node has a local table, and any node can collect the measurements of all nodes.
 //!
-//! Without arguments three nodes run in this program. In three terminals each is a program of its own, which tells what all have measured
-//! whenever one comes or goes:
+//! Without arguments, the example runs three nodes in one process. Alternatively, run one node in each of
+//! three terminals. Each prints all measurements whenever a node joins or leaves:
 //!
 //! ```text
 //! cargo run -p mnemon --example stations -- oslo 127.0.0.1:7101
@@ -24,7 +24,7 @@ struct Reading {
     celsius: f32,
 }
 
-/// What a station answers.
+/// A station's reply.
 #[derive(Debug, Serialize, Deserialize)]
 struct Summary {
     readings: usize,
@@ -35,7 +35,7 @@ async fn station(name: &str, address: &str, join: Option<String>) -> Result<Node
     let data = format!("stations-data/{name}");
     let builder = Node::builder().name(name).data(data).cluster(address.parse()?).join(join);
     let node = builder.start().await?;
-    // Only on this node: the others ask for it.
+    // The table is local. Other nodes query it through the registered function.
     let readings = node.open_or_create::<Reading>("readings").kind(Kind::OrderedSet);
     let readings = readings.copies(Placement::Local).await?;
     for hour in [6, 12, 18] {

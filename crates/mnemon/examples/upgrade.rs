@@ -1,4 +1,4 @@
-//! A service whose records get new fields: its first version writes orders, its second one opens them.
+//! Schema upgrades: the first version of a service writes orders, and the second opens them with new fields.
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 

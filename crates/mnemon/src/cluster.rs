@@ -1,4 +1,5 @@
-//! Functions and servers on other nodes, global names and groups, and nodes that come and go: what [`Node::cluster`](crate::Node::cluster) gives.
+//! Remote calls, global names, process groups and membership events: the types used with
+//! [`Node::cluster`](crate::Node::cluster).
 
 #[doc(inline)]
 pub use mnemon_distribution::{

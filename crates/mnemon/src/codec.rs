@@ -1,7 +1,7 @@
-//! Between Rust values and what tables hold: keys as bytes, records as bytes, rows as values.
+//! Conversion between Rust values and the encoded keys and records stored in tables.
 //!
-//! Keys and records go straight into their encoded form and out of it; no tree of terms is built on the way. What
-//! an encoded value means is `mnemon_term`'s; where a type's fields stand in a record, `layout`'s.
+//! Keys and records are encoded and decoded directly, without an intermediate term tree. `mnemon_term`
+//! defines the encoding, and `layout` maps a type's fields to record positions.
 
 use std::sync::Arc;
 
@@ -16,26 +16,27 @@ use serde::de::DeserializeOwned;
 use crate::layout::{key_type, order_of, record_type};
 use crate::shape::{Shape, shape_of};
 
-/// The bytes by which a table finds the rows of a key.
+/// Encodes a key for lookup in the table.
 pub(crate) fn key_bytes<K: Serialize + ?Sized>(table: &Table, key: &K) -> Result<KeyBytes, TableError> {
     Ok(to_key(key, table.kind().keying())?)
 }
 
-/// The row under a key.
+/// Returns the row stored under a key.
 pub(crate) fn row<K: Serialize + ?Sized>(table: &Table, key: &K) -> Result<Option<Row>, TableError> {
     match to_int(key) {
-        // Its bytes stay where they are made, which is worth a third of a read from a large table.
+        // Encoding an integer key in place avoids a copy, which saves a third of the time of a read from a
+        // large table.
         Some(key) => table.row(&NumberKey::of_int(key, table.kind().keying())),
         None => table.row(&key_bytes(table, key)?),
     }
 }
 
-/// A key or value where the layer below takes terms.
+/// Converts a key or value for APIs that take terms.
 pub(crate) fn term<V: Serialize + ?Sized>(value: &V) -> Result<Term, TableError> {
     Ok(to_term(value)?)
 }
 
-/// The encoded records of a row: one, or those of a bag's key in the order of their insertion.
+/// The encoded records of a row: a single record or, in a bag, all records of the key in insertion order.
 pub(crate) fn bodies(row: &Row) -> impl Iterator<Item = &[u8]> {
     let (one, bag) = match row.value() {
         Value::Bytes(body) => (Some(body), None),
@@ -45,26 +46,26 @@ pub(crate) fn bodies(row: &Row) -> impl Iterator<Item = &[u8]> {
     one.into_iter().chain(bag.into_iter().flat_map(|bag| bag.iter()))
 }
 
-/// How one handle reads and writes the records of its table.
+/// Encodes and decodes records for one table handle.
 #[derive(Clone)]
 pub(crate) struct Codec {
-    /// Where the type's fields stand; `None`: in their own order.
+    /// Positions of the type's fields in a record; `None` if they are in declaration order.
     order: Option<Arc<FieldOrder>>,
-    /// The shape that all of the table's records had when the handle was made. For those of another one the order is looked up
-    /// record by record.
+    /// The shape of all of the table's records when the handle was created. For any other shape, the field
+    /// order is looked up per record.
     shape: Option<u32>,
-    /// Whether the type says what a record is, as lists of terms do not. Then its values are not held against the type that the
-    /// schema knows: a program may keep values of several types in a table.
+    /// Whether the type defines a record structure (a list of terms does not). If so, its values are not
+    /// validated against the schema's record type, because a program may store several types in one table.
     is_typed: bool,
-    /// What the type's keys are.
+    /// The type of the key field.
     key: FieldType,
 }
 
 impl Codec {
     /// # Errors
-    /// `BadSchema` when records of the table are no values of `T`.
+    /// `BadSchema` if the table's records cannot be read as `T`.
     pub(crate) fn new<T: Serialize + DeserializeOwned>(table: &Table) -> Result<Self, TableError> {
-        // An odd one: they are being rewritten.
+        // An odd shape number means that the records are being rewritten.
         let shape = Some(table.shape()).filter(|shape| shape % 2 == 0);
         let schema = table.schema();
         let order = order_of::<T>(&schema).map_err(|misfit| misfit.into_error(schema.name()))?;
@@ -78,8 +79,8 @@ impl Codec {
         Ok(Self { order, shape, is_typed, key })
     }
 
-    /// Checks that the table can have records under a key. Asked for one under which there is none, so that reads that find
-    /// something pay nothing for it.
+    /// Checks that `key` has the table's key type. Called only after a miss, so successful reads do not pay
+    /// for it.
     ///
     /// # Errors
     /// `BadKey`.
@@ -88,10 +89,10 @@ impl Codec {
         table.schema().check_key_of(key, &self.key)
     }
 
-    /// The value of a record that a commit of this clock wrote.
+    /// Decodes a record that was written at commit clock `version`.
     ///
     /// # Errors
-    /// `Term` that names table and key when it is no `T`.
+    /// `Term`, naming the table and key, if the record is not a valid `T`.
     #[inline]
     pub(crate) fn value<T: DeserializeOwned>(
         &self,
@@ -99,7 +100,8 @@ impl Codec {
         version: u64,
         record: RecordRef<'_>,
     ) -> Result<T, TableError> {
-        // Looked at after the record was read: its shape was noted before it was written.
+        // Check the shape after reading the record: a new shape is published before any record is written
+        // with it.
         if Some(table.shape()) != self.shape {
             return value_of_other_shape(table, version, record);
         }
@@ -114,7 +116,8 @@ impl Codec {
         row: &Row,
     ) -> Result<Option<T>, TableError> {
         match row.value() {
-            // What rows of all tables but bags are: the iterator over either is larger than what it gives.
+            // Fast path for all tables except bags: the iterator over both cases is larger than the record it
+            // yields.
             Value::Bytes(body) => self.value(table, row.version(), RecordRef::trusted(body)).map(Some),
             Value::Collection(_) => {
                 let body = bodies(row).next();
@@ -128,10 +131,10 @@ impl Codec {
         bodies(row).map(|body| self.value(table, row.version(), RecordRef::trusted(body))).collect()
     }
 
-    /// The values of what a query found.
+    /// Decodes the results of a query.
     ///
     /// # Errors
-    /// As of [`Readable::end`].
+    /// Same as [`Readable::end`].
     pub(crate) fn values<T: DeserializeOwned>(
         &self,
         table: &Table,
@@ -144,10 +147,10 @@ impl Codec {
         Ok(values)
     }
 
-    /// The record of a value.
+    /// Encodes a value as a record.
     ///
     /// # Errors
-    /// `BadRecord` when it makes none, or none that the table's Rust type could read.
+    /// `BadRecord` if the value cannot be encoded, or if the table's Rust type could not read the result.
     #[inline]
     pub(crate) fn record<T>(&self, table: &Table, value: &T) -> Result<Prepared<Record>, TableError>
     where
@@ -167,7 +170,7 @@ impl Codec {
     }
 }
 
-/// Reads of several records: one that is no value of the type does not hide the others.
+/// Tracks decoding errors in a multi-record read, so that one unreadable record does not hide the others.
 #[derive(Default)]
 pub(crate) struct Readable {
     any: bool,
@@ -189,10 +192,10 @@ impl Readable {
         }
     }
 
-    /// Tells the log of records that were left out.
+    /// Logs a warning if any records were skipped.
     ///
     /// # Errors
-    /// That of the first record when none was a value of the type.
+    /// The first record's error, if no record could be decoded.
     pub(crate) fn end(self, table: &Table) -> Result<(), TableError> {
         match self.error {
             None => Ok(()),
@@ -209,7 +212,7 @@ fn bad_record(table: &Table, cause: &mnemon_term::Error) -> TableError {
     TableError::BadRecord { table: table.name(), cause: cause.to_string() }
 }
 
-/// By the attributes that the record was written under.
+/// Decodes a record using the schema it was written with.
 #[cold]
 fn value_of_other_shape<T: DeserializeOwned>(
     table: &Table,
@@ -224,7 +227,7 @@ fn value_of_other_shape<T: DeserializeOwned>(
     read.map_err(|error| unreadable(table, version, record, &error))
 }
 
-/// Names the record that is no value of the type.
+/// Builds the error for a record that cannot be decoded, naming its table and key.
 #[cold]
 fn unreadable(table: &Table, version: u64, record: RecordRef<'_>, error: &mnemon_term::Error) -> TableError {
     let key = record.key().map(|key| format!("{key:?}")).unwrap_or_default();

@@ -1,8 +1,8 @@
-//! How the fields of a Rust type lie in the records of a table: found by their names, once, when the table is opened as one of
-//! the type.
+//! Maps the fields of a Rust type to record positions. Fields are matched by name once, when the table is
+//! opened.
 //!
-//! Records are attributes in a row, so a type whose fields have their order is read and written without a look at names. A type
-//! whose fields were put into another order is read and written by name.
+//! A record is a sequence of attributes, so a type with the same field order is read and written by position.
+//! A type whose fields have been reordered is read and written by name.
 
 use std::any::type_name;
 use std::sync::Arc;
@@ -14,17 +14,17 @@ use serde::de::DeserializeOwned;
 
 use crate::shape::{Shape, field_at, field_named, field_places, shape_of};
 
-/// Why records of a table are no values of a type.
+/// The reason a table's records cannot be read as a type.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Misfit {
-    /// The type has these fields, which the table has no attributes for. All that the table has, the type has as well.
+    /// The type has all of the table's attributes, plus these fields.
     NewFields(Vec<&'static str>),
-    /// Something else: a text that says it.
+    /// Any other mismatch, with a description.
     Other(String),
 }
 
 impl Misfit {
-    /// As the refusal to open a table.
+    /// Converts the mismatch to the error returned when opening the table.
     pub(crate) fn into_error(self, table: &str) -> Error {
         let cause = match self {
             Self::NewFields(names) => format!(
@@ -38,15 +38,16 @@ impl Misfit {
     }
 }
 
-/// Checks that records of a schema can be values of a type.
+/// Checks that records of a schema can be read as `T`.
 ///
 /// # Errors
-/// `BadSchema` that says what differs.
+/// `BadSchema`, describing the mismatch.
 pub(crate) fn fits<T: DeserializeOwned>(schema: &Schema) -> Result<(), Error> {
     order_of::<T>(schema).map(drop).map_err(|misfit| misfit.into_error(schema.name()))
 }
 
-/// Where the fields of a type stand in records of a schema; `None`: in their own order.
+/// Returns the positions of the type's fields in records of a schema, or `None` if they are in declaration
+/// order.
 ///
 /// # Errors
 /// [`Misfit`].
@@ -60,12 +61,13 @@ pub(crate) fn order_of<T: DeserializeOwned>(schema: &Schema) -> Result<Option<Ar
         return Ok(None);
     }
     let is_reordered = listed.len() == names.len() && listed.iter().all(|name| names.contains(name));
-    // Only then no name can be an alias.
+    // Aliases can be ruled out only if the names are a permutation of the attributes.
     let places = if is_reordered { (0..listed.len()).collect() } else { field_places::<T>(listed) };
     in_places(&names, listed, &places, schema.knows_fields())
 }
 
-/// `places`: that of each listed name's field. `are_fields`: the names are those of a Rust type's fields.
+/// `places` holds the field index of each listed name. `are_fields` is true if `names` came from a Rust
+/// type's fields.
 fn in_places(
     names: &[&str],
     listed: &[&'static str],
@@ -77,7 +79,7 @@ fn in_places(
     let found: Vec<Option<usize>> = names.iter().map(|name| place_of(name)).collect();
     let are_in_place = found.iter().enumerate().all(|(at, place)| place.is_none_or(|place| place == at));
     if !are_fields && are_in_place && fields == names.len() {
-        // Attributes that were named by somebody else, some of them otherwise than the fields.
+        // The attributes were named independently of the type, so some names may differ. Match by position.
         return Ok(None);
     }
     let unknown: Vec<&str> =
@@ -107,14 +109,15 @@ fn in_places(
     }
 }
 
-/// The schema of a table that is made for a type, with the names of the type's fields, by which it is opened later.
+/// Records the type's field names in the schema of a new table. They are used to match fields when the table
+/// is reopened.
 pub(crate) fn with_fields<T: DeserializeOwned>(schema: Schema) -> Result<Schema, Error> {
     let Shape::Struct(listed) = shape_of::<T>() else { return Ok(schema) };
     let names = schema.attribute_names();
     let fields: Vec<&str> = if names.iter().all(|name| listed.contains(name)) {
         names
     } else {
-        // The attributes have names of their own; of a field's aliases one will do.
+        // The attributes are named differently from the fields. Any one alias of each field is enough.
         let places = field_places::<T>(listed);
         let first = |place| places.iter().position(|known| *known == place).map(|at| listed[at]);
         (0..names.len()).filter_map(first).collect()
@@ -122,7 +125,7 @@ pub(crate) fn with_fields<T: DeserializeOwned>(schema: Schema) -> Result<Schema,
     schema.alter().fields(fields).build()
 }
 
-/// What the field holds that is the key.
+/// Returns the type of the key field.
 pub(crate) fn key_type<T: DeserializeOwned>(order: Option<&FieldOrder>) -> FieldType {
     match (shape_of::<T>(), order.and_then(|order| order.names.first())) {
         (Shape::Struct(_), Some(name)) => field_named::<T>(name),
@@ -134,7 +137,7 @@ pub(crate) fn key_type<T: DeserializeOwned>(order: Option<&FieldOrder>) -> Field
     }
 }
 
-/// What a schema is to know of a type whose values its table holds; `None` for a type that takes any record.
+/// Describes `T` for the schema. Returns `None` for a type that accepts any record.
 pub(crate) fn record_type<T>(schema: &Schema, order: Option<Arc<FieldOrder>>) -> Option<RecordType>
 where
     T: Serialize + DeserializeOwned,

@@ -1,14 +1,14 @@
-//! Mnemon is Mnesia for Rust: an embedded, transactional in-memory database and cache, with tables of your own types, queries
-//! and subscriptions. It keeps its data on disc if you name a directory, shares tables with other nodes, and serves Redis clients
-//! where they are wanted.
+//! Mnemon is Mnesia for Rust: an embedded, transactional in-memory database and cache with typed tables,
+//! queries and subscriptions. It can also persist data to disk, replicate tables across nodes, and serve
+//! Redis clients.
 //!
-//! This crate is what a program depends on, and its documentation is the library's. `docs/embedding.md` is a tutorial. Rows,
-//! transactions and protocols belong to the crates below, whose types it re-exports under one name each.
+//! This is the crate that applications depend on. It re-exports the types they need from the internal crates
+//! that implement storage, transactions and protocols. See `docs/embedding.md` for a tutorial.
 //!
 //! # A tour
 //!
-//! A [`Node`] is one running Mnemon. A [`Table`] holds values of a type that serde can read and write; the first field is
-//! the key.
+//! A [`Node`] is a running Mnemon instance. A [`Table`] holds values of any type that serde can serialize and
+//! deserialize; the first field is the key.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -35,36 +35,38 @@
 //! | kind | a key holds | good for |
 //! |---|---|---|
 //! | [`Kind::Set`] | one record | lookups, caches |
-//! | [`Kind::OrderedSet`] | one record, in the order of the keys | ranges, queues, time series |
-//! | [`Kind::Bag`] | any number of different records | relations, tags |
+//! | [`Kind::OrderedSet`] | one record, sorted by key | ranges, queues, time series |
+//! | [`Kind::Bag`] | any number of distinct records | relations, tags |
 //!
-//! Any of them may have a time to live, a bound on entries or bytes beyond which the least used records are evicted, and
-//! indexes on attributes other than the key: see [`TableBuilder`].
+//! Every kind supports a time to live, secondary indexes, and a limit on entries or bytes above which the
+//! least used records are evicted. See [`TableBuilder`].
 //!
-//! ## Keeping data
+//! ## Persistence
 //!
-//! A node with a [data directory](NodeBuilder::data) keeps its tables there; without one they end with the process. Each table says
-//! how it is kept:
+//! A node with a [data directory](NodeBuilder::data) persists its tables there. Without one, all data is lost
+//! when the process exits. Storage is configured per table:
 //!
-//! | definition | rows are | a restart finds |
+//! | definition | rows are stored | after a restart |
 //! |---|---|---|
-//! | nothing said | in RAM and on disc | all of them; after a crash of the machine those of the last second may be missing |
-//! | [`disc`](TableBuilder::disc) | in RAM and on disc | what the [`Durability`] says: with `Commit` every write that returned |
-//! | [`disc_only`](TableBuilder::disc_only) | on disc, with a cache | the same; the table may exceed the memory |
+//! | default | in RAM and on disk | all rows; a machine crash may lose the last second of writes |
+//! | [`disc`](TableBuilder::disc) | in RAM and on disk | depends on the [`Durability`]; with `Commit`, every acknowledged write |
+//! | [`disc_only`](TableBuilder::disc_only) | on disk, with a cache | same as `disc`; the table may be larger than memory |
 //! | [`ram`](TableBuilder::ram) | in RAM | an empty table |
 //!
-//! ## One operation
+//! ## Single operations
 //!
-//! [`Table`]'s methods are each one atomic step: [`write`](Table::write), [`insert_new`](Table::insert_new),
-//! [`delete`](Table::delete), [`update_counter`](Table::update_counter) and so on. They bear Mnesia's names. Most exist once
-//! more with `dirty_` in front, for code that is not `async`. Reads of several records, like
-//! [`range`](Table::range) and [`select`](Table::select), see one moment; their dirty forms see each record as it is met.
+//! Each [`Table`] method is atomic: [`write`](Table::write), [`insert_new`](Table::insert_new),
+//! [`delete`](Table::delete), [`update_counter`](Table::update_counter) and so on. The names follow Mnesia.
+//! Most methods have a synchronous variant with a `dirty_` prefix. Multi-record reads such as
+//! [`range`](Table::range) and [`select`](Table::select) see a consistent snapshot; their dirty variants see
+//! each record as it is when the scan reaches it.
 //!
 //! ## Transactions
 //!
-//! What belongs together goes into a [`transaction`](Node::transaction): an async closure that reads and writes through its
-//! [`Transaction`]. All it reads is of one state, and its writes are applied at one moment or not at all. Nothing is locked
-//! while it runs; if something it read has changed meanwhile, it runs again.
+//! A [`transaction`](Node::transaction) groups operations. It is an async closure that reads and writes
+//! through a [`Transaction`]. Its reads see a consistent state, and its writes are applied atomically.
+//! Concurrency control is optimistic: no locks are held while the closure runs, and it is retried if data it
+//! read has changed.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -87,72 +89,77 @@
 //! # Ok(()) }
 //! ```
 //!
-//! An error that the closure returns, of your own type if you like, aborts. [`Transaction::nested`] is a savepoint;
-//! [`Node::transaction_with`] runs read-only transactions on a snapshot.
+//! Returning an error from the closure aborts the transaction; you can use your own error type.
+//! [`Transaction::nested`] creates a savepoint, and [`Node::transaction_with`] can run a read-only
+//! transaction on a snapshot.
 //!
-//! ## Following changes
+//! ## Subscriptions
 //!
-//! [`Table::subscribe`] gives every change from then on, in the order of the commits, with the value before and after and
-//! the cause: a write, a delete, expiry, eviction. A subscriber that is too slow is told so and reads a
-//! [`snapshot`](Table::snapshot).
+//! [`Table::subscribe`] delivers every subsequent change in commit order, with the old value, the new value
+//! and the cause (write, delete, expiry or eviction). A subscriber that falls behind is notified and can
+//! resynchronize from a [`snapshot`](Table::snapshot).
 //!
 //! ## Caching
 //!
-//! [`Table::fetch`] reads a record or loads it once, however many callers wait; the loader says whether and how long it is
-//! kept.
+//! [`Table::fetch`] reads a record and loads it on a miss. Concurrent callers share one load, and the loader
+//! decides whether to cache the result and for how long.
 //!
 //! ## Redis clients
 //!
-//! [`NodeBuilder::resp`] opens a port for them. They see the same tables through commands like `T.READ users 1`, with
-//! records as JSON by attribute name, and have sixteen databases of strings and hashes besides.
+//! [`NodeBuilder::resp`] opens a port for Redis clients. They access the same tables with commands such as
+//! `T.READ users 1`, and see records as JSON objects keyed by attribute name. They also have sixteen
+//! databases of strings and hashes.
 //!
-//! ## Several nodes
+//! ## Clustering
 //!
-//! [`NodeBuilder::cluster`] makes the node a member of a cluster, and [`TableBuilder::copies`] says which nodes have a table. Such
-//! tables survive the loss of a minority of their nodes.
+//! [`NodeBuilder::cluster`] makes the node a member of a cluster, and [`TableBuilder::copies`] selects the
+//! nodes that store a table. A replicated table survives the loss of a minority of its nodes.
 //!
 //! ## Attributes and Rust types
 //!
-//! A record is a sequence of terms, Erlang's values, one for each field: numbers, text and bytes (binaries), unit variants
-//! (atoms), tuples, lists, maps; `None` is `nil`. A table's attributes are named after the fields of its type, which are
-//! found out without a value of it, and matched with them by name ever after. [`Table<Vec<Term>>`](Term) reads any table.
+//! A record is a sequence of terms (Erlang values), one per field: numbers, text and bytes (binaries), unit
+//! variants (atoms), tuples, lists and maps. `None` is `nil`. A table's attributes are named after the fields
+//! of its type, which Mnemon discovers without needing a value. From then on, fields are matched to
+//! attributes by name. [`Table<Vec<Term>>`](Term) can read any table.
 //!
-//! What a program calls at each start is [`Node::open_or_create`]: it opens the table or makes it, and gives new fields their
-//! defaults. [`Node::transform_table`] rewrites the records for types that differ more.
+//! Call [`Node::open_or_create`] at every start: it opens or creates the table, and sets new fields to their
+//! defaults. For other changes to the type, [`Node::transform_table`] rewrites the records.
 //!
 //! # Cargo features
 //!
-//! All are on by default. A program that keeps its tables to itself compiles little more than half of the crates without them, no TLS and no
-//! web server: `mnemon = { version = "…", default-features = false }`.
+//! All features are enabled by default. A program that only uses its tables in-process can disable them,
+//! which removes almost half of the dependencies, including TLS and the web server: `mnemon = { version =
+//! "…", default-features = false }`.
 //!
-//! | feature | gives | needs |
+//! | feature | enables | requires |
 //! |---|---|---|
 //! | `resp` | Redis clients: [`NodeBuilder::resp`]; users and passwords | |
-//! | `http` | health, metrics, the operators' API and the console: [`NodeBuilder::http`] | `resp` |
-//! | `cluster` | several nodes: [`NodeBuilder::cluster`] | `http` |
+//! | `http` | health checks, metrics, the admin API and the console: [`NodeBuilder::http`] | `resp` |
+//! | `cluster` | clustering: [`NodeBuilder::cluster`] | `http` |
 //! | `erlang` | Erlang and Elixir nodes: [`NodeBuilder::erlang`] | `resp` |
 //! | `line` | the line protocol: [`NodeBuilder::line`] | |
 //!
-//! # What is promised
+//! # Guarantees
 //!
-//! `docs/guarantees.md` says it in full. In short: every operation and every transaction is atomic, transactions are strictly
-//! serializable, and what a restart finds is [said above](#keeping-data).
+//! Every operation and every transaction is atomic, and transactions are strictly serializable. Durability is
+//! [described above](#persistence). See `docs/guarantees.md` for the full guarantees.
 //!
 //! # Errors
 //!
-//! Everything but starting a node answers with [`Error`]. Unless a variant says otherwise nothing was applied, and
-//! [`Error::is_retryable`] says whether the same request may well succeed when it is made again. Starting a node answers
-//! with [`StartError`].
+//! Starting a node fails with [`StartError`]; other operations fail with [`Error`]. Unless a variant states
+//! otherwise, a failed operation had no effect. [`Error::is_retryable`] reports whether retrying the same
+//! request may succeed.
 //!
 //! # Cost
 //!
-//! Reads and writes of one key take one short lock. A read builds the value from the row's bytes; a write encodes it into
-//! them. No tree of terms is built between, except for the keys of transactions, ranges and counters.
+//! A single-key read or write takes one short lock. Values are decoded from and encoded to the row's bytes
+//! directly. Terms are built only for keys in transactions, ranges and counters.
 //!
-//! The `async` methods are ready at once, except where they wait: writes to a table with [`Durability::Commit`] for the disc,
-//! tables of several nodes for the network, [`transaction`](Node::transaction) after conflicts, [`fetch`](Table::fetch) for its
-//! loader, and [`Subscription::recv`]. A read of very many records, or of a `disc_only` record that is not in the cache, occupies
-//! its thread until it is done; use `tokio::task::spawn_blocking` with the dirty forms where that matters.
+//! The `async` methods complete immediately, with these exceptions: writes to a table with
+//! [`Durability::Commit`] wait for the disk, replicated tables wait for the network,
+//! [`transaction`](Node::transaction) waits after a conflict, [`fetch`](Table::fetch) waits for its loader,
+//! and [`Subscription::recv`] waits for an event. A very large read, or a read of an uncached `disc_only`
+//! record, blocks its thread. If that matters, call the dirty variant in `tokio::task::spawn_blocking`.
 //!
 //! Like tokio's channels, each table operation and each transaction consumes a unit of the task's [cooperative budget](tokio::task::coop)
 //! and yields first if none is left, so a loop over them does not starve other tasks. Operations inside a transaction and the dirty forms do not.
@@ -168,14 +175,15 @@ mod table;
 mod transaction;
 mod trial;
 
-/// What Erlang and Elixir nodes need to use this one: see [`NodeBuilder::erlang`].
+/// Configuration for connections from Erlang and Elixir nodes. See [`NodeBuilder::erlang`].
 #[cfg(feature = "erlang")]
 pub mod erlang {
     #[doc(inline)]
     pub use mnemon_node::{Cookie, ErlangConfig, ErlangError, ErlangName, Functions};
 }
 
-/// Backups as files: what [`Node::backup`] and [`Node::restore`] use, and walking, rewriting, exporting and importing.
+/// Backup files: the types used by [`Node::backup`] and [`Node::restore`], and functions to traverse,
+/// rewrite, export and import backups.
 #[doc(inline)]
 pub use mnemon_backup as backup;
 #[doc(inline)]
@@ -186,7 +194,7 @@ pub use mnemon_node::{LogBuffer, Role, RoleSpec};
 #[cfg(feature = "resp")]
 #[doc(inline)]
 pub use mnemon_node::{TlsSettings, UserSpec};
-/// Processes, servers and supervisors: what lives in [`Node::system`].
+/// Processes, servers and supervisors that run in [`Node::system`].
 #[doc(inline)]
 pub use mnemon_otp as otp;
 #[doc(inline)]

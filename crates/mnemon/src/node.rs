@@ -1,4 +1,4 @@
-//! A running node as an embedder sees it: tables by type, transactions, and an orderly end.
+//! The public handle to a running node: typed tables, transactions and graceful shutdown.
 
 mod backup;
 mod builder;
@@ -27,11 +27,11 @@ use crate::transaction::Transaction;
 use crate::trial::Trial;
 use servers::Addresses;
 
-/// A running Mnemon inside this program. Cheap to clone; all clones are the same node.
+/// A Mnemon instance running inside this program. Cheap to clone; all clones refer to the same node.
 ///
-/// Nothing of it is global: any number of nodes run in one process, each with its own tables. The node ends with
-/// [`shutdown`](Self::shutdown), or when its last clone is dropped; its data in RAM ends with the last
-/// handle of its tables.
+/// There is no global state, so one process can run any number of nodes, each with its own tables. A node
+/// stops when [`shutdown`](Self::shutdown) is called or its last clone is dropped. Its in-memory data is
+/// freed when the last table handle is dropped.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -57,12 +57,12 @@ struct Running {
     system: System,
     catalog: Arc<Catalog>,
     backups: Arc<mnemon_backup::Backups>,
-    /// Taken by the first who shuts the node down; others wait here until it is done.
+    /// Taken by the first caller of `shutdown`. Later callers wait on the lock until shutdown completes.
     node: Mutex<Option<mnemon_node::Node>>,
 }
 
 impl Running {
-    /// A view of a node that somebody else has started, and stops.
+    /// A view of a node that is started and stopped by its owner.
     fn of(node: &mnemon_node::Node) -> Self {
         Self {
             name: node.name().to_owned(),
@@ -77,15 +77,15 @@ impl Running {
 }
 
 impl From<&mnemon_node::Node> for Node {
-    /// The same node, for what wants one of this crate. It goes on until the program that has started it stops it, and [`shutdown`](Self::shutdown)
-    /// does nothing.
+    /// Wraps an existing node for APIs that take this crate's `Node`. The node runs until its owner stops it;
+    /// [`shutdown`](Self::shutdown) on the wrapper does nothing.
     fn from(node: &mnemon_node::Node) -> Self {
         Self(Arc::new(Running::of(node)))
     }
 }
 
 impl Node {
-    /// Settings for a new node.
+    /// Returns a builder for a new node.
     pub fn builder() -> NodeBuilder {
         NodeBuilder::new(mnemon_node::Node::builder())
     }
@@ -106,8 +106,8 @@ impl Node {
         &self.0.addresses
     }
 
-    /// The nodes of its cluster: who they are, functions and servers that they may call here, and calls to them. A node without a cluster can
-    /// call itself.
+    /// Returns the cluster handle, which lists members, registers functions and servers for other nodes to
+    /// call, and makes remote calls. A standalone node can call itself.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -126,15 +126,16 @@ impl Node {
         &self.0.cluster
     }
 
-    /// The system that the node's own processes live in. Servers that other nodes are to call are started here, beside them. They are the first
-    /// to stop in [`shutdown`](Self::shutdown), so that they can still write to tables when they terminate.
+    /// Returns the process system that the node runs in. Start servers here to make them callable from other
+    /// nodes. [`shutdown`](Self::shutdown) stops them first, so they can still write to tables while
+    /// terminating.
     #[must_use]
     pub fn system(&self) -> &System {
         &self.0.system
     }
 
-    /// Defines a new table of `T`s; await the definition to create it. The schema's attributes take the names of
-    /// `T`'s fields, which are found without a value of it.
+    /// Returns a builder for a new table of `T`s. Await the builder to create the table. The attributes are
+    /// named after the fields of `T`.
     ///
     /// # Errors
     /// When awaited: [`Error::TableExists`], also for `db0`…`db15`; [`Error::BadSchema`].
@@ -142,16 +143,17 @@ impl Node {
         TableBuilder::new(self.0.catalog.clone(), name.into())
     }
 
-    /// Opens a table of `T`s, or creates it when there is none: what a program calls at every start. Await the definition.
+    /// Opens a table of `T`s, creating it if it does not exist. Call this at every start, and await the
+    /// returned builder.
     ///
-    /// Of a table that is there, its kind and attributes are held against the definition, fields and attributes by their names.
-    /// A field that is new in `T` is added to every record with its default (`#[serde(default)]`, or `None` in an `Option`); indexes
-    /// that the definition names and the table lacks are built; a time to live that the definition names is put in force. All
-    /// else the table keeps.
+    /// If the table exists, its kind and attributes are checked against the definition, matching fields to
+    /// attributes by name. A new field of `T` is added to every record with its default (`#[serde(default)]`,
+    /// or `None` for an `Option`). Missing indexes are built, and a time to live in the definition is
+    /// applied. All other settings of the table are unchanged.
     ///
     /// # Errors
-    /// When awaited: [`Error::BadSchema`] that says what differs, with the table as it was; those of
-    /// [`create_table`](Self::create_table).
+    /// When awaited: [`Error::BadSchema`] describing the mismatch, in which case the table is unchanged, and
+    /// the errors of [`create_table`](Self::create_table).
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -184,10 +186,11 @@ impl Node {
         self.create_table(name).or_open()
     }
 
-    /// Creates a table of `T`s from a schema that was built elsewhere.
+    /// Creates a table of `T`s from an existing schema.
     ///
     /// # Errors
-    /// [`Error::TableExists`]; [`Error::BadSchema`] when `T` has another number of fields than the schema has attributes.
+    /// [`Error::TableExists`]; [`Error::BadSchema`] if the number of fields in `T` differs from the number of
+    /// attributes.
     pub async fn create_table_with<T>(&self, schema: Schema) -> Result<Table<T>, Error>
     where
         T: Serialize + DeserializeOwned,
@@ -196,14 +199,15 @@ impl Node {
         Table::created(create(&self.0.catalog, with_fields::<T>(schema)?).await?)
     }
 
-    /// A table that exists, as a table of `T`s. Fields are found by the names of the attributes.
+    /// Opens an existing table as a table of `T`s. Fields are matched to attributes by name.
     ///
-    /// Of a table that other nodes have, this one knows the attributes with which it was made. If it has got others since, use
-    /// [`open_or_create`](Self::open_or_create), which asks the other nodes.
+    /// For a table stored only on other nodes, this node knows the attributes that the table was created
+    /// with. If they may have changed, use [`open_or_create`](Self::open_or_create), which queries those
+    /// nodes.
     ///
     /// # Errors
-    /// [`Error::NoTable`]; [`Error::BadSchema`] when `T` has other fields than the table has attributes, or of other types;
-    /// [`Error::Unsupported`] for `db0`…`db15`, which hold strings and hashes instead of records.
+    /// [`Error::NoTable`]; [`Error::BadSchema`] if the names or types of `T`'s fields do not match the
+    /// attributes; [`Error::Unsupported`] for `db0`…`db15`, which hold strings and hashes instead of records.
     pub fn table<T: Serialize + DeserializeOwned>(&self, name: &str) -> Result<Table<T>, Error> {
         let table = self.0.catalog.table_anywhere(name)?;
         if table.is_database() {
@@ -217,17 +221,17 @@ impl Node {
         Table::of(table)
     }
 
-    /// Waits until these tables can be used, Mnesia's `wait_for_tables`. Only for a node with a data directory that was told to
-    /// [load in the background](NodeBuilder::load_in_background) there is anything to wait for.
+    /// Waits until the given tables are loaded, like Mnesia's `wait_for_tables`. Needed only on a node that
+    /// has a data directory and is configured to [load in the background](NodeBuilder::load_in_background).
     ///
     /// # Errors
-    /// [`Error::Loading`] with the first that is not there when `timeout` has passed, [`Error::NotLoaded`] when one cannot be
-    /// brought back from the disc, [`Error::NoTable`].
+    /// [`Error::Loading`] for the first table that is still loading after `timeout`; [`Error::NotLoaded`] if
+    /// a table cannot be loaded from disk; [`Error::NoTable`].
     pub async fn wait_for_tables(&self, names: &[&str], timeout: Duration) -> Result<(), Error> {
         self.0.catalog.wait_for_tables(names, timeout).await
     }
 
-    /// The names of all tables, in alphabetical order; `db0`…`db15` are not among them.
+    /// Returns the names of all tables except `db0`…`db15`, in alphabetical order.
     #[must_use]
     pub fn table_names(&self) -> Vec<String> {
         let here = self.0.catalog.user_tables().into_iter().map(|table| table.name());
@@ -237,7 +241,8 @@ impl Node {
         names
     }
 
-    /// Drops a table with all its records. Its handles answer [`Error::NoTable`] from then on, its subscriptions end.
+    /// Drops a table and all its records. Its handles then return [`Error::NoTable`], and its subscriptions
+    /// end.
     ///
     /// # Errors
     /// [`Error::NoTable`]; [`Error::Unsupported`] for `db0`…`db15`.
@@ -245,23 +250,25 @@ impl Node {
         self.0.catalog.drop_table(name).await
     }
 
-    /// Adds an index to a table while it goes on being used; done when the index serves. O(n log n), on a thread for
-    /// such work.
+    /// Adds an index while the table stays in use, and returns when the index is ready. O(n log n), on a
+    /// blocking thread.
     ///
     /// # Errors
-    /// [`Error::NoTable`], [`Error::IndexExists`], [`Error::BadSchema`] for an unknown attribute or a second index on one.
+    /// [`Error::NoTable`], [`Error::IndexExists`], or [`Error::BadSchema`] for an unknown attribute or a
+    /// duplicate index.
     pub async fn add_index(&self, table: &str, attribute: &str) -> Result<(), Error> {
         self.0.catalog.add_table_index(table, attribute).await
     }
 
-    /// The changes of tables that are under way or wait for their turn, with how far they are.
+    /// Returns the running and queued table changes, with their progress.
     #[must_use]
     pub fn changes(&self) -> Vec<TableChange> {
         self.0.catalog.changes()
     }
 
-    /// Cancels the changes of a table that are under way, and waits until they have ended. `true`: one was taken back, the table
-    /// is as it was, and who asked for the change gets [`Error::Cancelled`]; `false`: it was too late.
+    /// Cancels a table's running changes and waits for them to stop. Returns `true` if a change was rolled
+    /// back: the table is unchanged, and the caller that started the change receives [`Error::Cancelled`].
+    /// Returns `false` if it was too late to cancel.
     ///
     /// # Errors
     /// [`Error::NoChange`].
@@ -269,7 +276,7 @@ impl Node {
         self.0.catalog.cancel_change(table).await
     }
 
-    /// Drops an index. Transactions that are under way on the table run again.
+    /// Drops an index. Running transactions that use the table are retried.
     ///
     /// # Errors
     /// [`Error::NoTable`], [`Error::NoIndex`].
@@ -285,38 +292,43 @@ impl Node {
         self.0.catalog.change_table_access_mode(table, access).await
     }
 
-    /// Gives a table of this node, with all its records, to all nodes of the cluster. Readers go on meanwhile, writers are refused with
-    /// [`Error::Transforming`]; handles and subscriptions stay.
+    /// Replicates a local table, with all its records, to all nodes of the cluster. During the move, reads
+    /// continue and writes fail with [`Error::Transforming`]. Handles and subscriptions remain valid.
     ///
     /// # Errors
-    /// [`Error::Occupied`] when another node has a table of that name, or keys in its database of that number; [`Error::NoQuorum`] when one does
-    /// not answer; [`Error::Unsupported`] for a table that is not kept as [`Storage::Disc`](crate::Storage::Disc), and outside of a cluster.
+    /// [`Error::Occupied`] if another node has a table with this name, or has keys in the database with this
+    /// number; [`Error::NoQuorum`] if a node does not respond; [`Error::Unsupported`] if the table's storage
+    /// is not [`Storage::Disc`](crate::Storage::Disc) or the node is not in a cluster.
     pub async fn place_table(&self, table: &str, placement: Placement) -> Result<(), Error> {
         self.0.catalog.place_table(table, placement).await
     }
 
-    /// Divides a table, with all its records, into partitions, each on so many nodes of the cluster, while it is read and written. Handles
-    /// stay; subscriptions end, and so does what [a partitioned table](crate::TableBuilder::partitioned) cannot do.
+    /// Splits a table and its records into `partitions` partitions with `copies` replicas each, while it
+    /// stays readable and writable. Handles remain valid, but subscriptions end, and the restrictions of [a
+    /// partitioned table](crate::TableBuilder::partitioned) apply afterwards.
     ///
     /// # Errors
-    /// [`Error::BadSchema`] for more copies than nodes; [`Error::Unsupported`] for a table that is partitioned already, and outside of a cluster;
-    /// [`Error::NoQuorum`]: the table is as it was.
+    /// [`Error::BadSchema`] if `copies` exceeds the number of nodes; [`Error::Unsupported`] if the table is
+    /// already partitioned or the node is not in a cluster; [`Error::NoQuorum`], in which case the table is
+    /// unchanged.
     pub async fn partition_table(&self, table: &str, partitions: u32, copies: u16) -> Result<(), Error> {
         self.0.catalog.partition_table(table, partitions, copies, None).await
     }
 
-    /// Runs `body` as a transaction over any tables of this node: what it reads is of one state, and what it writes is
-    /// applied at one moment at which all that it read still held, or not at all.
+    /// Runs `body` as a transaction over any tables of this node. Its reads see a consistent state. Its
+    /// writes are applied atomically, and only if everything it read is still unchanged.
     ///
-    /// `body` may run several times: after a conflict with another transaction it begins anew, for at most 5 seconds from
-    /// the first one on. So it must do nothing that may happen only once, and nothing slow. Nobody is locked out while it runs. An error that
-    /// it returns, of whatever type can be made from [`Error`], aborts the transaction and is the answer.
+    /// `body` may run more than once: after a conflict it is retried, for up to 5 seconds from the first
+    /// conflict. It should therefore be fast and have no side effects that must happen only once. No locks
+    /// are held while it runs. If it returns an error, which can be of any type that converts from [`Error`],
+    /// the transaction is aborted and that error is returned.
     ///
-    /// An `async` closure borrows the tables it uses; the future can be given to `tokio::spawn` when it owns its node and
-    /// tables, which are cheap to clone.
+    /// An `async` closure borrows the tables it uses. To pass the future to `tokio::spawn`, move clones of
+    /// the node and tables into it; both are cheap to clone.
     ///
     /// # Errors
-    /// `body`'s own; [`Error::Aborted`] after 5 seconds of conflicts; see [`Transaction`].
+    /// Any error returned by `body`; [`Error::Aborted`] after 5 seconds of conflicts. See also
+    /// [`Transaction`].
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -357,11 +369,12 @@ impl Node {
         self.transaction_with(TransactionOptions::default(), body).await
     }
 
-    /// As [`transaction`](Self::transaction), with options: another deadline, or read-only, which runs on a snapshot,
-    /// once, never conflicts and may read any number of rows until the deadline.
+    /// Like [`transaction`](Self::transaction), but with a custom deadline or in read-only mode. A read-only
+    /// transaction runs once on a snapshot, never conflicts, and may read any number of rows until its
+    /// deadline.
     ///
     /// # Errors
-    /// As of `transaction`.
+    /// Same as `transaction`.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -386,11 +399,11 @@ impl Node {
         self.0.catalog.transaction_with(options, |run| body(Transaction::new(run))).await
     }
 
-    /// Mnesia's `sync_transaction`: returns when all nodes of the cluster that can be reached have on disc what was written to tables of all
-    /// nodes. After [`transaction`](Self::transaction) most of them have.
+    /// Like Mnesia's `sync_transaction`: returns once every reachable node has synced the writes to fully
+    /// replicated tables to disk. [`transaction`](Self::transaction) waits only for a quorum.
     ///
     /// # Errors
-    /// As of `transaction`.
+    /// Same as `transaction`.
     pub async fn sync_transaction<T, E, F, A>(&self, body: F) -> Result<T, E>
     where
         F: Fn(Transaction) -> A,
@@ -402,15 +415,15 @@ impl Node {
         Ok(done)
     }
 
-    /// The tables as the crates below know them.
+    /// Returns the underlying untyped catalog.
     #[must_use]
     pub fn catalog(&self) -> &Arc<Catalog> {
         &self.0.catalog
     }
 
-    /// Stops the node: no new Redis clients, those there are closed, the background work ends. Returns when that is so,
-    /// however many call it. Tables stay readable and writable through handles that are still held, but expired
-    /// records are no longer deleted (readers do not see them).
+    /// Stops the node: stops accepting Redis clients, closes their connections and ends background work.
+    /// Every caller waits until shutdown is complete. Existing table handles can still read and write.
+    /// Expired records stay invisible to readers but are no longer deleted.
     pub async fn shutdown(&self) {
         let mut running = self.0.node.lock().await;
         if let Some(node) = running.take() {

@@ -1,4 +1,4 @@
-//! Ranges of keys, written as Rust writes ranges.
+//! Key ranges in Rust's range syntax.
 
 use std::ops::{Bound, Range, RangeFrom, RangeFull, RangeInclusive, RangeTo, RangeToInclusive};
 
@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::codec;
 
-/// A part of an `ordered_set` by its keys: a Rust range, perhaps with a limit, perhaps from its end.
+/// A key range of an `ordered_set`: a Rust range with an optional limit and direction.
 ///
 /// ```
 /// use mnemon::KeyRange;
@@ -24,12 +24,13 @@ pub struct KeyRange {
 }
 
 impl KeyRange {
-    /// The keys between two bounds. A key that cannot be encoded is an error where the range is used.
+    /// Creates a range from its bounds. If a bound cannot be encoded, the error is returned when the range is
+    /// used.
     pub fn of(keys: impl IntoKeyRange) -> Self {
         keys.into_key_range()
     }
 
-    /// At most so many records.
+    /// Limits the number of records returned.
     pub fn limit(mut self, records: usize) -> Self {
         if let Ok(range) = &mut self.bounds {
             range.limit = Some(records);
@@ -37,7 +38,7 @@ impl KeyRange {
         self
     }
 
-    /// From the greatest key to the least.
+    /// Returns records in descending key order.
     pub fn reverse(mut self) -> Self {
         if let Ok(range) = &mut self.bounds {
             range.reverse = true;
@@ -65,10 +66,10 @@ fn encoded<K: Serialize>(bound: Bound<K>) -> Result<Bound<mnemon_term::Term>, Ta
     })
 }
 
-/// What can be a range of keys: every range of the standard library over keys that serialize, a pair of
+/// Conversion into a key range. Implemented for all standard ranges over serializable keys, pairs of
 /// [`Bound`]s, and [`KeyRange`] itself.
 pub trait IntoKeyRange {
-    /// The range.
+    /// Performs the conversion.
     fn into_key_range(self) -> KeyRange;
 }
 

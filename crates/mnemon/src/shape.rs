@@ -1,7 +1,7 @@
-//! What a Rust type looks like as a record, found out without a value of it.
+//! Discovers the record shape of a Rust type without a value of the type.
 //!
-//! A type is asked to read itself from a deserializer that has nothing: what it asks for first is its shape. Nothing
-//! here reads or writes records.
+//! The type is deserialized from a probe that has no data, and its first request reveals its shape. This
+//! module does not read or write records.
 
 mod fields;
 mod sample;
@@ -14,36 +14,37 @@ use mnemon_term::MAX_ARITY;
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 use serde::forward_to_deserialize_any;
 
-/// How many wrappers (newtypes, options) around a record are looked through.
+/// Maximum number of wrappers (newtypes, options) to unwrap around a record type.
 const WRAPPERS_MAX: usize = 16;
 
-/// How a type asks to be read.
+/// The form that a type requests from a deserializer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
-    /// As a struct with these names: its fields in their order, aliases among them.
+    /// A struct with these field names, in declaration order and including aliases.
     Struct(&'static [&'static str]),
-    /// As a tuple or tuple struct of so many elements.
+    /// A tuple or tuple struct of this length.
     Tuple(usize),
-    /// As a sequence of any length, or as whatever comes.
+    /// A sequence of any length, or any value.
     Open,
-    /// As what no record can be; the text says what.
+    /// A type that cannot be a record, with a description.
     Other(&'static str),
 }
 
-/// The shape of a type. Takes no value and reads none.
+/// Returns the shape of `T`.
 pub(crate) fn shape_of<'de, T: Deserialize<'de>>() -> Shape {
     match T::deserialize(Probe { left: WRAPPERS_MAX }) {
         Err(Asked(shape)) => shape,
-        // It asked for nothing.
+        // The type made no request.
         Ok(_) => Shape::Open,
     }
 }
 
 impl Shape {
-    /// Whether records of so many attributes can be read as this. A struct's names are not looked at.
+    /// Checks that records with these attributes can be read as this shape. Struct field names are not
+    /// checked.
     ///
     /// # Errors
-    /// A text that says why not.
+    /// A description of the mismatch.
     pub(crate) fn fits(&self, names: &[&str]) -> Result<(), String> {
         let found = names.len();
         match self {
@@ -56,18 +57,18 @@ impl Shape {
                 "the type is a tuple of {expected} elements and the table has the {found} attributes {}",
                 names.join(", ")
             )),
-            // Where they stand is `layout`'s to find.
+            // `layout` matches the field names.
             Self::Struct(_) => Ok(()),
         }
     }
 }
 
-/// Has nothing to read; notes what it is asked for.
+/// A deserializer without data that reports the first request it receives.
 struct Probe {
     left: usize,
 }
 
-/// The error that carries the shape out.
+/// The error used to return the shape from `deserialize`.
 #[derive(Debug)]
 struct Asked(Shape);
 
@@ -92,7 +93,7 @@ impl Probe {
     }
 }
 
-/// Answers these requests with a shape that needs no argument.
+/// Implements deserializer methods that report `Shape::Other`.
 macro_rules! other {
     ($($method:ident => $what:literal)*) => {
         $(fn $method<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Asked> {

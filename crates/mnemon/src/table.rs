@@ -1,7 +1,7 @@
-//! A table of Rust values: reads and writes of single keys, and how a handle is had.
+//! The typed table handle and its single-key reads and writes.
 //!
-//! The queries, the dirty forms, `fetch` and subscriptions stand in the files below this one. What is not of one
-//! key and one commit belongs to [`Transaction`](crate::Transaction).
+//! Queries, dirty operations, `fetch` and subscriptions are in submodules. Operations that span several keys
+//! or steps belong to [`Transaction`](crate::Transaction).
 
 mod builder;
 mod dirty;
@@ -36,21 +36,22 @@ use crate::shape::{Shape, shape_of};
 
 /// A table whose records are values of `T`.
 ///
-/// `T` is a struct or tuple that serde can read and write; its first field is the key. A handle is cheap to clone, is
-/// used from any thread, and stays usable until its table is dropped; from then on every call answers
-/// [`Error::NoTable`]. The same table may be open under several types, and Redis clients see it under none: they see
-/// its attributes. `Table<Vec<Term>>` is the table without a Rust type.
+/// `T` is a struct or tuple that serde can serialize and deserialize; its first field is the key. A handle is
+/// cheap to clone and can be used from any thread. Once the table is dropped, every call returns
+/// [`Error::NoTable`]. The same table may be opened with several types, and Redis clients see only its
+/// attributes. Use `Table<Vec<Term>>` for untyped access.
 ///
-/// **Keys** are whatever serializes to the same term as the first field: for a `u32` key `&7`, for a `String` key
-/// `"ada"`, for a compound key a reference to a tuple. A key of another type is [`Error::BadKey`]; only as the end of a range, or to
-/// walk on from, it may be of any type.
+/// **Keys** can be any value that serializes to the same term as the first field: `&7` for a `u32` key,
+/// `"ada"` for a `String` key, or a reference to a tuple for a compound key. A key of a different type fails
+/// with [`Error::BadKey`], except as a range bound or as the starting point of a key traversal.
 ///
-/// **Cost.** A read of one key is one short lock, and the value is built from the row's bytes. Unless said otherwise
-/// each method is O(1), in an `ordered_set` O(log n).
+/// **Cost.** A single-key read takes one short lock and decodes the value from the row's bytes. Unless stated
+/// otherwise, each method is O(1), or O(log n) in an `ordered_set`.
 ///
-/// **Errors**, beside those that a method names: [`Error::NoTable`] once the table was dropped, [`Error::Term`] when a
-/// key cannot be encoded or a record is not a `T`, which happens only where other types or Redis clients write too; of
-/// writes [`Error::Transforming`] while [`Node::transform_table`](crate::Node::transform_table) runs.
+/// **Errors** common to all methods: [`Error::NoTable`] after the table is dropped, and [`Error::Term`] if a
+/// key cannot be encoded or a record is not a `T` (possible only if other types or Redis clients also write
+/// to the table). Writes fail with [`Error::Transforming`] while
+/// [`Node::transform_table`](crate::Node::transform_table) runs.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -79,7 +80,7 @@ pub struct Table<T> {
 }
 
 impl<T> Table<T> {
-    /// The table without its Rust type, as the crates below know it.
+    /// Returns the underlying untyped table.
     #[must_use]
     pub fn untyped(&self) -> &Arc<mnemon_table::Table> {
         &self.table
@@ -87,22 +88,22 @@ impl<T> Table<T> {
 }
 
 impl<T: DeserializeOwned> Table<T> {
-    /// The values of what a query found.
+    /// Decodes the results of a query.
     pub(crate) fn values(&self, objects: &[mnemon_table::Object]) -> Result<Vec<T>, Error> {
         self.codec.values(&self.table, objects)
     }
 
-    /// The value of a record that a commit of this clock wrote.
+    /// Decodes a record that was written at commit clock `version`.
     pub(crate) fn value(&self, version: u64, record: RecordRef<'_>) -> Result<T, Error> {
         self.codec.value(&self.table, version, record)
     }
 }
 
 impl<T: Serialize + DeserializeOwned> Table<T> {
-    /// A table that was just made, as one of `T`s.
+    /// Wraps a newly created table in a typed handle.
     ///
     /// # Errors
-    /// As of `of`.
+    /// Same as `of`.
     pub(crate) fn created(table: Arc<mnemon_table::Table>) -> Result<Self, Error> {
         if shape_of::<T>() == Shape::Open {
             table.schema().set_record_type(None);
@@ -110,19 +111,19 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         Self::of(table)
     }
 
-    /// A table as one of `T`s.
+    /// Wraps a table in a typed handle.
     ///
     /// # Errors
-    /// [`Error::BadSchema`] that says what differs when its records are no `T`s.
+    /// [`Error::BadSchema`], describing the mismatch, if the records cannot be read as `T`.
     pub(crate) fn of(table: Arc<mnemon_table::Table>) -> Result<Self, Error> {
         let codec = Codec::new::<T>(&table)?;
         Ok(Self { table, codec, records: PhantomData })
     }
 
-    /// The record under a key; in a bag, the one that was written first.
+    /// Returns the record stored under `key`. In a bag, returns the oldest one.
     ///
     /// # Errors
-    /// As every method: see [`Table`].
+    /// See [`Table`] for the errors common to all methods.
     #[doc(alias = "get")]
     #[doc(alias = "find")]
     pub async fn read<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<T>, Error> {
@@ -134,17 +135,17 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
                 Err(_) if self.table.is_remote() => {
                     return Ok(self.lookup_remote(key).await?.into_iter().next());
                 }
-                // The table has come to another group meanwhile, which was not asked.
+                // The table moved to another group during the read. Retry to catch up with that group.
                 _ if self.table.id() != asked => {}
                 found => return found,
             }
         }
     }
 
-    /// Whether there is a record under a key.
+    /// Returns whether a record exists for `key`.
     ///
     /// # Errors
-    /// As every method: see [`Table`].
+    /// See [`Table`] for the errors common to all methods.
     #[doc(alias = "contains")]
     #[doc(alias = "exists")]
     #[doc(alias = "member")]
@@ -163,10 +164,10 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         }
     }
 
-    /// All records under a key: in a bag any number, in the order they were written.
+    /// Returns all records stored under `key`. A bag returns them in insertion order.
     ///
     /// # Errors
-    /// As every method: see [`Table`].
+    /// See [`Table`] for the errors common to all methods.
     #[doc(alias = "get_all")]
     #[doc(alias = "get_many")]
     pub async fn lookup<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
@@ -183,7 +184,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         }
     }
 
-    /// The records under a key, from a node that has them.
+    /// Reads the records under `key` from a node that has a replica.
     #[cold]
     async fn lookup_remote<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
         let key = codec::term(key)?;
@@ -194,12 +195,12 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         found.iter().map(|object| self.value(object.version(), object.record())).collect()
     }
 
-    /// As [`Codec::check_key`].
+    /// Same as [`Codec::check_key`].
     pub(crate) fn check_key(&self, key: &Term) -> Result<(), Error> {
         self.codec.check_key(&self.table, key)
     }
 
-    /// What a deletion tells: one of a key that no record can have is an error.
+    /// Returns the result of a delete, or an error if nothing was deleted and the key has the wrong type.
     fn deleted<K: Serialize + ?Sized>(&self, key: &K, any: bool) -> Result<bool, Error> {
         if !any {
             self.check_key(&codec::term(key)?)?;
@@ -207,11 +208,12 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         Ok(any)
     }
 
-    /// Writes a record over what its key held; in a bag, adds it unless an equal one is there. It lives as long as
-    /// the table's time to live says.
+    /// Writes a record, replacing any record with the same key. In a bag, adds the record unless an equal one
+    /// exists. The table's time to live applies.
     ///
     /// # Errors
-    /// [`Error::BadRecord`] when the value fits no record or not this table, [`Error::ReadOnly`].
+    /// [`Error::BadRecord`] if the value cannot be encoded or does not match the table's schema;
+    /// [`Error::ReadOnly`].
     #[doc(alias = "insert")]
     #[doc(alias = "set")]
     #[doc(alias = "put")]
@@ -221,20 +223,20 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.version().write(self.record(record)?.as_ref()).await
     }
 
-    /// As [`write`](Self::write), for a record that lives so long, whatever the table's time to live. Counted in
-    /// milliseconds, begun ones as whole.
+    /// Like [`write`](Self::write), but overrides the table's time to live. `ttl` is rounded up to whole
+    /// milliseconds.
     ///
     /// # Errors
-    /// As of `write`.
+    /// Same as `write`.
     pub async fn write_with_ttl(&self, record: &T, ttl: Duration) -> Result<(), Error> {
         budget::consume().await;
         self.version().write_with_ttl(self.record(record)?.as_ref(), to_ms(ttl)).await
     }
 
-    /// Writes a record unless its key is there; whether it was written.
+    /// Writes a record only if its key is absent. Returns whether it was written.
     ///
     /// # Errors
-    /// As of [`write`](Self::write).
+    /// Same as [`write`](Self::write).
     #[doc(alias = "insert")]
     #[doc(alias = "set_nx")]
     #[doc(alias = "try_insert")]
@@ -243,7 +245,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.version().insert_new(self.record(record)?.as_ref()).await
     }
 
-    /// Deletes all records under a key; whether there were any.
+    /// Deletes all records under `key`. Returns whether there were any.
     ///
     /// # Errors
     /// [`Error::ReadOnly`].
@@ -253,7 +255,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         budget::consume().await;
         let bytes = codec::key_bytes(&self.table, key)?;
         let version = self.version();
-        // The answer is awaited after the borrow of the operation has ended.
+        // Await the result only after the borrow of the operation has ended.
         let verdict = version.submit(&delete_op(&bytes));
         let any = match verdict.await {
             Ok(outcome) => removed(&self.accepted(outcome)?),
@@ -265,22 +267,23 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.deleted(key, any)
     }
 
-    /// Deletes the record that equals this one; whether it was there. In a bag, the others of its key stay.
+    /// Deletes the record equal to `record`, and returns whether it existed. In a bag, other records with the
+    /// same key remain.
     ///
     /// # Errors
-    /// As of [`write`](Self::write).
+    /// Same as [`write`](Self::write).
     pub async fn delete_object(&self, record: &T) -> Result<bool, Error> {
         budget::consume().await;
         self.version().delete_object(self.record(record)?.as_ref()).await
     }
 
-    /// Adds to an integer attribute and gives the sum: atomic, without a transaction. A missing record is made first
-    /// with `nil` in its other attributes, so a `T` that is to be read back needs `Option`s there; else write the
-    /// record before it is counted in. A record's time to live goes on.
+    /// Atomically adds `by` to an integer attribute and returns the new value, without a transaction. The
+    /// record's expiry is unchanged. A missing record is created with `nil` in its other attributes, so
+    /// either make those fields `Option`s or write the record first.
     ///
     /// # Errors
-    /// [`Error::BadRecord`] for an unknown attribute, [`Error::Refused`] when it holds no integer or the sum leaves 64
-    /// bits, [`Error::Unsupported`] in a bag, [`Error::ReadOnly`].
+    /// [`Error::BadRecord`] for an unknown attribute; [`Error::Refused`] if the attribute is not an integer
+    /// or the result overflows 64 bits; [`Error::Unsupported`] in a bag; [`Error::ReadOnly`].
     #[doc(alias = "incr")]
     #[doc(alias = "increment")]
     pub async fn update_counter<K: Serialize + ?Sized>(
@@ -296,7 +299,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         version.update_counter(&key, place, by).await
     }
 
-    /// Deletes all records; how many there were. Their memory is freed without holding up writers.
+    /// Deletes all records and returns their number. Their memory is freed without blocking writers.
     ///
     /// # Errors
     /// [`Error::ReadOnly`].
@@ -330,7 +333,7 @@ fn removed(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Removed(Some(_)))
 }
 
-/// The place of an attribute to count in.
+/// Returns the position of a counter attribute.
 pub(crate) fn place_of(table: &mnemon_table::Table, attribute: &str) -> Result<Prepared<u16>, Error> {
     let (epoch, schema) = (table.schema_epoch(), table.schema());
     schema.place_of(attribute).map(|place| Prepared::new(epoch, place)).ok_or_else(|| Error::BadRecord {
@@ -342,7 +345,7 @@ pub(crate) fn place_of(table: &mnemon_table::Table, attribute: &str) -> Result<P
     })
 }
 
-/// Milliseconds, begun ones as whole.
+/// Converts to milliseconds, rounding up.
 pub(crate) fn to_ms(time: Duration) -> u64 {
     u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }

@@ -1,7 +1,6 @@
 //! Transactions over typed tables.
 //!
-//! How reads come to be of one state and writes to be applied as one belongs to `mnemon_table`; here they get their
-//! Rust types.
+//! `mnemon_table` implements isolation and atomicity. This module adds the Rust types.
 
 use mnemon_table::TableError as Error;
 use mnemon_table::query::{Pattern, Query};
@@ -12,16 +11,16 @@ use crate::codec::{self, Readable};
 use crate::range::IntoKeyRange;
 use crate::table::{Table, key, place_of};
 
-/// One run of a transaction: what its closure reads and writes by. See [`Node::transaction`](crate::Node::transaction).
+/// The handle through which one attempt of a transaction reads and writes. See
+/// [`Node::transaction`](crate::Node::transaction).
 ///
-/// All that is read through it is of one state, its own writes included; nothing that is written through it is seen
-/// by anybody else before the transaction commits. It ends with its closure: kept longer, it answers
-/// [`Error::NoTransaction`].
+/// Reads see a consistent state plus the transaction's own writes. Writes are invisible to others until the
+/// commit. Using the handle after its closure has returned fails with [`Error::NoTransaction`].
 ///
-/// **Errors**, beside those that a method names: [`Error::Conflict`] when the run is lost because something it read has
-/// changed (return it, and the closure runs again), [`Error::TooLarge`] when scans have read more than 10,000 rows,
-/// [`Error::CrossGroup`] for a table of another node, [`Error::SnapshotExpired`] when a read-only one has outlived its
-/// deadline, [`Error::NoTransaction`], and those of [`Table`]'s methods.
+/// **Errors** common to all methods: [`Error::Conflict`] if data that was read has changed (return it, and
+/// the closure is retried), [`Error::TooLarge`] if scans have read more than 10,000 rows,
+/// [`Error::CrossGroup`] for a table on a different set of nodes, [`Error::SnapshotExpired`] if a read-only
+/// transaction passes its deadline, [`Error::NoTransaction`], and the errors of [`Table`]'s methods.
 #[derive(Clone, Debug)]
 pub struct Transaction(mnemon_table::Transaction);
 
@@ -33,7 +32,7 @@ impl Transaction {
     /// The record under a key; in a bag, the first.
     ///
     /// # Errors
-    /// As every method: see [`Transaction`].
+    /// See [`Transaction`] for the errors common to all methods.
     pub async fn read<T, K>(&self, table: &Table<T>, key: &K) -> Result<Option<T>, Error>
     where
         T: Serialize + DeserializeOwned,
@@ -49,7 +48,7 @@ impl Transaction {
     /// All records under a key.
     ///
     /// # Errors
-    /// As every method: see [`Transaction`].
+    /// See [`Transaction`] for the errors common to all methods.
     pub async fn lookup<T, K>(&self, table: &Table<T>, key: &K) -> Result<Vec<T>, Error>
     where
         T: Serialize + DeserializeOwned,
@@ -75,10 +74,10 @@ impl Transaction {
         self.0.write(table.untyped(), record.as_ref()).await
     }
 
-    /// Writes a record unless its key is there; whether it was written.
+    /// Writes a record only if its key is absent. Returns whether it was written.
     ///
     /// # Errors
-    /// As of [`write`](Self::write).
+    /// Same as [`write`](Self::write).
     pub async fn insert_new<T>(&self, table: &Table<T>, record: &T) -> Result<bool, Error>
     where
         T: Serialize + DeserializeOwned,
@@ -87,11 +86,11 @@ impl Transaction {
         self.0.insert_new(table.untyped(), record.as_ref()).await
     }
 
-    /// Deletes all records under a key. Does not read it: whether there were any stays open, and nobody else's write of
-    /// the key makes this transaction run again.
+    /// Deletes all records under `key` without reading it. The call therefore does not report whether any
+    /// existed, and concurrent writes to the key cause no conflict.
     ///
     /// # Errors
-    /// As of [`write`](Self::write).
+    /// Same as [`write`](Self::write).
     pub async fn delete<T, K>(&self, table: &Table<T>, key: &K) -> Result<(), Error>
     where
         T: Serialize + DeserializeOwned,
@@ -105,7 +104,7 @@ impl Transaction {
     /// Deletes the record that equals this one.
     ///
     /// # Errors
-    /// As of [`write`](Self::write).
+    /// Same as [`write`](Self::write).
     pub async fn delete_object<T>(&self, table: &Table<T>, record: &T) -> Result<(), Error>
     where
         T: Serialize + DeserializeOwned,
@@ -114,10 +113,10 @@ impl Transaction {
         self.0.delete_object(table.untyped(), record.as_ref()).await
     }
 
-    /// Adds to an integer attribute; gives the sum. See [`Table::update_counter`].
+    /// Adds to an integer attribute and returns the new value. See [`Table::update_counter`].
     ///
     /// # Errors
-    /// As of [`Table::update_counter`], and [`Error::ReadOnlyTransaction`].
+    /// Same as [`Table::update_counter`], and [`Error::ReadOnlyTransaction`].
     pub async fn update_counter<T, K>(
         &self,
         table: &Table<T>,
@@ -137,7 +136,7 @@ impl Transaction {
     /// The first key; see [`Table::first`].
     ///
     /// # Errors
-    /// As every method: see [`Transaction`].
+    /// See [`Transaction`] for the errors common to all methods.
     pub async fn first<K: DeserializeOwned>(&self, table: &Table<impl Sized>) -> Result<Option<K>, Error> {
         key(self.0.first(table.untyped()).await?)
     }
@@ -145,7 +144,7 @@ impl Transaction {
     /// The last key; see [`Table::last`].
     ///
     /// # Errors
-    /// As every method: see [`Transaction`].
+    /// See [`Transaction`] for the errors common to all methods.
     pub async fn last<K: DeserializeOwned>(&self, table: &Table<impl Sized>) -> Result<Option<K>, Error> {
         key(self.0.last(table.untyped()).await?)
     }
@@ -153,7 +152,7 @@ impl Transaction {
     /// The key after this one; see [`Table::next`].
     ///
     /// # Errors
-    /// As every method: see [`Transaction`].
+    /// See [`Transaction`] for the errors common to all methods.
     pub async fn next<K>(&self, table: &Table<impl Sized>, after: &K) -> Result<Option<K::Owned>, Error>
     where
         K: Serialize + ToOwned<Owned: DeserializeOwned> + ?Sized,
@@ -164,7 +163,7 @@ impl Transaction {
     /// The key before this one; see [`Table::prev`].
     ///
     /// # Errors
-    /// As every method: see [`Transaction`].
+    /// See [`Transaction`] for the errors common to all methods.
     pub async fn prev<K>(&self, table: &Table<impl Sized>, before: &K) -> Result<Option<K::Owned>, Error>
     where
         K: Serialize + ToOwned<Owned: DeserializeOwned> + ?Sized,
@@ -203,7 +202,7 @@ impl Transaction {
     /// The records that match a pattern.
     ///
     /// # Errors
-    /// As every method: see [`Transaction`].
+    /// See [`Transaction`] for the errors common to all methods.
     pub async fn match_object<T>(&self, table: &Table<T>, pattern: &Pattern) -> Result<Vec<T>, Error>
     where
         T: Serialize + DeserializeOwned,
@@ -211,10 +210,10 @@ impl Transaction {
         table.values(&self.0.match_object(table.untyped(), pattern).await?)
     }
 
-    /// The records that fulfil a query.
+    /// The records that match a query.
     ///
     /// # Errors
-    /// As every method: see [`Transaction`].
+    /// See [`Transaction`] for the errors common to all methods.
     pub async fn select<T>(&self, table: &Table<T>, query: &Query) -> Result<Vec<T>, Error>
     where
         T: Serialize + DeserializeOwned,
@@ -225,7 +224,7 @@ impl Transaction {
     /// Folds all records.
     ///
     /// # Errors
-    /// As every method: see [`Transaction`].
+    /// See [`Transaction`] for the errors common to all methods.
     pub async fn fold<T, A>(
         &self,
         table: &Table<T>,
@@ -247,11 +246,12 @@ impl Transaction {
         Ok(sum)
     }
 
-    /// Runs an inner transaction, a savepoint: when its closure fails its writes are taken back, and the outer
-    /// transaction may go on. What it read stays read. It is not run again by itself.
+    /// Runs a nested transaction (a savepoint). If `body` fails, its writes are rolled back and the outer
+    /// transaction can continue. Its reads remain in the outer read set. A nested transaction is never
+    /// retried separately.
     ///
     /// # Errors
-    /// The inner closure's own.
+    /// Any error returned by `body`.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {

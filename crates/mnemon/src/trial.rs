@@ -1,4 +1,5 @@
-//! Whether the records that a table has are values of a type: names alone do not tell when a field has got another type.
+//! Samples a table's records to check that they decode as a type. Field names alone do not reveal a changed
+//! field type.
 
 use mnemon_table::schema::read_as;
 use mnemon_table::{Table, TableError as Error};
@@ -8,21 +9,21 @@ use serde::de::DeserializeOwned;
 use crate::codec::bodies;
 use crate::layout::order_of;
 
-/// How many records are tried.
+/// Number of records sampled.
 const TRIED: usize = 8;
 
-/// The first records of a table, read as values of a type.
+/// The result of decoding a table's first records as a type.
 #[derive(Default)]
 pub(crate) struct Trial {
-    /// How many are values of the type.
+    /// Number of records that were decoded.
     read: usize,
     refused: usize,
-    /// Why the first was refused that is none.
+    /// The first decoding error.
     error: Option<String>,
 }
 
 impl Trial {
-    /// Tries a type. A table that cannot be read now has nothing to try.
+    /// Samples the table as `T`. The sample is empty if the table cannot currently be read.
     pub(crate) fn of<T: DeserializeOwned>(table: &Table) -> Self {
         let (mut trial, schema) = (Self::default(), table.schema());
         let (Ok(order), Ok(snapshot)) = (order_of::<T>(&schema), table.snapshot()) else { return trial };
@@ -43,17 +44,18 @@ impl Trial {
         trial
     }
 
-    /// Whether all records are values of the type, and there are some.
+    /// Whether the sample is non-empty and every record was decoded.
     pub(crate) fn fits(&self) -> bool {
         self.read > 0 && self.refused == 0
     }
 
-    /// Whether none is, and there are some.
+    /// Whether the sample is non-empty and no record was decoded.
     pub(crate) fn fails(&self) -> bool {
         self.read == 0 && self.refused > 0
     }
 
-    /// Refuses a type that several records are no values of, and none is. A single one may be a mistake.
+    /// Rejects the type if several records were sampled and none was decoded. A single failure may just be a
+    /// bad record.
     ///
     /// # Errors
     /// `BadSchema`.

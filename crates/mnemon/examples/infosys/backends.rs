@@ -1,4 +1,4 @@
-//! Two backends: a table of facts, and an answer service over HTTP that speaks Wolfram|Alpha's XML.
+//! Two backends: a table of facts, and an HTTP service that returns Wolfram|Alpha XML.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 use crate::{Answer, Answers, Backend};
 
-/// What is known.
+/// A question and its answer.
 #[derive(Debug, Serialize, Deserialize)]
 struct Fact {
     question: String,
@@ -47,7 +47,7 @@ pub(crate) struct Service {
     address: String,
 }
 
-/// The longest answer that is read.
+/// Maximum response size, in bytes.
 const ANSWER_MAX: u64 = 1 << 20;
 
 impl Service {
@@ -66,7 +66,7 @@ impl Backend for Service {
         Box::pin(async move {
             let body = match get(&address, &path).await {
                 Ok(body) => body,
-                // No answer is an answer: the other backends have theirs.
+                // Treat a failure as an empty result; other backends may still respond.
                 Err(_) => return Vec::new(),
             };
             let url = format!("http://{address}{path}");
@@ -77,7 +77,7 @@ impl Backend for Service {
     }
 }
 
-/// The texts of an answer: those of the pods that hold results or definitions.
+/// Extracts the text of the pods that hold results or definitions.
 fn texts(xml: &str) -> Vec<String> {
     let Ok(document) = roxmltree::Document::parse(xml) else { return Vec::new() };
     let holds = |title: &str| title.contains("Result") || title.contains("Definition");
@@ -88,7 +88,7 @@ fn texts(xml: &str) -> Vec<String> {
     texts.filter_map(|node| node.text()).map(str::to_owned).collect()
 }
 
-/// The body that a GET is answered with.
+/// Sends a GET request and returns the response body.
 async fn get(address: &str, path: &str) -> io::Result<String> {
     let mut stream = TcpStream::connect(address).await?;
     let request = format!("GET {path} HTTP/1.0\r\nhost: {address}\r\nconnection: close\r\n\r\n");
@@ -101,7 +101,7 @@ async fn get(address: &str, path: &str) -> io::Result<String> {
     }
 }
 
-/// A text as a part of a URL.
+/// Percent-encodes text for use in a URL.
 fn escaped(text: &str) -> String {
     let sign = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' => char::from(byte).to_string(),

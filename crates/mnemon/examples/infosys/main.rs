@@ -1,4 +1,5 @@
-//! One question to many backends at once: each is a temporary process, all share one deadline, and none can harm the others.
+//! Queries several backends concurrently. Each runs in an isolated temporary process, and all share one
+//! deadline.
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 
@@ -18,10 +19,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
-/// What a backend found.
+/// A result from a backend.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Answer {
-    /// How well it fits; the best comes first.
+    /// Relevance. Higher scores are listed first.
     score: f64,
     text: String,
     url: Option<String>,
@@ -30,7 +31,7 @@ struct Answer {
 
 type Answers = Pin<Box<dyn Future<Output = Vec<Answer>> + Send>>;
 
-/// Who can be asked. It may take its time, answer nothing, or panic.
+/// A source of answers. It may be slow, return nothing, or panic.
 trait Backend: Send + Sync + 'static {
     fn name(&self) -> &'static str;
     fn ask(&self, query: &str, limit: usize) -> Answers;
@@ -39,14 +40,14 @@ trait Backend: Send + Sync + 'static {
 /// Backend, query and limit.
 type Key = (String, String, u64);
 
-/// Answers that were found before.
+/// Cached answers.
 #[derive(Debug, Serialize, Deserialize)]
 struct Found {
     key: Key,
     answers: Vec<Answer>,
 }
 
-/// How much is asked for, and until when.
+/// The result limit and timeout of a query.
 #[derive(Clone, Copy)]
 struct Wish {
     limit: usize,
@@ -75,11 +76,11 @@ impl Infosys {
         Ok(Self { supervisor, backends, cache })
     }
 
-    /// Asks all backends; the best answers of those that came in time. A cache that fails is as good as none, and a backend
-    /// that finds no room for a process is not asked.
+    /// Queries all backends and returns the best answers received before the deadline. Cache errors are
+    /// ignored, and a backend whose process cannot be started is skipped.
     async fn ask(&self, query: &str, wish: Wish) -> Vec<Answer> {
         let deadline = Instant::now() + wish.within;
-        // Answers come through a channel that ends with the question: a late one meets nobody.
+        // The channel closes when the query ends, so late answers are discarded.
         let (sender, mut results) = mpsc::channel(self.backends.len().max(1));
         let (mut all, mut asked) = (Vec::new(), Vec::new());
         for backend in &self.backends {
@@ -102,7 +103,7 @@ impl Infosys {
             all.extend(found.answers);
         }
         for backend in asked {
-            // Those that have ended are no longer known.
+            // Backends that have finished are no longer children of the supervisor.
             drop(self.supervisor.terminate_child(backend).await);
         }
         all.sort_by(|one, other| other.score.total_cmp(&one.score));
@@ -111,7 +112,7 @@ impl Infosys {
     }
 }
 
-/// The process that asks one backend: never started again, and killed when its time is over.
+/// The process that queries one backend. It is never restarted, and is killed at the deadline.
 fn proxy(backend: Arc<dyn Backend>, key: Key, limit: usize, sender: mpsc::Sender<Found>) -> ChildSpec {
     let child = ChildSpec::new(backend.name(), move |me| {
         let (backend, key, sender) = (backend.clone(), key.clone(), sender.clone());
@@ -120,7 +121,7 @@ fn proxy(backend: Arc<dyn Backend>, key: Key, limit: usize, sender: mpsc::Sender
             let body = move |_| async move {
                 tokio::select! {
                     answers = backend.ask(&key.1, limit) => drop(sender.send(Found { key, answers }).await),
-                    // Who asked has gone.
+                    // The caller has stopped waiting.
                     () = sender.closed() => {}
                 }
             };
@@ -137,7 +138,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         node.create_table::<Found>("answers").max_entries(1_000).ttl(Duration::from_secs(600)).await?;
     let facts = Facts::new(&node, &[("one plus one", "2"), ("the answer", "42")]).await?;
     let mut backends: Vec<Arc<dyn Backend>> = vec![Arc::new(facts)];
-    // An answer service that speaks Wolfram|Alpha's XML, as HOST:PORT.
+    // HOST:PORT of a service that returns Wolfram|Alpha XML.
     backends.extend(std::env::var("ANSWERS").ok().map(|at| Arc::new(Service::new(at)) as Arc<dyn Backend>));
     let system = System::new()?;
     let infosys = Infosys::start(&system, backends, Some(cache)).await?;

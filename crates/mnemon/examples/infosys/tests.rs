@@ -1,4 +1,4 @@
-//! What a question costs when backends hang, crash or say nothing.
+//! Tests queries against backends that hang, crash or return nothing.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
 
-/// A backend that does as its test wants.
+/// A backend whose behaviour is supplied by the test.
 struct Acting(&'static str, fn() -> Answers, AtomicU32);
 
 impl Backend for Acting {

@@ -8,12 +8,12 @@ use mnemon_backup::{BackupError, BackupReport, Backups, RestorePlan, Restored};
 use super::Node;
 
 impl Node {
-    /// Takes a backup of these tables, or of all, as of one moment, while everybody reads and writes. It becomes one file in
-    /// the directory of [`backup_dir`](super::NodeBuilder::backup_dir); without a name it is called after the node and the
-    /// time.
+    /// Takes a consistent backup of the given tables, or of all tables, without blocking readers or writers.
+    /// The backup is a single file in the [`backup_dir`](super::NodeBuilder::backup_dir). The default name
+    /// consists of the node name and the time.
     ///
     /// # Errors
-    /// As [`Backups::create`].
+    /// Same as [`Backups::create`].
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -43,24 +43,25 @@ impl Node {
         self.backups().create(name.map(str::to_owned), tables).await
     }
 
-    /// Restores a backup from the directory of backups. The whole file is checked before anything is changed; then table
-    /// after table comes back, each as a whole. What becomes of a table that is there, the plan says.
+    /// Restores a backup from the backup directory. The whole file is verified before anything changes.
+    /// Tables are then restored one at a time, each atomically. `plan` determines what happens to existing
+    /// tables.
     ///
     /// # Errors
-    /// As [`Backups::restore`].
+    /// Same as [`Backups::restore`].
     pub async fn restore(&self, name: &str, plan: RestorePlan) -> Result<Restored, BackupError> {
         self.backups().restore(name, plan).await
     }
 
-    /// Restores a backup from a file anywhere.
+    /// Restores a backup from a file at any path.
     ///
     /// # Errors
-    /// As [`Backups::restore_file`].
+    /// Same as [`Backups::restore_file`].
     pub async fn restore_file(&self, file: &Path, plan: RestorePlan) -> Result<Restored, BackupError> {
         self.backups().restore_file(file, plan).await
     }
 
-    /// The node's backups: listing, verifying, removing, figures.
+    /// Returns the backup manager, which lists, verifies and removes backups and reports metrics.
     #[must_use]
     pub fn backups(&self) -> &Arc<Backups> {
         &self.0.backups

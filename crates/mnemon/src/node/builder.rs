@@ -1,4 +1,4 @@
-//! What a node is started with.
+//! Node configuration.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use mnemon_table::schema::Storage;
 
 use super::Node;
 
-/// Settings of a new node. Made by [`Node::builder`]; every one has a default.
+/// Configures a new node. Created by [`Node::builder`]. Every setting has a default.
 #[must_use = "a node starts when `start` is awaited"]
 pub struct NodeBuilder(pub(super) mnemon_node::NodeBuilder);
 
@@ -23,9 +23,10 @@ impl NodeBuilder {
         Self(self.0.name(name))
     }
 
-    /// Keeps tables in this directory as well as in RAM, those made with [`TableBuilder::ram`](crate::TableBuilder::ram) excepted,
-    /// and `db0`…`db15` of Redis clients. It is made if need be; one node at a time may use it. Default: none, everything ends with
-    /// the program.
+    /// Persists tables in this directory, including the Redis databases `db0`…`db15` but not the records of
+    /// tables created with [`TableBuilder::ram`](crate::TableBuilder::ram). The directory is created if
+    /// necessary, and only one node can use it at a time. Default: none, so all data is lost when the program
+    /// exits.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -33,10 +34,10 @@ impl NodeBuilder {
     ///
     /// # let directory = std::env::temp_dir().join(format!("mnemon-data-doc-{}", std::process::id()));
     /// let node = Node::builder().data(&directory).start().await?;
-    /// // A crash of the machine may cost the writes of the last second.
+    /// // A machine crash may lose the last second of writes.
     /// let stock = node.create_table::<(String, u64)>("stock").await?;
     /// stock.write(&("nuts".into(), 40)).await?;
-    /// // It costs none that returned.
+    /// // With `Commit`, no acknowledged write is lost.
     /// let orders = node.create_table::<(u64, String)>("orders").disc(Durability::Commit).await?;
     /// orders.write(&(1, "nuts".into())).await?;
     /// node.shutdown().await;
@@ -55,14 +56,14 @@ impl NodeBuilder {
         Self(self.0.data(directory))
     }
 
-    /// Where tables are kept that are made without a word on it, and `db0`…`db15`, if there is a data directory:
-    /// [`Storage::Disc`], which is the default, or [`Storage::Ram`]. Tables that exist, as the databases do from the first start
-    /// on, stay as they are.
+    /// The storage of `db0`…`db15` and of new tables that do not specify one, if there is a data directory:
+    /// [`Storage::Disc`] (the default) or [`Storage::Ram`]. Existing tables are not affected, and the
+    /// databases exist from the first start.
     pub fn default_storage(self, storage: Storage) -> Self {
         Self(self.0.default_storage(storage))
     }
 
-    /// When commits on such tables are synced. Default: within a second.
+    /// When commits are synced for tables that use the default storage. Default: within a second.
     pub fn default_durability(self, durability: Durability) -> Self {
         Self(self.0.default_durability(durability))
     }
@@ -73,52 +74,54 @@ impl NodeBuilder {
         self.default_durability(durability)
     }
 
-    /// Bytes of memory for tables on disc only, all together: half of them for blocks read from the disc, half for changes that
-    /// are not written there yet. Default: 64 MiB.
+    /// Total memory for all disk-only tables, in bytes. Half caches blocks read from disk, and half buffers
+    /// changes not yet written. Default: 64 MiB.
     pub fn disc_cache_bytes(self, bytes: u64) -> Self {
         Self(self.0.disc_cache_bytes(bytes))
     }
 
-    /// Whether `start` returns while tables are still being loaded from the data directory. Until it is there a table answers
-    /// [`Error::Loading`](crate::Error::Loading); [`Node::wait_for_tables`] waits for it. Default: no, all tables are there.
+    /// Whether `start` returns before all tables are loaded from the data directory. A table returns
+    /// [`Error::Loading`](crate::Error::Loading) until it is loaded; use [`Node::wait_for_tables`] to wait
+    /// for it. Default: `false`.
     pub fn load_in_background(self, in_background: bool) -> Self {
         Self(self.0.load_in_background(in_background))
     }
 
-    /// Where the time comes from. Default: the system's clock. A test gives a [`ManualClock`](crate::ManualClock) and moves
-    /// it.
+    /// The time source. Tests can pass a [`ManualClock`](crate::ManualClock) and advance it. Default: the
+    /// system clock.
     pub fn clock(self, clock: impl Clock) -> Self {
         Self(self.0.clock(clock))
     }
 
-    /// How often expired records are deleted. Readers never see one, whatever this is: it decides how soon memory
-    /// comes back and subscribers hear of it. Default: 100 ms.
+    /// How often expired records are deleted. Readers never see expired records; this only determines how
+    /// soon memory is freed and subscribers are notified. Default: 100 ms.
     pub fn maintenance_interval(self, interval: Duration) -> Self {
         Self(self.0.maintenance_interval(interval))
     }
 
-    /// The directory of backups; made when it is first needed, and may be shared by nodes. Default: none.
+    /// The backup directory. It is created on first use and may be shared between nodes. Default: none.
     pub fn backup_dir(self, directory: impl Into<PathBuf>) -> Self {
         Self(self.0.backup_dir(directory))
     }
 
-    /// Takes a backup of all tables at this interval, if there is a directory of backups. Default, and zero: none.
+    /// Backs up all tables at this interval, if a backup directory is set. Zero, the default, disables
+    /// scheduled backups.
     pub fn backup_every(self, interval: Duration) -> Self {
         Self(self.0.backup_every(interval))
     }
 
-    /// Scheduled backups that stay; older ones go, those that somebody named never do. Default: 7.
+    /// The number of scheduled backups to keep. Older ones are deleted; explicitly named backups never are.
+    /// Default: 7.
     pub fn backup_keep(self, count: usize) -> Self {
         Self(self.0.backup_keep(count))
     }
 
-    /// Checks the settings and starts the node. Must be called inside a tokio runtime that has its timer on; the
-    /// node's background work runs there.
+    /// Validates the settings and starts the node. Must be called inside a tokio runtime with timers enabled,
+    /// which then runs the node's background work.
     ///
     /// # Errors
-    /// [`StartError`](crate::StartError) for a setting that cannot be, an address that cannot be bound, or a data directory that
-    /// is in use or damaged. Nothing is left
-    /// running then.
+    /// [`StartError`](crate::StartError) for an invalid setting, an address that cannot be bound, or a data
+    /// directory that is in use or damaged. Nothing is left running after an error.
     pub async fn start(self) -> Result<Node, NodeError> {
         self.0.start().await.map(Node::new)
     }

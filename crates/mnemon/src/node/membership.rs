@@ -1,4 +1,4 @@
-//! The cluster that a node is in: where the others are, and what they know each other by.
+//! Cluster settings: addresses, discovery and authentication.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -7,10 +7,12 @@ use super::{Node, NodeBuilder};
 use crate::Placement;
 
 impl NodeBuilder {
-    /// Makes the node a member of a cluster, in which all nodes have the tables made with [`TableBuilder::copies`](crate::TableBuilder::copies).
-    /// The others reach it at this address; port 0 takes a free one, which [`Node::cluster_addr`] tells. Without [`join`](Self::join) it founds a
-    /// cluster; a node that was ever a member goes on as that. Needs a [data directory](Self::data), and a [`secret`](Self::secret) where other
-    /// machines reach the address. Default: none, the node is alone.
+    /// Makes the node a cluster member that listens for other nodes on this address. Tables created with
+    /// [`TableBuilder::copies`](crate::TableBuilder::copies) are replicated within the cluster. Port 0
+    /// selects a free port, which [`Node::cluster_addr`] returns. Without [`join`](Self::join), the node
+    /// creates a new cluster; a node that is already a member rejoins its cluster. Requires a [data
+    /// directory](Self::data), and a [`secret`](Self::secret) if the address is reachable from other
+    /// machines. Default: none (standalone).
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -23,7 +25,7 @@ impl NodeBuilder {
     /// let others = one.cluster_addr().map(|address| address.to_string());
     /// let two = Node::builder().name("n2").data(there).cluster(anywhere).join(others).secret("of all nodes").start().await?;
     ///
-    /// // Both programs say the same; the first one makes the table.
+    /// // Both nodes make the same call; the first one creates the table.
     /// let stock = one.open_or_create::<(String, u64)>("stock").copies(Placement::All).await?;
     /// let same = two.open_or_create::<(String, u64)>("stock").copies(Placement::All).await?;
     /// stock.write(&("nuts".into(), 40)).await?;
@@ -39,65 +41,70 @@ impl NodeBuilder {
         Self(self.0.cluster(address))
     }
 
-    /// Joins the cluster of these nodes, each `host:port` as the others reach it; one that answers is enough. `dns:host:port` stands for all
-    /// addresses that the host has.
+    /// Joins the cluster that these nodes belong to. Each entry is the `host:port` a node advertises, and one
+    /// reachable node is enough. `dns:host:port` expands to all addresses of the host.
     pub fn join(self, nodes: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self(self.0.join(nodes))
     }
 
-    /// So many nodes start together, and one of them founds the cluster when all have seen each other. [`join`](Self::join) names each of them,
-    /// this one included.
+    /// Bootstraps a cluster from this number of nodes: one of them creates the cluster once all have seen
+    /// each other. [`join`](Self::join) must list all of them, including this one.
     pub fn expect(self, nodes: usize) -> Self {
         Self(self.0.expect(nodes))
     }
 
-    /// Where the other nodes reach this one, `host:port`, if not at the address of [`cluster`](Self::cluster).
+    /// The `host:port` that other nodes use to reach this one, if it differs from the
+    /// [`cluster`](Self::cluster) address.
     pub fn advertise(self, address: impl Into<String>) -> Self {
         Self(self.0.advertise(address))
     }
 
-    /// How long requests to tables of several nodes wait for a leader or a majority before they are refused with
-    /// [`Error::NoQuorum`](crate::Error::NoQuorum). Default: 5 seconds; an election takes one to two.
+    /// How long a request to a replicated table waits for a leader or a quorum before failing with
+    /// [`Error::NoQuorum`](crate::Error::NoQuorum). An election takes one to two seconds. Default: 5 seconds.
     pub fn quorum_wait(self, wait: Duration) -> Self {
         Self(self.0.quorum_wait(wait))
     }
 
-    /// Where the node is: nodes of one zone may fail together, so those that vote and copies of partitions are spread over zones. Default: none.
+    /// The node's failure zone. Voters and partition replicas are spread across zones, because nodes in one
+    /// zone may fail together. Default: none.
     pub fn zone(self, zone: impl Into<String>) -> Self {
         Self(self.0.zone(zone))
     }
 
-    /// How long another node of the cluster may be away before others get copies of the partitions that it has. Default: 10 minutes.
+    /// How long a node may be down before its partition replicas are recreated on other nodes. Default: 10
+    /// minutes.
     pub fn replace_after(self, time: Duration) -> Self {
         Self(self.0.replace_after(time))
     }
 
-    /// How long replicated tables in RAM poll for the next message before they sleep, while messages come that fast. It costs processor time
-    /// and saves the time of waking up. Zero turns it off; more than 2 ms count as that. Default: 200 µs.
+    /// How long replicated RAM tables busy-poll for the next message before sleeping, as long as messages
+    /// arrive within that time. This trades CPU time for lower wake-up latency. Zero disables polling, and
+    /// values are capped at 2 ms. Default: 200 µs.
     pub fn busy_poll(self, time: Duration) -> Self {
         Self(self.0.busy_poll(time))
     }
 
-    /// The secret that all nodes of the cluster share: a node that does not know it is refused.
+    /// The cluster's shared secret. Nodes with a different secret are rejected.
     pub fn secret(self, secret: impl Into<String>) -> Self {
         Self(self.0.secret(secret))
     }
 
-    /// Which nodes have tables that are made without [`TableBuilder::copies`](crate::TableBuilder::copies) and kept in RAM and on disc; with
-    /// [`Placement::All`] also `db0`…`db15` of the cluster that this node founds. Default: each node its own.
+    /// The placement of RAM-and-disk tables that are created without
+    /// [`TableBuilder::copies`](crate::TableBuilder::copies). If this node creates the cluster,
+    /// [`Placement::All`] also applies to `db0`…`db15`. Default: local to each node.
     pub fn default_copies(self, placement: Placement) -> Self {
         Self(self.0.default_copies(placement))
     }
 
-    /// Where clients connect that speak to clusters of Redis, which find `db0` if it is partitioned. Needs [`cluster`](Self::cluster) and
-    /// [`resp`](Self::resp). Default: none.
+    /// The address for Redis Cluster clients, which can access `db0` if it is partitioned. Requires
+    /// [`cluster`](Self::cluster) and [`resp`](Self::resp). Default: none.
     pub fn resp_cluster(self, address: SocketAddr) -> Self {
         Self(self.0.resp_cluster(address))
     }
 }
 
 impl Node {
-    /// Where the other nodes of its cluster reach this one; `None` when it is in none.
+    /// The address for connections from other cluster nodes, or `None` for a standalone node.
     #[must_use]
     pub fn cluster_addr(&self) -> Option<SocketAddr> {
         self.addresses().cluster

@@ -1,4 +1,5 @@
-//! The servers that a node may open to others: Redis clients, operators, the line protocol, Erlang nodes. Each is a cargo feature.
+//! Optional network listeners: Redis, HTTP, the line protocol and Erlang distribution. Each is a cargo
+//! feature.
 
 #[cfg(any(feature = "resp", feature = "line"))]
 use std::net::SocketAddr;
@@ -17,8 +18,9 @@ use crate::Placement;
 
 #[cfg(feature = "resp")]
 impl NodeBuilder {
-    /// Serves Redis clients on this address; port 0 takes a free one. Default: none, the node is inside this program
-    /// only. Without a [`password`](Self::password) every client may do everything, so give a loopback address then.
+    /// Serves Redis clients on this address; port 0 selects a free port. Without a
+    /// [`password`](Self::password) every client has full access, so use a loopback address in that case.
+    /// Default: none (in-process access only).
     #[doc(alias = "port")]
     #[doc(alias = "redis")]
     #[doc(alias = "listen")]
@@ -27,25 +29,28 @@ impl NodeBuilder {
         Self(self.0.resp(address))
     }
 
-    /// Threads that serve Redis clients. More serve more requests at once, each costs some memory. Default: half the
-    /// cores, at least one, which leaves the others to this program.
+    /// The number of threads that serve Redis clients. More threads handle more concurrent requests and use
+    /// more memory. Default: half the cores (at least one), leaving the rest to the application.
     pub fn resp_threads(self, threads: usize) -> Self {
         Self(self.0.resp_threads(threads))
     }
 
-    /// Redis clients at the same time; further ones are told so and closed. Default: 10,000.
+    /// The maximum number of concurrent Redis clients. Further clients receive an error and are disconnected.
+    /// Default: 10,000.
     pub fn max_clients(self, clients: usize) -> Self {
         Self(self.0.max_clients(clients))
     }
 
-    /// The password of Redis clients that name no user, and of HTTP requests; they may do everything. Default: none.
+    /// The password for HTTP requests and for Redis clients that give no user name. It grants full access.
+    /// Default: none.
     #[doc(alias = "requirepass")]
     #[doc(alias = "auth")]
     pub fn password(self, password: impl Into<String>) -> Self {
         Self(self.0.password(password))
     }
 
-    /// A user with rights on some tables, beside the one of [`password`](Self::password). Default: none.
+    /// Adds a user with permissions on specific tables, in addition to the default user of
+    /// [`password`](Self::password). Default: none.
     ///
     /// ```
     /// # fn main() -> Result<(), String> {
@@ -57,7 +62,7 @@ impl NodeBuilder {
         Self(self.0.user(user))
     }
 
-    /// Serves Redis clients over TLS. Default: plainly only.
+    /// Serves Redis clients over TLS. Default: plaintext only.
     pub fn tls(self, settings: TlsSettings) -> Self {
         Self(self.0.tls(settings))
     }
@@ -65,7 +70,8 @@ impl NodeBuilder {
 
 #[cfg(feature = "http")]
 impl NodeBuilder {
-    /// What a user may do over HTTP and in the console, beside its rights on tables. Default: `default` is an admin, and others are refused there.
+    /// Grants a user a role for HTTP and the console, in addition to its table permissions. By default the
+    /// user `default` is an admin and other users have no HTTP access.
     ///
     /// ```
     /// # fn main() -> Result<(), String> {
@@ -77,8 +83,8 @@ impl NodeBuilder {
         Self(self.0.role(role))
     }
 
-    /// Serves health checks, Prometheus metrics and the operators' API on this address; port 0 takes a free one. `mnemon ctl` and `mnemon
-    /// check` talk to it. Default: none.
+    /// Serves health checks, Prometheus metrics and the admin API on this address; port 0 selects a free
+    /// port. `mnemon ctl` and `mnemon check` connect to it. Default: none.
     #[doc(alias = "metrics")]
     #[doc(alias = "prometheus")]
     #[doc(alias = "health")]
@@ -86,17 +92,20 @@ impl NodeBuilder {
         Self(self.0.http(address))
     }
 
-    /// Shows the lines of this buffer, a layer of `tracing`, in the console of every node of the cluster. Default: this node's lines are missing there.
+    /// Shows the log lines captured by this `tracing` layer in the console of every cluster node. By default
+    /// this node's logs do not appear there.
     pub fn logs(self, logs: LogBuffer) -> Self {
         Self(self.0.logs(logs))
     }
 
-    /// Serves HTTPS: at the address of [`http`](Self::http), or beside it. Default: plainly only.
+    /// Serves HTTPS, either on the [`http`](Self::http) address or on a separate one. Default: plaintext
+    /// only.
     pub fn http_tls(self, settings: TlsSettings) -> Self {
         Self(self.0.http_tls(settings))
     }
 
-    /// Names by which HTTP requests may call this machine while there is no password. Default: `localhost` and IP addresses alone.
+    /// Host names that HTTP requests may use when no password is set. Default: only `localhost` and IP
+    /// addresses.
     pub fn http_hosts(self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self(self.0.http_hosts(names))
     }
@@ -104,23 +113,25 @@ impl NodeBuilder {
 
 #[cfg(feature = "line")]
 impl NodeBuilder {
-    /// Serves the key-value line protocol on this address; port 0 takes a free one. It knows no password. Default: none.
+    /// Serves the key-value line protocol on this address; port 0 selects a free port. The protocol has no
+    /// authentication. Default: none.
     pub fn line(self, address: SocketAddr) -> Self {
         Self(self.0.line(address))
     }
 
-    /// Keeps the line protocol's buckets in tables `line.NAME`, which outlive its processes. Default: a bucket is a process.
+    /// Stores line protocol buckets in tables named `line.NAME`, which outlive the protocol's processes. By
+    /// default each bucket is a process.
     pub fn line_tables(self, on: bool) -> Self {
         Self(self.0.line_tables(on))
     }
 
-    /// Which nodes of the cluster have these tables. Default: those that have tables of which nothing is said.
+    /// The placement of the line protocol's tables. Default: the node's default placement.
     pub fn line_copies(self, placement: Placement) -> Self {
         Self(self.0.line_copies(placement))
     }
 
-    /// Divides each of these tables into so many partitions, on as many nodes each as [`line_copies`](Self::line_copies) says. Default: none is
-    /// divided.
+    /// Splits each line protocol table into this number of partitions, replicated according to
+    /// [`line_copies`](Self::line_copies). Default: not partitioned.
     pub fn line_partitions(self, partitions: u32) -> Self {
         Self(self.0.line_partitions(partitions))
     }
@@ -128,8 +139,9 @@ impl NodeBuilder {
 
 #[cfg(feature = "erlang")]
 impl NodeBuilder {
-    /// Lets Erlang and Elixir nodes that know the cookie call tables as registered processes, and functions of this program by `rpc:call`.
-    /// What they say is not encrypted. `docs/erlang.md` of the repository is the manual. Default: none can.
+    /// Lets Erlang and Elixir nodes with the same cookie call tables as registered processes, and call this
+    /// program's functions with `rpc:call`. The traffic is not encrypted. See `docs/erlang.md` in the
+    /// repository. Default: disabled.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -154,14 +166,14 @@ impl NodeBuilder {
         Self(self.0.erlang(config))
     }
 
-    /// The user whose rights on tables Erlang nodes have: one of [`user`](Self::user), or `default`, who may do everything. Default: they have
-    /// none.
+    /// The user whose table permissions apply to Erlang nodes: one added with [`user`](Self::user), or
+    /// `default` for full access. By default Erlang nodes have no table permissions.
     pub fn erlang_user(self, name: impl Into<String>) -> Self {
         Self(self.0.erlang_user(name))
     }
 }
 
-/// Where a node is reached, with the ports that were really taken.
+/// The node's listen addresses, with the ports actually bound.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Addresses {
     #[cfg(feature = "resp")]
@@ -207,13 +219,13 @@ impl Addresses {
 
 #[cfg(feature = "resp")]
 impl Node {
-    /// Where Redis clients connect, with the port that was really taken; `None` when the node serves none.
+    /// The bound address for Redis clients, or `None` if they are not served.
     #[must_use]
     pub fn resp_addr(&self) -> Option<SocketAddr> {
         self.addresses().resp
     }
 
-    /// Where Redis clients connect over TLS; `None` when they cannot.
+    /// The bound address for Redis clients over TLS, or `None` if TLS is disabled.
     #[must_use]
     pub fn tls_addr(&self) -> Option<SocketAddr> {
         self.addresses().tls
@@ -222,13 +234,13 @@ impl Node {
 
 #[cfg(feature = "http")]
 impl Node {
-    /// Where health checks, metrics and the operators' API are served; `None` when they are not.
+    /// The bound address for health checks, metrics and the admin API, or `None` if HTTP is disabled.
     #[must_use]
     pub fn http_addr(&self) -> Option<SocketAddr> {
         self.addresses().http
     }
 
-    /// Where they are served over HTTPS; `None` when they are not.
+    /// The bound HTTPS address, or `None` if HTTPS is disabled.
     #[must_use]
     pub fn https_addr(&self) -> Option<SocketAddr> {
         self.addresses().https
@@ -237,7 +249,7 @@ impl Node {
 
 #[cfg(feature = "line")]
 impl Node {
-    /// Where clients of the line protocol connect; `None` when the node serves none.
+    /// The bound address of the line protocol, or `None` if it is disabled.
     #[must_use]
     pub fn line_addr(&self) -> Option<SocketAddr> {
         self.addresses().line
@@ -246,7 +258,7 @@ impl Node {
 
 #[cfg(feature = "erlang")]
 impl Node {
-    /// Where Erlang nodes connect, as EPMD tells them; `None` when none can.
+    /// The address for Erlang nodes, as registered with EPMD, or `None` if Erlang distribution is disabled.
     #[must_use]
     pub fn erlang_addr(&self) -> Option<SocketAddr> {
         self.addresses().erlang

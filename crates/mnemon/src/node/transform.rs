@@ -1,4 +1,4 @@
-//! `transform_table` with Rust types: every record becomes a value of another type.
+//! Typed `transform_table`: converts every record to a new Rust type.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -19,26 +19,29 @@ use crate::trial::Trial;
 const RETRY_EVERY: Duration = Duration::from_millis(20);
 
 impl Node {
-    /// Rewrites every record of a table by `change` and gives the table the shape of `New`. Attributes are named after
-    /// its fields; those that keep their name keep type and index. `change` must give each record the key it had. For
-    /// when a program has a new version of its type and the table is to live on.
+    /// Migrates a table to a new version of its type by converting every record with `change`, which must
+    /// preserve the key. The attributes are named after the fields of `New`; an attribute that keeps its name
+    /// also keeps its type and index.
     ///
-    /// The call may stay in the program until the type changes again: a table whose records are of `New` already, and no longer of
-    /// `Old`, is opened as it is. Where both types read the same records nothing tells whether it was done, and it is done at each call:
-    /// give such a field another name. Fields that are only new and have defaults need no call at all: see [`Node::open_or_create`].
+    /// The call can stay in the program until the type changes again: if the records can be read as `New` but
+    /// no longer as `Old`, the table is just opened. If both types can read the same records, a completed
+    /// migration cannot be detected and every call converts them again; rename the changed field to avoid
+    /// this. Adding fields with defaults needs no migration: see [`Node::open_or_create`].
     ///
     /// Overlapping calls, on one node or several, behave as if made one after another: the first converts the records, and the others
     /// wait for it and open the table.
     ///
-    /// Meanwhile readers go on, and writers are refused with [`Error::Transforming`] (transactions wait). A reader may meet
-    /// both shapes, so handles of the old type answer [`Error::Term`] from some moment on; the new handle is the answer
-    /// of this call. O(n), twice the table's memory while it runs; it goes on when the caller is dropped.
+    /// During the migration, reads continue, writes fail with [`Error::Transforming`], and transactions wait.
+    /// Readers may see records of both shapes, so at some point handles of the old type start to return
+    /// [`Error::Term`]; use the handle that this call returns. Takes O(n) time and temporarily doubles the
+    /// table's memory use. The migration continues if the future is dropped.
     ///
     /// # Errors
-    /// [`Error::BadRecord`] when `change` gives a record another key, [`Error::BadSchema`] when `New` is no record, has
-    /// no field names for another number of attributes, or lacks an attribute that has an index (drop it first),
-    /// [`Error::Term`] for a record that is not an `Old`, [`Error::Aborted`] when `change` panics: nothing was changed.
-    /// [`Error::NoTable`]; [`Error::Unsupported`] for `db0`…`db15`.
+    /// The table is unchanged after these errors: [`Error::BadRecord`] if `change` alters a key;
+    /// [`Error::BadSchema`] if `New` is not a record type, has a different number of fields without naming
+    /// them, or lacks an indexed attribute (drop the index first); [`Error::Term`] if a record is not an
+    /// `Old`; [`Error::Aborted`] if `change` panics. Also [`Error::NoTable`], and [`Error::Unsupported`] for
+    /// `db0`…`db15`.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -105,8 +108,8 @@ impl Node {
     }
 }
 
-/// Rewrites a table's records, values of `Old`, under a schema for those of `New`. Fields that `Old` has and the records lack take
-/// their defaults. Fails with `Transforming` if `old` is no longer the table's schema.
+/// Converts a table's records from `Old` to `New` and installs `schema`. Fields of `Old` that the records
+/// lack take their defaults. Fails with `Transforming` if `old` is no longer the table's schema.
 pub(crate) async fn rewrite<Old, New, F>(
     catalog: &Arc<Catalog>,
     old: Schema,
@@ -135,7 +138,7 @@ where
     catalog.transform_from(old, schema, change).await.map(drop)
 }
 
-/// The schema with the attributes of a type.
+/// Returns `old` with its attributes replaced by the fields of `T`.
 fn reshaped<T: DeserializeOwned>(old: &Schema) -> Result<Schema, Error> {
     let names: Vec<&str> = match shape_of::<T>() {
         Shape::Struct(listed) => attribute_names::<T>(listed, old),
@@ -151,7 +154,8 @@ fn reshaped<T: DeserializeOwned>(old: &Schema) -> Result<Schema, Error> {
     with_fields::<T>(schema)
 }
 
-/// A name for each field of a type: of several that mean one field, that which the table has.
+/// Returns one name per field of `T`. Among a field's aliases, the one that the table already uses is
+/// preferred.
 fn attribute_names<'n, T: DeserializeOwned>(
     listed: &'static [&'static str],
     old: &'n Schema,
@@ -170,7 +174,7 @@ fn attribute_names<'n, T: DeserializeOwned>(
     names
 }
 
-/// The schema with an attribute more for each of these fields.
+/// Returns `old` with an attribute appended for each of `fields`.
 pub(crate) fn extended(old: &Schema, fields: &[&'static str]) -> Result<Schema, Error> {
     let new = fields.iter().map(|name| Attribute::new(*name, AttributeType::Any));
     let attributes = old.attributes().iter().cloned().chain(new);

@@ -1,4 +1,4 @@
-//! The fields of a type one by one: which names mean the same field, and what each holds.
+//! Probes the individual fields of a type to find their aliases and types.
 
 use std::fmt;
 
@@ -10,14 +10,14 @@ use serde::forward_to_deserialize_any;
 
 use super::sample::{Sample, Texts};
 
-/// What a type shows when it is made to read on. Carried out of it as an error.
+/// The result of a probe, returned from `deserialize` as an error.
 #[derive(Debug)]
 pub(super) enum Finding {
-    /// Two names mean the same field.
+    /// Two names refer to the same field.
     SameField,
-    /// The field that was looked for holds this.
+    /// The probed field has this type.
     Holds(FieldType),
-    /// It did not take what it was given.
+    /// The type rejected the sample input.
     Refused,
 }
 
@@ -39,8 +39,8 @@ impl de::Error for Finding {
     }
 }
 
-/// For each of the names that a struct lists, the place of its field: a field's aliases share one. A struct lists them field by
-/// field.
+/// Returns the field index for each name that a struct lists. Aliases of a field are listed together and
+/// share an index.
 pub(crate) fn places<'de, T: Deserialize<'de>>(names: &'static [&'static str]) -> Vec<usize> {
     let mut place = 0;
     let next = names.windows(2).map(|pair| {
@@ -52,7 +52,8 @@ pub(crate) fn places<'de, T: Deserialize<'de>>(names: &'static [&'static str]) -
     places
 }
 
-/// Whether a struct takes two names for one field. A field that takes nothing made up counts as one with its neighbour.
+/// Whether two names refer to the same field. A field that rejects every sample value is treated as the same
+/// field as its neighbour.
 fn is_one_field<'de, T: Deserialize<'de>>(first: &str, second: &str) -> bool {
     for (given, asked) in [(first, second), (second, first)] {
         match find::<T>(Script::Named { given: Some(given), asked }) {
@@ -64,12 +65,12 @@ fn is_one_field<'de, T: Deserialize<'de>>(first: &str, second: &str) -> bool {
     true
 }
 
-/// What the field of this name holds.
+/// Returns the type of the named field.
 pub(crate) fn named<'de, T: Deserialize<'de>>(name: &str) -> FieldType {
     of(find::<T>(Script::Named { given: None, asked: name }))
 }
 
-/// What the field at this place of a tuple holds.
+/// Returns the type of the tuple element at `place`.
 pub(crate) fn at<'de, T: Deserialize<'de>>(place: usize) -> FieldType {
     of(find::<T>(Script::At { place }))
 }
@@ -89,12 +90,12 @@ fn find<'de, T: Deserialize<'de>>(script: Script<'_>) -> Finding {
     }
 }
 
-/// What a type is given to read.
+/// The input presented to the probed type.
 #[derive(Clone, Copy)]
 enum Script<'s> {
-    /// The field of one name, made up, and then that of another.
+    /// A sample value for the field `given`, followed by a probe of the field `asked`.
     Named { given: Option<&'s str>, asked: &'s str },
-    /// Elements, made up, until the one at this place.
+    /// Sample elements up to `place`, which is probed.
     At { place: usize },
 }
 
@@ -167,10 +168,10 @@ impl<'de> SeqAccess<'de> for Reading<'_> {
     }
 }
 
-/// Notes what a field asks for.
+/// A deserializer that reports which type a field requests.
 struct Question;
 
-/// Answers these requests with a finding.
+/// Implements deserializer methods that report a field type.
 macro_rules! find {
     ($($method:ident => $held:expr;)*) => {
         $(fn $method<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Finding> {

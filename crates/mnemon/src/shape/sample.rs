@@ -1,4 +1,5 @@
-//! Values made up for a type, so that it reads on: some things a type shows only after it was given something.
+//! Sample values that let deserialization proceed, since some properties of a type show only after it has
+//! read a value.
 
 use std::cell::{Cell, RefCell};
 
@@ -9,7 +10,7 @@ use serde::de::{
 
 use super::fields::Finding;
 
-/// Texts that the types people parse from text take, one or another of them.
+/// Candidate strings. Common types that parse from text accept at least one of them.
 const TEXTS: [&str; 12] = [
     "a",
     "1",
@@ -25,10 +26,10 @@ const TEXTS: [&str; 12] = [
     "http://localhost/",
 ];
 
-/// Levels of types within types that are filled.
+/// Maximum nesting depth of a sample value.
 const LEVELS_MAX: usize = 8;
 
-/// Which text each request for one is given.
+/// Tracks which candidate string is supplied for each string request.
 #[derive(Default)]
 pub(super) struct Texts {
     choices: RefCell<Vec<usize>>,
@@ -45,7 +46,8 @@ impl Texts {
         TEXTS[choices[at]]
     }
 
-    /// Chooses another text where the last one was refused, and begins anew. `false` when none is left.
+    /// Selects the next candidate for the last rejected string and resets for another attempt. Returns
+    /// `false` if none is left.
     pub(super) fn retry(&self) -> bool {
         let asked = self.asked.replace(0);
         let mut choices = self.choices.borrow_mut();
@@ -60,7 +62,7 @@ impl Texts {
     }
 }
 
-/// Gives what is asked for.
+/// A deserializer that produces a sample of any requested type.
 #[derive(Clone, Copy)]
 pub(super) struct Sample<'t> {
     texts: &'t Texts,
@@ -78,7 +80,7 @@ impl<'t> Sample<'t> {
     }
 }
 
-/// Answers these requests with a value.
+/// Implements deserializer methods that produce a fixed value.
 macro_rules! give {
     ($($method:ident => $visit:ident $value:tt)*) => {
         $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Finding> {
@@ -182,7 +184,7 @@ impl<'de> Deserializer<'de> for Sample<'_> {
     }
 }
 
-/// So many samples one after the other.
+/// A sequence of `left` samples.
 struct Several<'t> {
     sample: Sample<'t>,
     left: usize,
@@ -198,7 +200,7 @@ impl<'de> SeqAccess<'de> for Several<'_> {
     }
 }
 
-/// A map is given without pairs.
+/// Sample maps are empty.
 impl<'de> MapAccess<'de> for Several<'_> {
     type Error = Finding;
 

@@ -1,4 +1,4 @@
-//! The definition of a new table, and the check that a type fits one.
+//! The table builder, which also checks that the Rust type matches the schema.
 
 use std::future::IntoFuture;
 use std::marker::PhantomData;
@@ -19,14 +19,15 @@ use super::{Table, to_ms};
 use crate::layout::{fits, with_fields};
 use crate::shape::{Shape, field_places, shape_of};
 
-/// Between two looks whether a table that is being transformed can be opened.
+/// Pause between attempts to open a table that is being transformed.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// Defines a table; awaiting it creates the table. Made by [`Node::create_table`](crate::Node::create_table) and
-/// [`Node::open_or_create`](crate::Node::open_or_create), which also opens one that exists.
+/// Defines a table. Await the builder to create it. Returned by
+/// [`Node::create_table`](crate::Node::create_table) and by
+/// [`Node::open_or_create`](crate::Node::open_or_create), which also opens an existing table.
 ///
-/// Without further words it is a `set` without bounds, whose attributes are named like the fields of `T`. It is kept as the node
-/// keeps tables by default: on disc as well as in RAM if there is a [data directory](crate::NodeBuilder::data).
+/// The default is an unbounded `set` whose attributes are named after the fields of `T`. It uses the node's
+/// default storage: RAM, plus disk if there is a [data directory](crate::NodeBuilder::data).
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -45,7 +46,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 ///     .await?;
 /// assert_eq!(sessions.schema().attribute_names(), ["token", "user"]);
 ///
-/// // A tuple has no field names, so it is told.
+/// // A tuple has no field names, so name the attributes explicitly.
 /// let edges = node
 ///     .create_table::<(u32, u32, f64)>("edges")
 ///     .attributes("from:int, to:int, weight:float")
@@ -60,9 +61,9 @@ pub struct TableBuilder<T> {
     name: String,
     schema: Result<SchemaBuilder, Error>,
     named: bool,
-    /// Whether a table that exists is opened.
+    /// Whether to open the table if it already exists.
     opens: bool,
-    /// What the definition says of these; a table that exists keeps what is not said.
+    /// Explicitly requested settings. An existing table keeps its own value where these are `None`.
     kind: Option<Kind>,
     ttl: Option<Duration>,
     records: PhantomData<fn(T) -> T>,
@@ -92,93 +93,101 @@ impl<T> TableBuilder<T> {
         self
     }
 
-    /// How records are kept: [`Kind::Set`] (the default), [`Kind::OrderedSet`] for ranges, [`Kind::Bag`] for several
-    /// records under a key.
+    /// Sets the table kind: [`Kind::Set`] (the default), [`Kind::OrderedSet`] for range queries, or
+    /// [`Kind::Bag`] for multiple records per key.
     pub fn kind(mut self, kind: Kind) -> Self {
         self.kind = Some(kind);
         self.with(|schema| schema.kind(kind))
     }
 
-    /// Names the attributes, the key first, in place of the field names of `T`: `id, name` or with types
-    /// `id:int, name:string`, by which records of other writers are checked. A type with `#[serde(alias)]` needs this,
-    /// because serde counts its aliases as fields.
+    /// Names the attributes explicitly, key first, instead of using the field names of `T`: `id, name`, or
+    /// `id:int, name:string` to also type-check records from other writers. Required for a type with
+    /// `#[serde(alias)]`, because serde lists aliases as fields.
     pub fn attributes(mut self, attributes: &str) -> Self {
         self.named = true;
         self.schema = self.schema.and_then(|schema| Ok(schema.attributes(parse_attributes(attributes)?)));
         self
     }
 
-    /// Keeps an index on this attribute, for [`Table::index_read`] and for queries. Each costs about as much memory
-    /// as its values and keys, and a second lock a write.
+    /// Adds an index on this attribute for [`Table::index_read`] and queries. Each index uses about as much
+    /// memory as its values and keys, and takes an additional lock per write.
     pub fn index(self, attribute: &str) -> Self {
         self.with(|schema| schema.index(attribute))
     }
 
-    /// How long a record lives after it was written, unless its write says otherwise. Counted in milliseconds.
+    /// Sets the default time to live of a record, measured from its last write, with millisecond resolution.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = Some(ttl);
         self.with(|schema| schema.ttl_ms(to_ms(ttl)))
     }
 
-    /// Most records the table holds, in a bag most keys; beyond, records that are read seldom are evicted.
+    /// Limits the number of records (keys, in a bag). Above the limit, rarely read records are evicted.
     pub fn max_entries(self, entries: u64) -> Self {
         self.with(|schema| schema.max_entries(entries))
     }
 
-    /// Most bytes the records take; beyond, records that are read seldom are evicted.
+    /// Limits the total size of the records. Above the limit, rarely read records are evicted.
     pub fn max_bytes(self, bytes: u64) -> Self {
         self.with(|schema| schema.max_bytes(bytes))
     }
 
-    /// Keeps the table in RAM alone, also where there is a data directory: after a restart of the node it is there and empty.
+    /// Stores records in RAM only, even if the node has a data directory. After a restart the table exists
+    /// but is empty.
     pub fn ram(self) -> Self {
         self.with(|schema| schema.storage(Storage::Ram).durability(Durability::default()))
     }
 
-    /// Keeps the table on disc as well as in RAM, each commit synced as `durability` says. The node needs a data directory.
+    /// Stores the table in RAM and on disk, syncing commits according to `durability`. Requires a data
+    /// directory.
     pub fn disc(self, durability: Durability) -> Self {
         self.with(|schema| schema.storage(Storage::Disc).durability(durability))
     }
 
-    /// Keeps the table on disc only, so that it may exceed the memory, each commit synced as `durability` says. A record that is
-    /// not in the cache of the disc's blocks ([`Builder::disc_cache_bytes`](crate::NodeBuilder::disc_cache_bytes)) is read from the
-    /// disc, on the thread that asks. Such a table has no bounds. The node needs a data directory.
+    /// Stores the table on disk only, so it can be larger than memory, syncing commits according to
+    /// `durability`. A record that is not in the block cache
+    /// ([`Builder::disc_cache_bytes`](crate::NodeBuilder::disc_cache_bytes)) is read from disk on the calling
+    /// thread. Size limits are not supported. Requires a data directory.
     pub fn disc_only(self, durability: Durability) -> Self {
         self.with(|schema| schema.storage(Storage::DiscOnly).durability(durability))
     }
 
-    /// Which nodes of the cluster have the table: this one alone ([`Placement::Local`], the default), all ([`Placement::All`]), or some
-    /// ([`Placement::Count`], [`Placement::Nodes`]). Every program may call the same [`open_or_create`](crate::Node::open_or_create):
-    /// the first one makes the table, the others open it. Commits on a table of several nodes are answered when most of them have synced
-    /// them; it is kept on disc as well as in RAM.
+    /// Selects the nodes that store the table: only this one ([`Placement::Local`], the default), all
+    /// ([`Placement::All`]), or a subset ([`Placement::Count`], [`Placement::Nodes`]). Every node can make
+    /// the same [`open_or_create`](crate::Node::open_or_create) call: the first creates the table and the
+    /// rest open it. By default a replicated table is stored in RAM and on disk, and a commit returns once a
+    /// quorum has synced it.
     ///
-    /// Of a table that some nodes have, the others have no rows: single operations go to a node that has them. Transactions, snapshots,
-    /// subscriptions, `fetch` and the `dirty_` forms need the rows here, and answer [`Error::NoCopy`] with the names of such nodes.
+    /// A node without a replica forwards single operations to a node that has one. Transactions, snapshots,
+    /// subscriptions, `fetch` and the `dirty_` methods need a local replica; without one they return
+    /// [`Error::NoCopy`], which lists the nodes that have one.
     pub fn copies(self, placement: Placement) -> Self {
         self.with(|schema| schema.placement(placement))
     }
 
-    /// Divides the table into so many partitions, 1 to 1,024, for one that is larger than the memory of a machine. Each partition is on as many
-    /// nodes as [`copies`](Self::copies) says, by [`Placement::Count`]; they spread over the nodes, and move when nodes come and go. 64 are
-    /// enough for a dozen nodes.
+    /// Splits the table into 1 to 1,024 partitions, so it can be larger than one machine's memory. Set the
+    /// number of replicas per partition with [`copies`](Self::copies) and [`Placement::Count`]. Partitions
+    /// are spread across the nodes and rebalanced as nodes join and leave. 64 partitions are enough for a
+    /// dozen nodes.
     ///
-    /// Every node reads, writes, counts, searches and follows all of it. Texts with the same `{tag}` are keys of one partition, and a transaction
-    /// reads and writes records of one partition by their keys, else it answers [`Error::CrossPartition`]. Snapshots, `fetch`, the `dirty_` forms
-    /// and changes of the schema answer [`Error::Unsupported`]. [`Node::partition_table`](crate::Node::partition_table) divides a table that has
-    /// records. Bounds are shared: each partition has
-    /// its part of [`max_entries`](Self::max_entries) and [`max_bytes`](Self::max_bytes).
+    /// Any node can read, write, count, query and subscribe to the whole table. String keys with the same
+    /// `{tag}` belong to the same partition. A transaction must access records by key within one partition,
+    /// or it fails with [`Error::CrossPartition`]. Snapshots, `fetch`, the `dirty_` methods and schema
+    /// changes fail with [`Error::Unsupported`]. [`max_entries`](Self::max_entries) and
+    /// [`max_bytes`](Self::max_bytes) are divided among the partitions. To partition an existing table, use
+    /// [`Node::partition_table`](crate::Node::partition_table).
     pub fn partitioned(self, partitions: u32) -> Self {
         self.with(|schema| schema.partitioned(partitions))
     }
 
-    /// Whether the nodes agree on each write, as they do by default, or each writes by itself at any time. With [`Consistency::Eventual`] all
-    /// nodes have the table, or some have each of its [partitions](Self::partitioned), in RAM, and it takes writes whatever the network does. Nothing can rely on what was read: transactions that read
-    /// it, `insert_new` and changes of its schema are refused.
+    /// Selects whether replicas agree on each write (the default) or accept writes independently. With
+    /// [`Consistency::Eventual`], the table is stored in RAM, either on all nodes or on a subset per
+    /// [partition](Self::partitioned), and stays writable during network failures. Reads may be stale, so
+    /// transactions that read the table, `insert_new` and schema changes are rejected.
     pub fn consistency(self, consistency: Consistency) -> Self {
         self.with(|schema| schema.consistency(consistency))
     }
 
-    /// When the table is loaded at the start of a node, Mnesia's `load_order`: those with a higher one first; 0 by default.
+    /// Sets the load priority at startup, like Mnesia's `load_order`. Higher values load first. Default: 0.
     pub fn load_order(self, load_order: i32) -> Self {
         self.with(|schema| schema.load_order(load_order))
     }
@@ -190,17 +199,18 @@ impl<T> TableBuilder<T> {
 }
 
 impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
-    /// The schema that this defines.
+    /// Builds the schema without creating the table.
     ///
     /// # Errors
-    /// [`Error::BadSchema`] when `T` is no record or has no field names and none were given, when it has another
-    /// number of fields than there are attributes, and for what [`SchemaBuilder::build`] refuses.
+    /// [`Error::BadSchema`] if `T` is not a record type, if it has no field names and no attributes were
+    /// given, if the numbers of fields and attributes differ, or if [`SchemaBuilder::build`] rejects the
+    /// schema.
     pub fn schema(self) -> Result<Schema, Error> {
         let mut schema = self.schema?;
         if !self.named {
             schema = match shape_of::<T>() {
                 Shape::Struct(fields) if has_aliases::<T>(fields) => {
-                    // A table that exists has names.
+                    // An existing table supplies the attribute names.
                     let Some(table) = self.catalog.table_anywhere(&self.name).ok().filter(|_| self.opens)
                     else {
                         let cause = "the type has fields with aliases, and serde does not tell the names apart; name the \
@@ -210,7 +220,7 @@ impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
                     schema.attributes(table.schema().attributes().iter().cloned())
                 }
                 Shape::Struct(fields) => schema.attributes(parse_attributes(&fields.join(","))?),
-                // The attributes are `key` and `val` then.
+                // A pair uses the default attributes `key` and `val`.
                 Shape::Tuple(2) => schema,
                 Shape::Tuple(_) | Shape::Open => {
                     let cause =
@@ -238,7 +248,7 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
     /// Creates the table.
     ///
     /// # Errors
-    /// [`Error::TableExists`]; those of [`schema`](TableBuilder::schema).
+    /// [`Error::TableExists`], and the errors of [`schema`](TableBuilder::schema).
     fn into_future(self) -> Self::IntoFuture {
         let catalog = self.catalog.clone();
         let wanted = Wanted { kind: self.kind, ttl: self.ttl };
@@ -250,18 +260,18 @@ impl<T: Serialize + DeserializeOwned + 'static> IntoFuture for TableBuilder<T> {
             loop {
                 if opens && catalog.table_anywhere(&name).is_ok() {
                     match open::<T>(&catalog, &schema, wanted).await {
-                        // Another node gives it the new shape that this one wants.
+                        // Another node is applying the same schema change.
                         Err(Error::Transforming(_)) => tokio::time::sleep(LOOK_EVERY).await,
                         opened => return opened,
                     }
                     continue;
                 }
                 match create(&catalog, schema.clone()).await {
-                    // Somebody else was faster, here or on another node, whose table is still to open.
+                    // Another caller, here or on another node, created the table first. Open it instead.
                     Err(Error::TableExists(_)) if opens => {
                         catalog.wait_for_reserved(&name).await;
                         if matches!(catalog.table_anywhere(&name), Err(Error::Loading { .. })) {
-                            // This node gets a copy just now.
+                            // This node is still receiving its replica.
                             tokio::time::sleep(LOOK_EVERY).await;
                         }
                     }

@@ -1,7 +1,6 @@
-//! The synchronous forms: at once, without one state for several rows.
+//! Synchronous operations, named after Mnesia's dirty operations.
 //!
-//! Mnesia's dirty operations. Here they are no less atomic than the others for one key; what they lack is a common
-//! moment for several.
+//! Single-key operations are as atomic as their async variants. Multi-record reads do not use a snapshot.
 
 use mnemon_store::{Op, Outcome};
 use mnemon_table::TableError as Error;
@@ -13,11 +12,11 @@ use super::{Table, delete_op, place_of, removed};
 use crate::codec;
 use crate::range::IntoKeyRange;
 
-/// The same without `async`: for code that cannot wait.
+/// Synchronous variants, for code that cannot await.
 ///
-/// Operations on one key are as atomic as their async forms. Those that visit several records see each as it is when
-/// it is met, so a commit that happens meanwhile may show in part. Those that write may also answer
-/// [`Error::Unsupported`] when the table's copies must agree first, and then write nothing; tables of one node never do.
+/// Single-key operations are as atomic as their async variants. Multi-record reads see each record as it is
+/// when they reach it, so a concurrent commit may be partly visible. If a write would need agreement between
+/// replicas, it fails with [`Error::Unsupported`] and has no effect. This never happens for local tables.
 impl<T: Serialize + DeserializeOwned> Table<T> {
     fn perform_now(&self, op: &Op<'_>) -> Result<Outcome, Error> {
         self.accepted(self.table.submit_now(op)?)
@@ -26,7 +25,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// See [`read`](Self::read).
     ///
     /// # Errors
-    /// As of `read`.
+    /// Same as `read`.
     pub fn dirty_read<K: Serialize + ?Sized>(&self, key: &K) -> Result<Option<T>, Error> {
         match codec::row(&self.table, key)? {
             Some(row) => self.codec.first(&self.table, &row),
@@ -37,7 +36,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// See [`lookup`](Self::lookup).
     ///
     /// # Errors
-    /// As of `lookup`.
+    /// Same as `lookup`.
     pub fn dirty_lookup<K: Serialize + ?Sized>(&self, key: &K) -> Result<Vec<T>, Error> {
         match codec::row(&self.table, key)? {
             Some(row) => self.codec.all(&self.table, &row),
@@ -48,7 +47,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// See [`write`](Self::write).
     ///
     /// # Errors
-    /// As of `write`.
+    /// Same as `write`.
     pub fn dirty_write(&self, record: &T) -> Result<(), Error> {
         self.table.dirty_write(self.record(record)?.as_ref())
     }
@@ -56,7 +55,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// See [`insert_new`](Self::insert_new).
     ///
     /// # Errors
-    /// As of `insert_new`.
+    /// Same as `insert_new`.
     pub fn dirty_insert_new(&self, record: &T) -> Result<bool, Error> {
         self.table.dirty_insert_new(self.record(record)?.as_ref())
     }
@@ -64,7 +63,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// See [`delete`](Self::delete).
     ///
     /// # Errors
-    /// As of `delete`.
+    /// Same as `delete`.
     pub fn dirty_delete<K: Serialize + ?Sized>(&self, key: &K) -> Result<bool, Error> {
         let bytes = codec::key_bytes(&self.table, key)?;
         self.deleted(key, removed(&self.perform_now(&delete_op(&bytes))?))
@@ -73,7 +72,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// See [`delete_object`](Self::delete_object).
     ///
     /// # Errors
-    /// As of `delete_object`.
+    /// Same as `delete_object`.
     pub fn dirty_delete_object(&self, record: &T) -> Result<bool, Error> {
         self.table.dirty_delete_object(self.record(record)?.as_ref())
     }
@@ -81,7 +80,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// See [`update_counter`](Self::update_counter).
     ///
     /// # Errors
-    /// As of `update_counter`.
+    /// Same as `update_counter`.
     pub fn dirty_update_counter<K: Serialize + ?Sized>(
         &self,
         key: &K,
@@ -96,7 +95,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// See [`range`](Self::range).
     ///
     /// # Errors
-    /// As of `range`.
+    /// Same as `range`.
     pub fn dirty_range(&self, keys: impl IntoKeyRange) -> Result<Vec<T>, Error> {
         self.values(&self.table.dirty_range(&keys.into_key_range().bounds()?)?)
     }
@@ -104,7 +103,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// See [`index_read`](Self::index_read).
     ///
     /// # Errors
-    /// As of `index_read`.
+    /// Same as `index_read`.
     pub fn dirty_index_read<V: Serialize + ?Sized>(
         &self,
         attribute: &str,
@@ -116,7 +115,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// See [`match_object`](Self::match_object).
     ///
     /// # Errors
-    /// As of `match_object`.
+    /// Same as `match_object`.
     pub fn dirty_match_object(&self, pattern: &Pattern) -> Result<Vec<T>, Error> {
         self.values(&self.table.dirty_match_object(pattern)?)
     }
@@ -124,7 +123,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// See [`select`](Self::select).
     ///
     /// # Errors
-    /// As of `select`.
+    /// Same as `select`.
     pub fn dirty_select(&self, query: &Query) -> Result<Vec<T>, Error> {
         self.values(&self.table.dirty_select(query)?)
     }

@@ -1,4 +1,4 @@
-//! `fetch`: a table as a cache in front of something slower.
+//! `fetch`: using a table as a read-through cache.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -10,14 +10,14 @@ use serde::de::DeserializeOwned;
 use super::{Table, to_ms};
 use crate::codec;
 
-/// What a loader says of the record it brings to [`Table::fetch`].
+/// A record loaded for [`Table::fetch`], and whether to cache it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Load<T> {
-    /// Keep it, with the table's time to live.
+    /// Cache the record with the table's time to live.
     Commit(T),
-    /// Keep it for so long.
+    /// Cache the record for the given duration.
     CommitFor(T, Duration),
-    /// Give it to those who wait, and do not keep it.
+    /// Return the record to the waiting callers without caching it.
     Ignore(T),
 }
 
@@ -32,17 +32,18 @@ impl<T: Serialize + DeserializeOwned> Load<T> {
 }
 
 impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
-    /// The record under a key; when it is absent, what `loader` brings, which must have that key.
+    /// Returns the record under `key`, running `loader` on a miss. The loaded record must have the same key.
     ///
-    /// While a load is under way other callers of the same key wait for it and their loaders are dropped unused. A
-    /// loader's error or panic reaches all who wait and is not kept: the next caller loads anew. The loader runs in a
-    /// task of its own and goes on when its caller is dropped. Must be called inside a tokio runtime.
+    /// Concurrent callers for the same key wait for the running load, and their own loaders are dropped. A
+    /// loader's error or panic is returned to all waiting callers and is not cached, so the next call loads
+    /// again. The loader runs in a separate task and continues if its caller is dropped. Must be called
+    /// inside a tokio runtime.
     ///
-    /// What is written, deleted or cleared under the key meanwhile is newer than what the loader brings, which is then not kept;
-    /// those who come after the change load anew.
+    /// A write, delete or clear of the key during the load takes precedence: the loaded record is not cached,
+    /// and later callers do not wait for that load.
     ///
     /// # Errors
-    /// [`Error::LoadFailed`] with the loader's error or panic, or because it brought another key; those of
+    /// [`Error::LoadFailed`] if the loader fails, panics or returns a different key, and the errors of
     /// [`write`](Self::write).
     ///
     /// ```
@@ -51,7 +52,7 @@ impl<T: Serialize + DeserializeOwned + 'static> Table<T> {
     /// use mnemon::{Load, Node};
     ///
     /// async fn ask_the_service(city: &str) -> Result<Load<(String, f64)>, std::io::Error> {
-    ///     // … a slow answer, worth keeping for a minute.
+    ///     // … a slow request whose result is cached for a minute.
     ///     Ok(Load::CommitFor((city.to_owned(), 21.5), Duration::from_secs(60)))
     /// }
     ///

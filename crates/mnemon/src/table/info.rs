@@ -1,4 +1,4 @@
-//! What a table is and how full it is.
+//! Table metadata and size.
 
 use std::sync::Arc;
 
@@ -15,16 +15,17 @@ impl<T> Table<T> {
         self.untyped().name()
     }
 
-    /// The schema in force.
+    /// The current schema.
     #[must_use]
     pub fn schema(&self) -> Arc<Schema> {
         Arc::clone(&self.untyped().schema())
     }
 
-    /// How many records there are, those included whose time has passed and that are not deleted yet; in a bag, how
-    /// many keys. O(shards).
+    /// Returns the number of records (keys, in a bag), including expired records that have not been deleted
+    /// yet. O(shards).
     ///
-    /// Counts the rows of this node: 0 for a table that is partitioned or on other nodes. [`count`](Self::count) asks those.
+    /// Only local rows are counted, so the result is 0 for a partitioned or remote table. Use
+    /// [`count`](Self::count) for those.
     #[must_use]
     #[doc(alias = "len")]
     #[doc(alias = "is_empty")]
@@ -32,7 +33,7 @@ impl<T> Table<T> {
         self.untyped().size()
     }
 
-    /// As [`size`](Self::size), wherever the records are. One question to each partition of a table that is partitioned.
+    /// Like [`size`](Self::size), but also counts records on other nodes. Sends one request per partition.
     ///
     /// # Errors
     /// [`Error::NoTable`], [`Error::NoQuorum`].

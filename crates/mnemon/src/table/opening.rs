@@ -1,4 +1,4 @@
-//! Opening a table that exists as a program's definition wants it: what may differ, and what is brought into line.
+//! Opens an existing table: checks it against the program's definition and applies compatible changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,17 +13,17 @@ use crate::layout::{Misfit, order_of};
 use crate::node::transform::{extended, rewrite};
 use crate::trial::Trial;
 
-/// What a definition says of a table beside its attributes and indexes.
+/// The requested table settings, other than attributes and indexes.
 #[derive(Clone, Copy)]
 pub(super) struct Wanted {
     pub(super) kind: Option<Kind>,
     pub(super) ttl: Option<Duration>,
 }
 
-/// The table that this schema names, with fields, indexes and time to live as wanted.
+/// Opens the table named by `definition`, and updates its fields, indexes and time to live to match.
 ///
 /// # Errors
-/// `BadSchema` for what cannot be brought into line; those of the steps.
+/// `BadSchema` for an incompatible difference, and any error from applying a change.
 pub(super) async fn open<T>(
     catalog: &Arc<Catalog>,
     definition: &Schema,
@@ -71,10 +71,10 @@ where
     Table::of(catalog.table_anywhere(name)?)
 }
 
-/// Makes a table, here or on the nodes that are to have it.
+/// Creates a table on the nodes selected by its placement.
 ///
 /// # Errors
-/// As of [`Catalog::create`].
+/// Same as [`Catalog::create`].
 pub(crate) async fn create(catalog: &Catalog, schema: Schema) -> Result<Arc<mnemon_table::Table>, Error> {
     let name = schema.name().to_owned();
     match catalog.create_anywhere(schema).await? {
@@ -83,7 +83,7 @@ pub(crate) async fn create(catalog: &Catalog, schema: Schema) -> Result<Arc<mnem
     }
 }
 
-/// Says what to do about a record that could not be given the new fields.
+/// Adds advice to the error for a record that could not be extended with the new fields.
 fn without_default(table: &str, fields: &[&str], error: Error) -> Error {
     match error {
         Error::Term(_) | Error::BadRecord { .. } => Error::BadSchema(format!(

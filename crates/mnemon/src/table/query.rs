@@ -1,4 +1,4 @@
-//! Reads of several records: ranges, indexes, patterns, queries, folds.
+//! Multi-record reads: ranges, indexes, patterns, queries and folds.
 
 use mnemon_table::TableError as Error;
 use mnemon_table::query::{Condition, Pattern, Query, Test};
@@ -11,24 +11,24 @@ use crate::budget;
 use crate::codec::{self, Readable};
 use crate::range::IntoKeyRange;
 
-/// All records of a table as of one moment.
+/// All records of a table at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Snapshot<T> {
-    /// The commit clock of the moment. A subscription's events up to it are contained in the records.
+    /// The commit clock of the snapshot. The records reflect all subscription events up to this clock.
     pub clock: u64,
-    /// The records: in the order of their keys in an `ordered_set`, in no order in others.
+    /// The records, in key order for an `ordered_set` and in arbitrary order otherwise.
     pub records: Vec<T>,
 }
 
-/// Several records, as of one moment: whatever is committed meanwhile is not seen, and nobody waits for anybody. Each
-/// may answer [`Error::SnapshotExpired`] when it takes longer than a minute or when what is written meanwhile exceeds
-/// 1 GiB.
+/// Multi-record reads. Each reads a snapshot, so it neither sees nor blocks concurrent commits. A read may
+/// fail with [`Error::SnapshotExpired`] if it takes longer than a minute or if concurrent writes exceed 1
+/// GiB.
 ///
-/// A record that is no `T` does not hide the others: it is left out, the log names it, and [`unreadable`](Self::unreadable)
-/// lists all such. Only when none of the records found is a `T`, the answer is [`Error::Term`].
+/// Records that cannot be decoded as `T` are skipped and logged; [`unreadable`](Self::unreadable) lists them.
+/// The read fails with [`Error::Term`] only if none of the matching records can be decoded.
 impl<T: Serialize + DeserializeOwned> Table<T> {
-    /// The records of a range of keys, in its order. `ordered_set` only. O(log n + records).
+    /// Returns the records in a key range, in key order. `ordered_set` only. O(log n + records).
     ///
     /// # Errors
     /// [`Error::Unsupported`] for other kinds.
@@ -53,8 +53,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.values(&self.table.range(&keys.into_key_range().bounds()?).await?)
     }
 
-    /// The records whose indexed attribute equals a value. In an `ordered_set` 1 equals 1.0, in others it does not, as
-    /// with their keys. O(log n + records).
+    /// Returns the records whose indexed attribute equals `value`. As with keys, 1 equals 1.0 only in an
+    /// `ordered_set`. O(log n + records).
     ///
     /// The unit variant of an enum equals the string of its name: `Kind::Book` also finds the records in which a Redis client
     /// has written `"Book"`.
@@ -71,10 +71,11 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.values(&self.table.index_read(attribute, &value).await?)
     }
 
-    /// The records that match a pattern. Uses the key or an index where the pattern fixes one, else O(n).
+    /// Returns the records that match a pattern. Uses the key or an index if the pattern binds one; otherwise
+    /// O(n).
     ///
     /// # Errors
-    /// Those of every such read.
+    /// The errors common to all multi-record reads.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -94,15 +95,16 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.values(&self.table.match_object(pattern).await?)
     }
 
-    /// The records that fulfil a query. Uses the key or an index where the condition allows, else O(n).
+    /// Returns the records that match a query. Uses the key or an index if the condition allows it; otherwise
+    /// O(n).
     ///
-    /// An atom, which is what the unit variant of an enum is written as, equals the string of its name.
+    /// Unit enum variants are stored as atoms, and an atom equals the string of its name.
     ///
     /// Attributes are looked up by name, so a query may be stored and used after a transformation.
     ///
     /// # Errors
-    /// [`Error::BadQuery`] if the table lacks an attribute of the query; [`Error::Transforming`] if a running transformation removes
-    /// one. Those of every such read.
+    /// [`Error::BadQuery`] if the table lacks an attribute of the query; [`Error::Transforming`] if a running
+    /// transformation removes one. Also the errors common to all multi-record reads.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -120,7 +122,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// let adults = users.query(r#"{"age": {">=": 18, "exists": true}}"#)?;
     /// assert_eq!(users.select(&adults).await?[0].name, "Ada");
     ///
-    /// // The same from values, as what comes from people should be.
+    /// // The same query built from values. Use this form for user input.
     /// let at_least = users.test("age", Test::Ge(18.into()))?;
     /// let given = users.test("age", Test::Exists(true))?;
     /// let adults = Query::new(Condition::And(vec![at_least, given]))?.limit(10);
@@ -135,7 +137,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.values(&self.table.select(query).await?)
     }
 
-    /// A query in the match language, which `docs/match.md` describes.
+    /// Parses a query in the match language described in `docs/match.md`.
     ///
     /// # Errors
     /// [`Error::BadQuery`].
@@ -143,7 +145,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         Query::from_json(condition.as_bytes(), &self.table.schema())
     }
 
-    /// A test of the attribute of this name, as a condition to build a [`Query`] of.
+    /// Creates a condition on the named attribute, for use in a [`Query`].
     ///
     /// # Errors
     /// [`Error::BadQuery`] for an unknown attribute.
@@ -159,7 +161,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Folds all records. O(n).
     ///
     /// # Errors
-    /// Those of every such read.
+    /// The errors common to all multi-record reads.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -188,10 +190,10 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         Ok(sum)
     }
 
-    /// All records with the clock of the moment they are of. O(n).
+    /// Returns all records and the commit clock at which they were read. O(n).
     ///
     /// # Errors
-    /// Those of every such read.
+    /// The errors common to all multi-record reads.
     pub async fn snapshot(&self) -> Result<Snapshot<T>, Error> {
         budget::consume().await;
         let snapshot = self.table.snapshot()?;

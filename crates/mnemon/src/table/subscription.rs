@@ -1,7 +1,8 @@
 //! Subscriptions: a table's changes as Rust values.
 //!
-//! Below this crate, an event is of a row; a bag's row is all objects of a key, so what came and went is found by comparing
-//! the two states. Order and completeness are those of `mnemon_table`'s feed.
+//! Events from `mnemon_table` describe whole rows. A bag's row holds all records of a key, so added and
+//! removed records are found by comparing the old and new rows. Ordering and delivery guarantees are those of
+//! `mnemon_table`'s feed.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -20,44 +21,46 @@ use crate::{budget, codec};
 pub enum Event<T> {
     /// A record was written.
     Written {
-        /// The clock of its commit; the events of one commit share it and come together.
+        /// The commit clock. Events of one commit share it and are delivered consecutively.
         clock: u64,
-        /// What the key held before; in a bag always `None`, as a record there replaces none.
+        /// The previous record. Always `None` in a bag, where a write never replaces a record.
         old: Option<T>,
-        /// What it holds now.
+        /// The new record.
         new: T,
     },
-    /// A record has gone.
+    /// A record was removed.
     Deleted {
         /// The clock of the commit.
         clock: u64,
         /// Why: [`Cause::Delete`], [`Cause::Expired`] or [`Cause::Evicted`].
         cause: Cause,
-        /// What it was.
+        /// The removed record.
         old: T,
     },
-    /// All records have gone at once.
+    /// The table was cleared.
     Cleared {
         /// The clock of the commit.
         clock: u64,
     },
-    /// This subscriber was too slow and events were dropped here. Read the table, by [`Table::snapshot`], and go on
-    /// with the events after the snapshot's clock.
+    /// The subscriber fell behind and events were dropped. To resynchronize, call [`Table::snapshot`] and
+    /// continue with the events after the snapshot's clock.
     Lagged,
 }
 
-/// The changes of a table from the moment of [`Table::subscribe`] on, in the order of the commits. Dropping it ends it.
+/// A stream of a table's changes since [`Table::subscribe`] was called, in commit order. Drop it to
+/// unsubscribe.
 #[derive(Debug)]
 pub struct Subscription<T> {
     changes: mnemon_table::Subscription,
     table: Table<T>,
-    /// Events of the change that was received last.
+    /// Undelivered events of the most recently received change.
     ready: VecDeque<Result<Event<T>, Error>>,
 }
 
 impl<T: Serialize + DeserializeOwned> Table<T> {
-    /// Follows the table's changes from now on, no matter who makes them: this program or Redis clients. At most 4,096
-    /// commits wait for the subscriber; beyond, events are dropped and it is told [`Event::Lagged`]. Nobody waits for it.
+    /// Subscribes to all future changes of the table, whether made by this program or by Redis clients.
+    /// Writers never wait for a subscriber: once 4,096 commits are queued, further events are dropped and the
+    /// subscriber receives [`Event::Lagged`].
     ///
     /// # Errors
     /// [`Error::NoTable`].
@@ -79,7 +82,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.subscribe_with_queue(mnemon_table::DEFAULT_QUEUE)
     }
 
-    /// As [`subscribe`](Self::subscribe), with room for so many commits, at least one.
+    /// Like [`subscribe`](Self::subscribe), with a queue capacity of `commits` (at least one).
     ///
     /// # Errors
     /// [`Error::NoTable`].
@@ -96,10 +99,11 @@ impl<T: DeserializeOwned> Subscription<T> {
         self.changes.clock()
     }
 
-    /// The next event; `None` when the table was dropped. May be abandoned at any time without losing an event.
+    /// Waits for the next event. Returns `None` once the table is dropped. Cancel safe: dropping the future
+    /// loses no event.
     ///
     /// # Errors
-    /// [`Error::Term`] for a record that is not a `T`; the next call goes on after it.
+    /// [`Error::Term`] for a record that is not a `T`. The next call continues with the following event.
     pub async fn recv(&mut self) -> Result<Option<Event<T>>, Error> {
         budget::consume().await;
         while self.ready.is_empty() {
@@ -111,10 +115,10 @@ impl<T: DeserializeOwned> Subscription<T> {
         self.ready.pop_front().transpose()
     }
 
-    /// The next event, if one is there.
+    /// Returns the next event if one is available, without waiting.
     ///
     /// # Errors
-    /// As of [`recv`](Self::recv).
+    /// Same as [`recv`](Self::recv).
     pub fn try_recv(&mut self) -> Result<Option<Event<T>>, Error> {
         while self.ready.is_empty() {
             match self.changes.try_recv() {
@@ -126,7 +130,7 @@ impl<T: DeserializeOwned> Subscription<T> {
     }
 }
 
-/// What a change of a row means record by record.
+/// Converts a row change into one event per record.
 fn events<T: DeserializeOwned>(
     table: &Table<T>,
     change: mnemon_table::Event,
@@ -142,7 +146,7 @@ fn events<T: DeserializeOwned>(
         }
         mnemon_table::Event::Cleared { clock } => vec![Ok(Event::Cleared { clock })],
         mnemon_table::Event::Lagged => vec![Ok(Event::Lagged)],
-        // Fields belong to the hashes of the numbered databases, which are no tables of records.
+        // Field events occur only for hashes in the numbered databases, which hold no records.
         _ => Vec::new(),
     }
 }
@@ -156,7 +160,7 @@ fn of_row<T: DeserializeOwned>(
 ) -> Result<Option<Event<T>>, Error> {
     let decode = |row: &Row| table.value(row.version(), RecordRef::trusted(row.body()));
     Ok(match (old, new) {
-        // A record that was no `T` and is one now is told as a new one.
+        // If the old record cannot be decoded as `T`, report the write as an insert.
         (old, Some(new)) => {
             Some(Event::Written { clock, old: old.and_then(|row| decode(row).ok()), new: decode(new)? })
         }
@@ -178,7 +182,7 @@ fn of_bag<T: DeserializeOwned>(
     let (old_version, new_version) = (old.map_or(0, Row::version), new.map_or(0, Row::version));
     let (old, new) = (objects(old), objects(new));
     let decode = |version, body: &[u8]| table.value(version, RecordRef::trusted(body));
-    // Taking an object out of a bag changes its row, which is a write to the store.
+    // The store reports removing one record from a bag as a write to its row.
     let cause = if new.is_empty() { cause } else { Cause::Delete };
     let (before, after): (HashSet<_>, HashSet<_>) = (old.iter().collect(), new.iter().collect());
     let gone = old.iter().filter(|body| !after.contains(body));

@@ -1,4 +1,4 @@
-//! Records that are no values of the table's Rust type.
+//! Lists records that cannot be decoded as the table's Rust type.
 
 use mnemon_table::TableError as Error;
 use mnemon_term::Term;
@@ -8,16 +8,16 @@ use serde::de::DeserializeOwned;
 use super::Table;
 use crate::budget;
 
-/// Most records that are listed.
+/// Maximum number of records listed.
 const LISTED_MAX: usize = 1_000;
 
 impl<T: Serialize + DeserializeOwned> Table<T> {
-    /// The keys of records that are no `T`, each with what is wrong; at most 1,000. Reads of several records leave them out and
-    /// say so in the log. They come from before the type was known to the table: from Redis clients, or from another program.
-    /// Write them anew or delete them by their keys. O(n).
+    /// Returns the key and error of up to 1,000 records that cannot be decoded as `T`. Multi-record reads
+    /// skip and log such records. They were written by Redis clients or another program before the table knew
+    /// its Rust type. Overwrite them or delete them by key. O(n).
     ///
     /// # Errors
-    /// As of [`snapshot`](Self::snapshot).
+    /// Same as [`snapshot`](Self::snapshot).
     pub async fn unreadable(&self) -> Result<Vec<(Term, Error)>, Error> {
         budget::consume().await;
         let found = self.table.fold_objects(Vec::new(), |mut found, object| {

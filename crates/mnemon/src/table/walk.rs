@@ -1,4 +1,4 @@
-//! Walks along the keys, one step at a time.
+//! Step-by-step key traversal.
 
 use mnemon_table::TableError as Error;
 use mnemon_term::{Term, from_term};
@@ -8,10 +8,10 @@ use serde::de::DeserializeOwned;
 use super::Table;
 use crate::{budget, codec};
 
-/// Keys beside keys. Each call is one look at the present, so a walk is not of one moment; inside a transaction
-/// ([`Transaction::next`](crate::Transaction::next)) it is.
+/// Key traversal. Each call reads the current state, so a traversal is not a consistent snapshot unless it
+/// runs in a transaction ([`Transaction::next`](crate::Transaction::next)).
 impl<T: Serialize + DeserializeOwned> Table<T> {
-    /// The first key: the least in an `ordered_set`, any in others.
+    /// Returns the first key: the smallest in an `ordered_set`, and an arbitrary one otherwise.
     ///
     /// # Errors
     /// [`Error::Term`] when the key is not a `K`.
@@ -23,17 +23,18 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// The last key; in a `set` or `bag` the same as the first, as in ETS.
     ///
     /// # Errors
-    /// As of [`first`](Self::first).
+    /// Same as [`first`](Self::first).
     pub async fn last<K: DeserializeOwned>(&self) -> Result<Option<K>, Error> {
         budget::consume().await;
         key(self.table.last().await?)
     }
 
-    /// The key after this one, which need not exist. In a `set` or `bag` the order is any, but walks from `first` to
-    /// the end meet each key that stays once.
+    /// Returns the key that follows `after`, which need not exist. In a `set` or `bag` the order is
+    /// arbitrary, but a traversal from `first` to the end visits every key that exists throughout exactly
+    /// once.
     ///
     /// # Errors
-    /// As of [`first`](Self::first).
+    /// Same as [`first`](Self::first).
     pub async fn next<K>(&self, after: &K) -> Result<Option<K::Owned>, Error>
     where
         K: Serialize + ToOwned<Owned: DeserializeOwned> + ?Sized,
@@ -45,7 +46,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// The key before this one; in a `set` or `bag` the same as `next`, as in ETS.
     ///
     /// # Errors
-    /// As of [`first`](Self::first).
+    /// Same as [`first`](Self::first).
     pub async fn prev<K>(&self, before: &K) -> Result<Option<K::Owned>, Error>
     where
         K: Serialize + ToOwned<Owned: DeserializeOwned> + ?Sized,

@@ -1,4 +1,4 @@
-//! Programs that share tables, each with a node of its own.
+//! Tables shared between programs that each run their own node.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,7 +13,7 @@ struct Order {
     what: String,
 }
 
-/// The same in the program's next version.
+/// The next version of `Order`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct OrderNow {
     id: u32,
@@ -28,12 +28,12 @@ pub(crate) async fn stop(nodes: Vec<Node>) {
     }
 }
 
-/// So many nodes of one cluster.
+/// Starts a cluster of `nodes` nodes.
 pub(crate) async fn cluster(name: &str, nodes: usize) -> Vec<Node> {
     cluster_with(name, nodes, |builder| builder).await
 }
 
-/// The same with further settings.
+/// Like `cluster`, with additional settings.
 pub(crate) async fn cluster_with(name: &str, nodes: usize, set: fn(NodeBuilder) -> NodeBuilder) -> Vec<Node> {
     let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
     drop(std::fs::remove_dir_all(&place));
@@ -58,7 +58,7 @@ where
 #[tokio::test(flavor = "multi_thread")]
 async fn every_program_opens_the_same_table_and_a_new_version_of_them_adds_fields() {
     let nodes = cluster("shared_orders", 3).await;
-    // All at once: one makes it.
+    // All nodes open the table concurrently, and one of them creates it.
     let (one, two, three) =
         tokio::join!(orders::<Order>(&nodes[0]), orders::<Order>(&nodes[1]), orders::<Order>(&nodes[2]));
     one.write(&Order { id: 1, what: "nuts".into() }).await.unwrap();
@@ -80,7 +80,7 @@ async fn every_program_opens_the_same_table_and_a_new_version_of_them_adds_field
     }
     two.write(&OrderNow { paid: true, ..nuts.clone() }).await.unwrap();
     assert!(now.read(&1).await.unwrap().unwrap().paid);
-    // A handle of before goes on, and so does its subscription.
+    // An existing handle and its subscription keep working.
     assert_eq!(any.read(&1).await.unwrap().map(|record| record.len()), Some(3));
     assert!(changes.recv().await.unwrap().is_some());
     stop(nodes).await;
@@ -146,13 +146,13 @@ async fn a_backup_brings_back_a_table_on_all_nodes() {
         assert_eq!((stock.read("bolts").await.unwrap(), there.size()), (None, 1));
         stock.write(&("bolts".into(), 1)).await.unwrap();
     }
-    // Dropped and restored: it is on all nodes again.
+    // After a drop and restore, the table is on all nodes again.
     nodes[0].drop_table("stock").await.unwrap();
     nodes[1].restore("before", RestorePlan::only(["stock"], Mode::Clear)).await.unwrap();
     let here = nodes[0].table::<(String, i64)>("stock").unwrap();
     assert_eq!(here.read("nuts").await.unwrap(), Some(("nuts".into(), 40)));
 
-    // A node without a cluster has it for itself.
+    // A standalone node restores it as a local table.
     let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("shared_backup");
     let alone = Node::builder().data(place.join("alone")).backup_dir(place.join("n2/backups"));
     let alone = alone.start().await.unwrap();
@@ -169,7 +169,7 @@ async fn a_write_without_a_majority_waits_as_long_as_it_was_told() {
     let orders = orders::<Order>(&nodes[0]).await;
     nodes.pop().unwrap().shutdown().await;
     let order = Order { id: 1, what: "nuts".into() };
-    // Untold, it waits for five seconds.
+    // The default wait is five seconds.
     let answered = tokio::time::timeout(Duration::from_secs(5), orders.write(&order)).await;
     let refused = answered.expect("it is refused in time").unwrap_err();
     assert!(matches!(refused, Error::NoQuorum(_) | Error::OutcomeUnknown(_)), "{refused}");
@@ -190,12 +190,12 @@ async fn nodes_that_come_back_at_other_addresses_find_each_other() {
         builder.cluster(([127, 0, 0, 1], 0).into()).join(join.clone()).start()
     };
     let (one, other) = tokio::join!(start(&names[0]), start(&names[1]));
-    // Those that have moved are a majority by themselves.
+    // Write while the two restarted nodes are at their new addresses.
     table.write(&(1, "here".to_owned())).await.unwrap();
     let (one, other) = (one.unwrap(), other.unwrap());
     kept.shutdown().await;
     let table = one.open_or_create::<(u8, String)>("t").copies(Placement::All).await.unwrap();
-    // On a busy machine they may need longer for it than a write waits.
+    // On a busy machine they may take longer to find each other than a write waits.
     let find = async {
         while let Err(refused) = table.write(&(2, "there".to_owned())).await {
             assert!(matches!(refused, Error::NoQuorum(_) | Error::OutcomeUnknown(_)), "{refused}");

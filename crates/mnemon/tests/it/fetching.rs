@@ -1,4 +1,4 @@
-//! `fetch`: one load, however many wait, and everybody hears how it went.
+//! `fetch`: concurrent callers share one load, and all receive its result.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ fn page(url: &str, body: &str) -> Page {
     (url.to_owned(), body.to_owned())
 }
 
-/// Lets so many callers wait for one load, which ends as `load` says.
+/// Makes several callers wait for one load, whose result is given by `load`.
 async fn waiters(
     pages: &Table<Page>,
     callers: usize,
@@ -36,7 +36,7 @@ async fn waiters(
             pages.fetch("/", loader).await
         });
     }
-    // On one thread every task runs until it waits before this one goes on twice.
+    // On a single thread, every other task runs until it blocks before this one is resumed twice.
     for _ in 0..4 {
         tokio::task::yield_now().await;
     }

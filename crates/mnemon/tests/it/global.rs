@@ -1,4 +1,4 @@
-//! Servers that a cluster has once, on real nodes.
+//! Cluster-wide singleton servers on real nodes.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use crate::cluster::{cluster, cluster_with, stop};
 use crate::processes::{LIMIT, all_up};
 
-/// Says on which node it runs.
+/// Replies with the name of its node.
 struct Where(String);
 
 impl GenServer for Where {
@@ -57,13 +57,14 @@ async fn a_global_server_moves_when_its_node_stops_and_its_name_is_free_when_tha
     let refused = nodes[1].cluster().start_global("where", Start::<Where>::new(String::new())).await;
     assert!(matches!(refused, Err(Error::NameTaken { .. })), "{refused:?}");
 
-    // A node that stops gives its names back.
+    // A node that stops releases its names.
     let began = Instant::now();
     nodes.remove(0).shutdown().await;
     let second = ask(&nodes[0]).await;
     assert!(began.elapsed() < Duration::from_secs(6), "{:?}", began.elapsed());
 
-    // One that is cut off ends its server, and the others free the name. Of three members two are left, so the third comes back first.
+    // A node that is cut off stops its server, and the remaining nodes release the name. Only two of three
+    // members are left, so restart the third first.
     let address = nodes[0].cluster_addr().map(|address| address.to_string());
     let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("global");
     let back = Node::builder().name("n1").data(place.join("n1")).secret("of these tests");

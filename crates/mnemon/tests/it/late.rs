@@ -1,4 +1,4 @@
-//! Typed writers whose thread pauses while a value is encoded: the table has another shape by then.
+//! Typed writes that pause during encoding while the table is transformed.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
@@ -23,12 +23,12 @@ struct Swapped {
     from: i64,
 }
 
-/// Every writer encodes it.
+/// An ID that every write encodes.
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
 struct Id(u32);
 
 thread_local! {
-    /// Happens when an [`Id`] is encoded next.
+    /// Runs when the next [`Id`] is encoded.
     static MEANWHILE: RefCell<Option<Box<dyn FnOnce()>>> = const { RefCell::new(None) };
 }
 
@@ -44,7 +44,7 @@ impl Serialize for Id {
 const OLD: Payment = Payment { id: Id(1), from: 10, to: 20 };
 const NEW: Payment = Payment { id: Id(1), from: 11, to: 21 };
 
-/// A table of one payment whose attributes change places when the next value is encoded.
+/// A table with one payment, whose attributes are reordered when the next value is encoded.
 async fn payments() -> (Node, Table<Payment>) {
     let node = node().await;
     let payments = node.create_table::<Payment>("payments").await.unwrap();
@@ -59,7 +59,7 @@ async fn payments() -> (Node, Table<Payment>) {
     (node, payments)
 }
 
-/// The write was refused, and has changed nothing.
+/// Asserts that the write was rejected and had no effect.
 async fn assert_refused<T: std::fmt::Debug>(node: &Node, name: &str, answer: Result<T, Error>) {
     assert!(matches!(answer, Err(Error::Transforming(_))), "{name}: {answer:?}");
     let payments = node.table::<Swapped>("payments").unwrap();

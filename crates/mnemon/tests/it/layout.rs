@@ -1,4 +1,4 @@
-//! Tables whose program changes: types with other fields, records of other writers, definitions that a program repeats at every
+//! Schema evolution: types with changed fields, records from other writers, and definitions repeated at every
 //! start.
 
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::node;
 
-/// A directory of its own for a test.
+/// A separate directory for each test.
 fn directory(name: &str) -> PathBuf {
     let data = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
     drop(std::fs::remove_dir_all(&data));
@@ -217,7 +217,7 @@ async fn a_field_of_another_type_is_refused_until_the_records_are_transformed() 
             "{text}"
         );
     }
-    // Once and for good.
+    // The second call must not convert the records again.
     for _ in 0..2 {
         let change = |old: Payment| Written {
             id: old.id,
@@ -278,7 +278,7 @@ async fn a_definition_that_a_table_contradicts_is_refused() {
     assert!(taken.contains("open_or_create") && !taken.contains("drop"), "{taken}");
 }
 
-/// Another program, or one that ran before the type was known.
+/// Writes as another program would, or as one that ran before the type was registered.
 async fn write_terms(table: &Table<impl Sized>, node: &Node, record: Vec<Term>) -> Result<(), Error> {
     let terms: Table<Vec<Term>> = node.table(table.untyped().name().as_str())?;
     terms.write(&record).await
@@ -356,7 +356,7 @@ async fn a_counter_stays_within_its_field() {
     refused(stock.dirty_update_counter("nuts", "pieces", i64::from(u32::MAX)));
     refused(node.transaction(async |tx| tx.update_counter(&stock, "nuts", "shelf", 6).await).await);
     assert_eq!(stock.read("nuts").await.unwrap(), Some(nuts(1, 250)));
-    // A record that would begin with no text and no number is none either.
+    // A counter cannot create a record whose required text or number field would be nil.
     refused(stock.update_counter("bolts", "pieces", 1).await);
     refused(node.transaction(async |tx| tx.update_counter(&stock, "bolts", "pieces", 1).await).await);
     assert_eq!(stock.update_counter("nuts", "shelf", 5).await.unwrap(), 255);

@@ -53,7 +53,7 @@ async fn buckets_in_replicated_tables_are_the_same_on_all_nodes() {
     say(&mut clients[0], "GET shopping eggs\nDELETE shopping eggs\n", "3\r\nOK\r\nOK\r\n").await;
     say(&mut follower, "", "eggs SET TO 3\r\neggs DELETED\r\n").await;
 
-    // It stays when its maker goes.
+    // The bucket outlives the node that created it.
     nodes.remove(0).shutdown().await;
     say(&mut clients[1], "PUT shopping milk 1\n", "OK\r\n").await;
     say(&mut follower, "", "milk SET TO 1\r\n").await;

@@ -44,7 +44,7 @@ async fn node() -> Node {
     Node::builder().start().await.unwrap()
 }
 
-/// A node whose time stands still until the clock is told.
+/// A node with a manual clock.
 async fn node_at(now_ms: u64) -> (Node, Arc<ManualClock>) {
     let clock = Arc::new(ManualClock::at(now_ms));
     let node = Node::builder().clock(clock.clone()).start().await.unwrap();

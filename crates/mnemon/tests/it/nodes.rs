@@ -1,4 +1,4 @@
-//! Nodes: several in one process, with and without Redis clients, and how they end.
+//! Nodes: several in one process, with and without Redis clients, and their shutdown.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -12,7 +12,7 @@ fn any_port() -> SocketAddr {
     ([127, 0, 0, 1], 0).into()
 }
 
-/// Sends commands as text and reads until the answers that are expected have come.
+/// Sends inline commands and reads until the expected replies have arrived.
 fn ask(address: SocketAddr, commands: &str, expected: &str) {
     let mut client = TcpStream::connect(address).unwrap();
     client.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
@@ -90,12 +90,12 @@ async fn a_bad_setting_is_named() {
     assert!(matches!(error, StartError::BadSetting { setting: "maintenance_interval", .. }), "{error}");
 }
 
-/// What an embedder needs to put into tasks, statics and other threads.
+/// Embedders need these bounds to use handles in tasks, statics and other threads.
 #[test]
 fn handles_are_send_sync_and_cheap_to_clone() {
     fn check<T: Clone + Send + Sync + 'static>() {}
     check::<Node>();
-    // Even of records that are neither: a handle holds none.
+    // This holds even for record types that are not `Send` or `Sync`, since a handle stores no records.
     check::<Table<std::rc::Rc<std::cell::Cell<u8>>>>();
     check::<mnemon::Transaction>();
     check::<TransactionOptions>();
@@ -116,7 +116,7 @@ async fn a_loading_table_is_waited_for_and_answers_nothing_before() {
     node.shutdown().await;
     let node = Node::builder().data(&data).load_in_background(true).start().await.unwrap();
     let table: Table<(u32, u32)> = node.table("t").unwrap();
-    // Whatever is answered before all is there is that it is not: a part is never seen.
+    // Until loading completes, every reply is `Loading`. Partial contents are never visible.
     let mut waited = false;
     loop {
         match table.read(&49_999).await {

@@ -1,4 +1,4 @@
-//! Tables that are divided among the nodes of several programs, each of which uses all of them.
+//! Partitioned tables, used from every node of a cluster.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -60,7 +60,7 @@ async fn programs_read_write_and_search_a_divided_table_as_any_other() {
     three.write_with_ttl(&visit(200), Duration::from_millis(1)).await.unwrap();
     while one.read(&200).await.unwrap().is_some() {}
 
-    // What would need all rows on one node is refused, and never answered from those that are here.
+    // Operations that need all rows on one node are rejected instead of using only the local partitions.
     let refused = |error: Error| assert!(error.to_string().contains("is partitioned"), "{error}");
     refused(nodes[0].transaction(async |tx| tx.first::<u32>(&one).await).await.unwrap_err());
     refused(one.snapshot().await.unwrap_err());
@@ -68,7 +68,7 @@ async fn programs_read_write_and_search_a_divided_table_as_any_other() {
     refused(nodes[0].add_index("visits", "times").await.unwrap_err());
 
     assert_eq!(nodes[1].table_names(), ["visits"]);
-    // What has expired may be there still.
+    // Expired records may not have been deleted yet.
     let cleared = two.clear().await.unwrap();
     assert!((99..=100).contains(&cleared) && one.count().await.unwrap() == 0, "{cleared}");
     nodes[2].drop_table("visits").await.unwrap();
@@ -77,10 +77,10 @@ async fn programs_read_write_and_search_a_divided_table_as_any_other() {
     stop(nodes).await;
 }
 
-/// Writes and reads records of its own until it is told to end. Gives how many there are.
+/// Writes and reads its own records until `end` is set. Returns their number.
 async fn use_table(table: Table<Visit>, first: u32, end: Arc<AtomicBool>) -> u32 {
     let mut id = first;
-    // Some more after the end, which meet the table where it is then.
+    // Write a few more afterwards, to exercise the table at its final location.
     let mut more = 50;
     while more > 0 && id < first + 90_000 {
         more -= u32::from(end.load(Ordering::SeqCst));
@@ -118,7 +118,7 @@ async fn programs_on_all_nodes_go_on_while_their_table_is_partitioned() {
         }
         nodes[0].partition_table(name, 8, 2).await.unwrap();
         end.store(true, Ordering::SeqCst);
-        // Of those that each program has written every fifth one is in the index, from the second on.
+        // Every fifth record of each writer, starting with the second, is in the index.
         let (mut count, mut indexed) = (3_000, 600);
         for task in tasks {
             let written = u64::from(task.await.unwrap());
@@ -154,7 +154,7 @@ async fn transactions_on_one_partition_conflict_as_others_and_two_are_refused() 
     for id in ["{u}.a", "{u}.b"] {
         tables[0].write(&account(id, 100)).await.unwrap();
     }
-    // Moves between two accounts from all nodes at once.
+    // Concurrent transfers between two accounts from all nodes.
     let mut moves = Vec::new();
     for (node, table) in nodes.iter().cloned().zip(tables.iter().cloned()) {
         moves.push(tokio::spawn(async move {

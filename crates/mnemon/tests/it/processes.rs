@@ -1,4 +1,4 @@
-//! Programs that call each other's functions and servers, each with a node of its own.
+//! Remote calls to functions and servers between programs that each run their own node.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ async fn nodes_call_each_other_and_hear_when_one_ends() {
     nodes[1].cluster().register("length", async |bytes: Vec<u8>| bytes.len());
     assert_eq!(one.call_within::<usize>("n2", "length", &large, LIMIT).await, Ok(large.len()));
 
-    // A server that ends with its node, and one that runs on.
+    // One server stops with its node, and the other keeps running.
     let mut events = one.events();
     let agent = Agent::begin(|| 1).name("one").start(nodes[2].system()).await.unwrap();
     assert!(agent.is_alive());
@@ -55,7 +55,7 @@ async fn nodes_call_each_other_and_hear_when_one_ends() {
     tokio::select! {
         biased;
         reason = &mut end => panic!("it runs, and has ended with {reason}"),
-        // Requests keep their order: behind this one the server is watched.
+        // Requests are ordered, so the server is being monitored once this one returns.
         answered = one.ping("n3", LIMIT) => drop(answered.unwrap()),
     }
     let last = nodes.pop().unwrap();
@@ -68,7 +68,7 @@ async fn nodes_call_each_other_and_hear_when_one_ends() {
     stop(nodes).await;
 }
 
-/// Keeps a count, and saves it when it ends.
+/// Keeps a count and saves it on termination.
 struct Counter {
     count: u32,
     saved: Table<(u8, u32)>,

@@ -1,4 +1,4 @@
-//! Tables in RAM on several nodes: they outlive the loss of nodes, and end with the last one.
+//! Replicated RAM tables survive node failures, and lose their rows when the last node stops.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ async fn carts(node: &Node, copies: Placement) -> Carts {
     node.open_or_create::<(u32, String)>("carts").ram().copies(copies).index("val").await.unwrap()
 }
 
-/// Starts a node again in its directory.
+/// Restarts a node from its data directory.
 async fn again(name: &str, node: &str, others: &[Node]) -> Node {
     let place = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
     let builder = Node::builder().name(node).data(place.join(node)).secret("of these tests");
@@ -63,7 +63,7 @@ async fn a_table_in_ram_goes_on_from_its_last_copy_and_is_empty_after_that() {
     for id in 0..100 {
         table.write(&(id, "nuts".to_owned())).await.unwrap();
     }
-    // Those that cannot be reached may go on themselves.
+    // Unreachable nodes may still be running and accepting writes.
     nodes[2].cluster().disconnect(&["n1", "n2"]);
     let began = Instant::now();
     let refused = table.write(&(0, "alone".to_owned())).await.unwrap_err();
@@ -74,7 +74,7 @@ async fn a_table_in_ram_goes_on_from_its_last_copy_and_is_empty_after_that() {
     assert!(began.elapsed() < LIMIT, "{:?}", began.elapsed());
     nodes[2].cluster().reconnect();
 
-    // Those that have ended never will.
+    // Stopped nodes cannot be accepting writes.
     let left = nodes.pop().unwrap();
     let ended: Vec<String> = nodes.iter().map(|node| node.name().to_owned()).collect();
     tokio::join!(nodes[0].shutdown(), nodes[1].shutdown());
@@ -88,7 +88,7 @@ async fn a_table_in_ram_goes_on_from_its_last_copy_and_is_empty_after_that() {
         assert_eq!(count(&table).await, 100, "{}", node.name());
     }
 
-    // Nobody is left: the table is there, and has no rows.
+    // After all nodes have stopped, the table exists but is empty.
     let names: Vec<String> = nodes.iter().map(|node| node.name().to_owned()).collect();
     stop(nodes).await;
     let free = [0; 3].map(|port| std::net::TcpListener::bind(("127.0.0.1", port)).unwrap());

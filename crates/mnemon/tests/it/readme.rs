@@ -1,4 +1,4 @@
-//! The Rust code in the README and in the tutorial is that of examples, which are built and run.
+//! Checks that the Rust code in the README and the tutorial is quoted from examples, which are built and run.
 
 const PAGES: &[(&str, &str)] = &[
     ("README.md", include_str!("../../../../README.md")),
@@ -13,15 +13,15 @@ const EXAMPLES: &[&str] = &[
     include_str!("../../examples/jobs.rs"),
 ];
 
-/// A line of a page that stands for lines of the example.
+/// Marks lines of the example that a page omits.
 const LEFT_OUT: &str = "// …";
 
-/// Lines without their indentation, as a part of a function may stand in a page.
+/// Strips indentation, since a page may quote part of a function.
 fn lines(code: &str) -> Vec<&str> {
     code.lines().map(str::trim).filter(|line| !line.is_empty()).collect()
 }
 
-/// Whether the parts of `block` stand in `example`, in the same order.
+/// Whether the parts of `block` occur in `example`, in the same order.
 fn is_quoted(block: &str, example: &str) -> bool {
     let (block, example) = (lines(block), lines(example));
     let mut rest = example.as_slice();

@@ -1,4 +1,4 @@
-//! Single records: what is written is read, under every kind of key, in every kind of table.
+//! Single-record reads and writes, for every kind of key and table.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -108,7 +108,7 @@ async fn a_key_of_another_type_is_an_error_and_no_absent_record() {
     in_transaction.await.unwrap();
     assert_eq!(users.read(&2_i64).await.unwrap(), None, "another integer type is none");
 
-    // Each handle knows the keys of its own type.
+    // Each handle checks keys against its own type.
     let notes = node.create_table::<(String, u8)>("notes").await.unwrap();
     let numbered = node.table::<(u32, u8)>("notes").unwrap();
     assert!(matches!(notes.read(&1).await, Err(Error::BadKey { .. })));
@@ -137,7 +137,7 @@ async fn records_end_with_their_time_to_live() {
         node.create_table::<(u32, String)>("sessions").ttl(Duration::from_millis(100)).await.unwrap();
     sessions.write(&(1, "default".to_owned())).await.unwrap();
     sessions.write_with_ttl(&(2, "long".to_owned()), Duration::from_secs(1)).await.unwrap();
-    // Less than a millisecond counts as one, never as none.
+    // A TTL below one millisecond is rounded up, never down to zero.
     sessions.write_with_ttl(&(3, "short".to_owned()), Duration::from_nanos(1)).await.unwrap();
     assert!(sessions.read(&3).await.unwrap().is_some());
     clock.advance(99);

@@ -1,4 +1,4 @@
-//! Remote tables: programs whose node has no copy of them use them all the same.
+//! Using tables from a node that has no replica of them.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ struct Cart {
     pieces: i64,
 }
 
-/// The same in the program's next version.
+/// The next version of `Cart`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct CartNow {
     id: u32,
@@ -33,7 +33,7 @@ fn on(nodes: &[&str]) -> Placement {
     Placement::Nodes(nodes.iter().map(|node| (*node).to_owned()).collect())
 }
 
-/// What each of the programs does at its start.
+/// Opens the table, as each program does at startup.
 async fn carts<T>(node: &Node) -> Table<T>
 where
     T: Serialize + for<'de> Deserialize<'de> + 'static,
@@ -78,7 +78,7 @@ async fn single_operations_reach_a_table_from_a_node_without_a_copy() {
     far.write_with_ttl(&cart(4, "nuts", 0), Duration::from_millis(1)).await.unwrap();
     while one.read(&4).await.unwrap().is_some() {}
 
-    // What needs the rows here says who has them.
+    // Operations that need local rows report which nodes have them.
     let names_others = |error: Error| {
         let names = matches!(&error, Error::NoCopy { nodes, .. } if nodes == "n1, n2");
         assert!(names, "{error}");
@@ -113,20 +113,20 @@ async fn handles_go_on_when_copies_come_and_go_and_when_the_schema_changes() {
         assert_eq!(table.read(&id).await.unwrap(), Some(cart(id, "bolts", 1)));
         assert_eq!(table.read(&1).await.unwrap(), Some(cart(1, "nuts", 3)));
     }
-    // The old copy goes when the new one votes.
+    // The old replica is removed once the new one is a voter.
     while !two.untyped().is_remote() || far.untyped().is_remote() {
         assert_eq!(two.read(&1).await.unwrap(), far.read(&1).await.unwrap());
     }
     two.write(&cart(1, "nuts", 4)).await.unwrap();
     assert_eq!(far.read(&1).await.unwrap(), Some(cart(1, "nuts", 4)));
 
-    // One that goes from all nodes to some, and back.
+    // Move a table from all nodes to a subset, and back.
     let stock = nodes[2].create_table::<(String, i64)>("stock").copies(Placement::All).await.unwrap();
     for (placement, pieces) in [(on(&["n1", "n2"]), 1), (Placement::All, 2), (on(&["n1"]), 3)] {
         nodes[0].place_table("stock", placement).await.unwrap();
         let there = nodes[0].table::<(String, i64)>("stock").unwrap();
         let written = async {
-            // This node may still be about to hear of the move.
+            // This node may not have applied the move yet.
             while let Err(refused) = stock.write(&("nuts".into(), pieces)).await {
                 assert!(matches!(refused, Error::Transforming(_)), "{refused}");
             }
@@ -141,7 +141,7 @@ async fn handles_go_on_when_copies_come_and_go_and_when_the_schema_changes() {
     let now = carts::<CartNow>(&nodes[0]).await;
     now.write(&CartNow { id: 2, gift: true, what: "screws".into(), pieces: 7 }).await.unwrap();
     assert_eq!(any.read(&2).await.unwrap().map(|record| record.len()), Some(4));
-    // As where the rows are: the old type does not know the field.
+    // As on a node with a replica, the old type cannot read the new field.
     assert!(matches!(two.read(&2).await, Err(Error::Term(_))));
     assert!(matches!(one.read(&2).await, Err(Error::Term(_))));
     let new = carts::<CartNow>(&nodes[1]).await;

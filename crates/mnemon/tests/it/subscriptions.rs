@@ -1,4 +1,4 @@
-//! Subscriptions: every change, in order, as values.
+//! Subscriptions deliver every change in order, as typed values.
 
 use std::time::Duration;
 
@@ -146,7 +146,7 @@ async fn a_record_of_another_type_is_an_error_and_the_next_comes() {
     terms.write(&vec![Term::from(1), Term::from(1)]).await.unwrap();
     terms.write(&vec![Term::from(2), Term::from(2)]).await.unwrap();
     assert!(matches!(changes.recv().await, Err(Error::Term(_))));
-    // What it was before is no (u32, u32).
+    // The old record cannot be decoded as (u32, u32).
     assert!(matches!(changes.recv().await, Ok(Some(Event::Written { old: None, new: (1, 1), .. }))));
     assert!(matches!(changes.recv().await, Ok(Some(Event::Written { new: (2, 2), .. }))));
 }

@@ -1,4 +1,4 @@
-//! Transactions: together or not at all, of one state, from any task.
+//! Transactions: atomicity, consistent reads, and use from any task.
 
 use std::sync::Mutex;
 
@@ -7,7 +7,7 @@ use mnemon::{Error, Kind, Node, Placement, Table, Transaction, TransactionOption
 use crate::cluster::cluster_with;
 use crate::{User, user};
 
-/// A node of its own, or in the second run one whose tables are replicated.
+/// A standalone node or, in the second run of the suite, one with replicated tables.
 async fn node() -> Node {
     if !mnemon_sim::is_late() {
         return crate::node().await;
@@ -83,7 +83,7 @@ async fn spawned_transfers_keep_the_sum() {
     assert_eq!(accounts.fold(0, |sum, (_, amount)| sum + amount).await.unwrap(), 400);
 }
 
-/// The other way to write a closure: one that gives a future which owns all it needs.
+/// The alternative closure form, which returns a future that owns everything it uses.
 #[tokio::test]
 async fn a_closure_may_give_an_owned_future() {
     let node = node().await;
