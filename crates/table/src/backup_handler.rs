@@ -1,5 +1,4 @@
-//! Backups on request: the seam by which a client of any front end asks for one, without a front end knowing how they are
-//! taken.
+//! The interface through which front ends request backups without depending on the backup implementation.
 
 use std::fmt;
 use std::pin::Pin;
@@ -7,34 +6,34 @@ use std::sync::Arc;
 
 use crate::catalog::Catalog;
 
-/// A backup that was taken.
+/// A completed backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupTaken {
     /// Its name.
     pub name: String,
-    /// Tables in it.
+    /// Number of tables.
     pub tables: u64,
-    /// Rows in it.
+    /// Number of rows.
     pub rows: u64,
-    /// Bytes of its file.
+    /// File size in bytes.
     pub bytes: u64,
 }
 
-/// A backup that was not taken.
+/// A failed backup request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupRefused {
-    /// An upper-case word.
+    /// The upper-case error code.
     pub word: &'static str,
     /// What failed and what to try.
     pub message: String,
 }
 
-/// A backup on its way.
+/// A backup in progress.
 pub type TakingBackup = Pin<Box<dyn Future<Output = Result<BackupTaken, BackupRefused>> + Send>>;
 
-/// What takes backups of a catalog's tables.
+/// Takes backups of a catalog's tables.
 pub trait BackupHandler: Send + Sync {
-    /// Begins a backup of these tables, or of all. Without a name it gets one.
+    /// Starts a backup of the given tables, or of all tables. A name is generated if none is given.
     fn take(&self, name: Option<String>, tables: Option<Vec<String>>) -> TakingBackup;
 }
 
@@ -43,13 +42,13 @@ pub trait BackupHandler: Send + Sync {
 pub(crate) struct BackupHandlerCell(std::sync::OnceLock<Arc<dyn BackupHandler>>);
 
 impl Catalog {
-    /// Lets clients ask for backups. The first one stays.
+    /// Installs the backup handler. Only the first call has an effect.
     pub fn set_backup_handler(&self, handler: Arc<dyn BackupHandler>) {
-        // A second one would be a mistake of the node's; nothing is lost by it.
+        // A second call would be a bug in the node, but is harmless.
         drop(self.backup_handler.0.set(handler));
     }
 
-    /// Who takes backups of these tables, if anybody does.
+    /// Returns the backup handler, if one is installed.
     #[must_use]
     pub fn backup_handler(&self) -> Option<&Arc<dyn BackupHandler>> {
         self.backup_handler.0.get()

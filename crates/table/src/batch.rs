@@ -1,4 +1,4 @@
-//! Several operations in one commit: of an `EXEC`, and of an import.
+//! Commits of multiple operations, used by `EXEC` and imports.
 
 use mnemon_store::{Applied, Before, Cause, Change, Check, Commit, CommitResult, Expiry, Op, TableOp, When};
 use mnemon_term::{Record, RecordRef};
@@ -9,9 +9,9 @@ use crate::schema::Kind;
 use crate::table_version::TableVersion;
 
 impl Catalog {
-    /// Submits operations as one commit that runs once: all of them are applied, each with its own outcome, unless
-    /// something in `checks` has changed. What was prepared by a table's schema comes with a [`Check::SchemaEpoch`]. Gives way to
-    /// transactions as [`TableVersion::submit_at`] does.
+    /// Submits operations as one commit, without retries. Unless one of `checks` fails, all are applied, each
+    /// with its own outcome. Operations prepared against a table's schema need a [`Check::SchemaEpoch`].
+    /// Yields to transactions as [`TableVersion::submit_at`] does.
     ///
     /// # Errors
     /// `Conflict`, `NoTable`, `Transforming`.
@@ -31,8 +31,8 @@ impl Catalog {
         self.explained(&commit, self.submit_commit(&commit))
     }
 
-    /// As [`Catalog::submit`], for one of several commits that are under way together: they are applied in the order of these calls.
-    /// `None`, and nothing is submitted, when it may have to give way to a transaction.
+    /// Like [`Catalog::submit`], for pipelined commits, which are applied in call order. Returns `None`
+    /// without submitting if the commit might have to yield to a transaction.
     pub fn submit_in_order<'a>(
         &self,
         checks: Vec<Check<'a>>,
@@ -45,16 +45,16 @@ impl Catalog {
         Some(self.explained(&commit, self.submit_commit(&commit)))
     }
 
-    /// What the checks of operations begin with: to be asked before the schemas are looked at by which they are prepared. See
-    /// [`epoch_checks`]. One read of memory.
+    /// Returns the current schema epoch. Read it before the schemas used to prepare operations; see
+    /// [`epoch_checks`]. Costs one memory load.
     #[must_use]
     pub fn schema_epoch(&self) -> u64 {
         self.store().schema_epoch()
     }
 }
 
-/// The checks of operations that were prepared by the schemas of this epoch: one for each user's table that they write. The
-/// databases keep their shape.
+/// Returns one schema epoch check for each user table that `ops` write. The databases need none, because
+/// their shape never changes.
 #[must_use]
 pub fn epoch_checks<'a>(epoch: u64, ops: &[TableOp<'_>]) -> Vec<Check<'a>> {
     let mut checks: Vec<Check<'a>> = Vec::new();
@@ -67,8 +67,9 @@ pub fn epoch_checks<'a>(epoch: u64, ops: &[TableOp<'_>]) -> Vec<Check<'a>> {
 }
 
 impl TableVersion {
-    /// Writes records as one commit, all of them or none, each with the table's own time to live. Of equal keys the last one
-    /// stays; a bag takes all. O(records), with the locks of the rows' shards held: some hundreds are a good number.
+    /// Writes records in one atomic commit, with the table's time to live. The last record with a given key
+    /// wins, except in a bag, which keeps all. O(records) while holding the shard locks, so a few hundred
+    /// records is a good batch size.
     ///
     /// # Errors
     /// `BadRecord`, `ReadOnly`, `NoTable`, `Transforming`, `Loading`, `DiscFull`.
@@ -90,22 +91,25 @@ impl TableVersion {
         self.write_each(&records).await
     }
 
-    /// As [`TableVersion::write_all`], each with its own expiry where there is one. One that is past leaves no record.
+    /// Like [`TableVersion::write_all`], with an optional expiry per record. An expiry in the past leaves no
+    /// record.
     ///
     /// # Errors
-    /// As [`TableVersion::write_all`].
+    /// Same as [`TableVersion::write_all`].
     pub async fn write_each(&self, records: &[(RecordRef<'_>, Option<Expiry>)]) -> Result<(), TableError> {
         self.check_writable()?;
         let ops = self.puts(records)?;
         self.submit_checked(self.schema_epoch(), ops, false).await.map(drop)
     }
 
-    /// As [`TableVersion::write_each`], also for a table whose rows are on other nodes, and for records that were made by the table's schema a while ago, as those of a long text are:
-    /// `schema_epoch` is what [`TableVersion::schema_epoch`] said before. Gives how many records of others they took the place of. In a partitioned table they
-    /// are one commit in each partition.
+    /// Like [`TableVersion::write_each`], but also supports remote tables and records that were prepared
+    /// earlier, as in a long import. `schema_epoch` is the value of [`TableVersion::schema_epoch`] before
+    /// they were prepared. Returns the number of records replaced. A partitioned table uses one commit per
+    /// partition.
     ///
     /// # Errors
-    /// As [`TableVersion::write_all`]; `Transforming` also when the records have got another shape since.
+    /// Same as [`TableVersion::write_all`]. Also `Transforming` if the table's shape has changed since
+    /// `schema_epoch`.
     pub async fn write_prepared(
         &self,
         schema_epoch: u64,
@@ -130,18 +134,19 @@ impl TableVersion {
         records.iter().map(put).collect()
     }
 
-    /// Submits operations as one commit, all of them or none; they are not held against the schema, so they must fit it. For
-    /// imports into `db0`…`db15`. Gives how many values they took the place of.
+    /// Submits operations as one atomic commit, for imports into `db0`…`db15`. They are not validated, so the
+    /// caller must ensure that they match the schema. Returns the number of values replaced.
     ///
     /// # Errors
-    /// `Refused` for the first operation that its value refuses; otherwise as [`TableVersion::write_all`].
+    /// `Refused` for the first operation that is invalid for the stored value; otherwise as
+    /// [`TableVersion::write_all`].
     pub async fn submit_all(&self, ops: Vec<Op<'_>>) -> Result<u64, TableError> {
         let schema_epoch = self.schema_epoch();
         self.check_takes_rows()?;
         self.submit_checked(schema_epoch, ops, true).await
     }
 
-    /// `counts`: whether it is to say how many rows were replaced.
+    /// If `counts` is set, returns the number of rows replaced.
     async fn submit_checked(&self, epoch: u64, ops: Vec<Op<'_>>, counts: bool) -> Result<u64, TableError> {
         let table = self.id();
         if self.is_remote() {
@@ -165,9 +170,9 @@ impl TableVersion {
         Ok(replaced)
     }
 
-    /// How many rows a commit has written over.
+    /// Counts the rows that a commit overwrote.
     pub(crate) fn count_replaced(&self, before: Option<Box<Before>>) -> u64 {
-        // The rows of a bag stand beside each other.
+        // Writes to a bag never replace records.
         let changes =
             before.filter(|_| self.kind() != Kind::Bag).map_or_else(Vec::new, |before| before.changes);
         let is_replaced = |change: &Change| {
@@ -176,7 +181,7 @@ impl TableVersion {
         changes.iter().filter(|(_, change)| is_replaced(change)).count() as u64
     }
 
-    /// As `check_writable`, also for rows that other nodes have.
+    /// Like `check_writable`, but also accepts remote tables.
     fn check_takes_rows(&self) -> Result<(), TableError> {
         match self.check_writable() {
             Err(TableError::NoCopy { .. } | TableError::Unsupported { .. }) if self.is_remote() => {

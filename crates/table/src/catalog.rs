@@ -1,4 +1,4 @@
-//! The tables of a node by name, and the changes of their schemas.
+//! The catalog: a node's tables by name, and their schema changes.
 
 mod alteration;
 mod backpressure;
@@ -73,36 +73,36 @@ use mnemon_store::Kind;
 use moving::Moved;
 use placeholders::Places;
 
-/// How many numbered databases there are, Redis's default.
+/// The number of numbered databases, as in Redis's default configuration.
 pub const DATABASES: usize = 16;
 
-/// How tables are kept on disc unless their makers say otherwise, `db0`…`db15` among them; `None`: in RAM alone.
+/// The default durability of new tables, including `db0`…`db15`. `None` means RAM only.
 pub type DefaultStorage = Option<Durability>;
 
-/// Tables by name. A change shares all but a few entries with the map before, so making the ten-thousandth table costs no more than making
-/// the first.
+/// Tables by name. This is a persistent map: an update shares most entries with the previous version, so
+/// creating a table stays cheap with thousands of tables.
 pub(crate) type Tables = HashMap<String, Arc<Table>>;
 
 /// All tables of one group on this node.
 pub struct Catalog {
-    /// The engine of the tables that only this node has.
+    /// The engine of this node's local tables.
     pub(crate) replica: Arc<dyn Replica>,
     groups: Groups,
-    /// Whether there is any.
+    /// Whether this node belongs to any group.
     has_groups: AtomicBool,
-    /// Whether all their tables are known here.
+    /// Whether this node knows all tables of its groups.
     are_groups_here: AtomicBool,
-    /// Whether some nodes of the cluster have tables that others have not.
+    /// Whether any table is stored on only a subset of the nodes.
     has_placeholders: AtomicBool,
     places: Mutex<Places>,
-    /// Whether any database is divided.
+    /// Whether any database is partitioned.
     has_partitions: AtomicBool,
     partitioned: ArcSwap<BTreeMap<usize, Arc<Partitioned>>>,
     partitioned_tables: ArcSwap<BTreeMap<String, Arc<Partitioned>>>,
     placer: OnceLock<Weak<dyn Placer>>,
-    /// This node's copy of the tables that every node writes by itself.
+    /// This node's replica of the eventual tables.
     eventual: OnceLock<Arc<dyn Group>>,
-    /// Names that tables of the groups are about to have.
+    /// Names reserved for replicated tables that are being created.
     reserved: Mutex<BTreeSet<String>>,
     feed: Arc<Feed>,
     tables: ArcSwap<Tables>,
@@ -114,11 +114,11 @@ pub struct Catalog {
     changes: watch::Sender<u64>,
     databases: [OnceLock<Arc<Table>>; DATABASES],
     next_id: AtomicU32,
-    /// One change of a schema at a time; waiting for it must not block a thread that serves others.
+    /// Serializes schema changes. An async mutex, so that waiting does not block a worker thread.
     pub(crate) changing: tokio::sync::Mutex<()>,
     under_way: Changes,
     next_removal: NextRemoval,
-    /// Tables whose rows have moved: those here are kept for snapshots.
+    /// Tables whose rows have moved. The old rows are kept for open snapshots.
     moved: Mutex<Vec<Moved>>,
     pub(crate) retry_queues: Arc<RetryQueues>,
     pub(crate) moves: Arc<Moves>,
@@ -127,7 +127,7 @@ pub struct Catalog {
     controller: OnceLock<Weak<dyn StorageController>>,
     pub(crate) reading: Loads,
     pub(crate) backup_handler: BackupHandlerCell,
-    /// Attempts of transactions that were lost.
+    /// Number of transaction attempts that ended in a conflict.
     pub(crate) conflicts: AtomicU64,
 }
 
@@ -138,12 +138,12 @@ impl Catalog {
         Self::with_replica(StoreConfig::new(clock), |config| Arc::new(LocalReplica::new(Store::new(config))))
     }
 
-    /// The catalog of a store that was brought back from the disc. `recover` is given the empty store; what it returns
-    /// of tables becomes the catalog's. `default` is how new tables are kept, and the databases `db0`…`db15` when they
-    /// are used for the first time.
+    /// Creates a catalog from a store recovered from disk. `recover` receives the empty store and returns the
+    /// tables to add to the catalog. `default` is the storage of new tables, and of `db0`…`db15` on first
+    /// use.
     ///
     /// # Errors
-    /// `recover`'s, and `BadSchema` for a definition that cannot be read.
+    /// Any error from `recover`, and `BadSchema` for an unreadable definition.
     ///
     /// `recover` may leave rows to be loaded later; see [`Catalog::load`].
     pub fn recovered<E: From<TableError>>(
@@ -165,11 +165,11 @@ impl Catalog {
         Ok(catalog)
     }
 
-    /// Takes in a table that is in the store already.
+    /// Adds a table that already exists in the store.
     fn adopt(&self, id: TableId, definition: &[u8]) -> Result<(), TableError> {
         self.next_id.fetch_max(id.0 + 1, Ordering::SeqCst);
         if definition.is_empty() {
-            // Its creation was never finished, so nobody was told that it is there.
+            // Its creation never completed, so it was never acknowledged to a client.
             return Ok(self.store().drop_copy(id)?);
         }
         let schema: Schema = serde_json::from_slice(definition)
@@ -177,11 +177,11 @@ impl Catalog {
         let name = schema.name().to_owned();
         let copy = self.store().copy(id)?;
         self.adjust_indexes(&copy, &schema)?;
-        // Its rows were given up for those that all nodes have.
+        // A non-local placement means that the local rows were given up for a replicated table.
         copy.await_rows(*schema.placement() != Placement::Local);
         let table = Table::new(schema, copy, self.replica.clone(), self.shared());
         if let Some(place) = self.databases.get(id.0 as usize) {
-            // Nobody has used it yet.
+            // The database has not been used yet, so the cell is empty.
             let _ = place.set(table);
             return Ok(());
         }
@@ -189,8 +189,8 @@ impl Catalog {
         Ok(())
     }
 
-    /// Gives a table in RAM alone, which is empty after a start, the indexes of its schema: the log has no entries of those that a
-    /// transformation has changed.
+    /// Aligns the indexes of a RAM table, which is empty after a restart, with its schema. Index changes made
+    /// by a transformation are not logged.
     fn adjust_indexes(&self, copy: &TableReplica, schema: &Schema) -> Result<(), TableError> {
         if schema.storage() != Storage::Ram {
             return Ok(());
@@ -205,7 +205,8 @@ impl Catalog {
         Ok(())
     }
 
-    /// An empty catalog over the engine that `engine` makes; the configuration it is given carries the subscriptions.
+    /// Creates an empty catalog on the engine returned by `engine`. The configuration passed to `engine`
+    /// includes the subscription sink.
     pub fn with_replica(
         mut config: StoreConfig,
         engine: impl FnOnce(StoreConfig) -> Arc<dyn Replica>,
@@ -231,7 +232,8 @@ impl Catalog {
             following: Mutex::default(),
             changes: watch::channel(0).0,
             databases: [const { OnceLock::new() }; DATABASES],
-            // The first numbers belong to the databases, whichever of them is used first.
+            // The first IDs are reserved for the databases, regardless of the order in which they are first
+            // used.
             next_id: AtomicU32::new(DATABASES as u32),
             changing: tokio::sync::Mutex::new(()),
             under_way: Changes::default(),
@@ -248,7 +250,7 @@ impl Catalog {
         }
     }
 
-    /// What tables have of the catalog.
+    /// The catalog state shared with each table.
     fn shared(&self) -> Shared {
         (self.feed.clone(), self.retry_queues.clone(), self.moves.clone())
     }
@@ -258,23 +260,23 @@ impl Catalog {
         self.replica.store()
     }
 
-    /// The store of the tables that are this node's own, for the owner of the data directory. All others ask the catalog and its
-    /// tables.
+    /// The store of this node's local tables. For the owner of the data directory only; other code goes
+    /// through the catalog and its tables.
     #[must_use]
     pub fn local_store(&self) -> &Store {
         self.store()
     }
 
-    /// Attempts of transactions that lost against others and had to run again, since the start.
+    /// Number of transaction attempts retried after a conflict since startup.
     #[must_use]
     pub fn conflicts(&self) -> u64 {
         self.conflicts.load(Ordering::Relaxed)
     }
 
-    /// A table by name: a user's, or `db0`…`db15`.
+    /// Looks up a user table or one of `db0`…`db15` by name.
     ///
     /// # Errors
-    /// `NoTable`; `NoCopy` when other nodes of the cluster have it.
+    /// `NoTable`; `NoCopy` if the table is stored only on other nodes.
     pub fn table(&self, name: &str) -> Result<Arc<Table>, TableError> {
         if self.remote_group(name).is_some() {
             return Err(self.absence(name));
@@ -288,7 +290,7 @@ impl Catalog {
         }
     }
 
-    /// Why a table is not among those of this node: other nodes may have it.
+    /// Returns the error for a table that is not on this node, which may exist on other nodes.
     #[must_use]
     pub fn absence(&self, name: &str) -> TableError {
         match self.remote_group(name) {
@@ -298,7 +300,8 @@ impl Catalog {
         }
     }
 
-    /// A numbered database, made on first use. Its keys are raw bytes, its values strings and collections.
+    /// Returns a numbered database, creating it on first use. Its keys are raw bytes, and its values are
+    /// strings and collections.
     ///
     /// # Panics
     /// When `number` is not less than [`DATABASES`].
@@ -306,15 +309,15 @@ impl Catalog {
         self.databases[number].get_or_init(|| {
             let schema = self.database_schema(number);
             self.make_database(number, &schema).unwrap_or_else(|_| {
-                // The log takes nothing, so commits on the database will be refused; it can still be read.
+                // The log rejects writes, so commits on the database will fail, but it can still be read.
                 drop(self.store().create(TableId(number as u32), schema.copy_spec()));
                 self.database_over_copy(number, schema)
             })
         })
     }
 
-    /// Begins the schema of a new table, which is kept as this node keeps tables by default. Storage and durability that
-    /// are given to the builder take the place of that.
+    /// Returns a schema builder preset with this node's default storage, durability and placement. The caller
+    /// can override them.
     pub fn schema(&self, name: impl Into<String>) -> SchemaBuilder {
         let storage = if self.default_storage.is_some() { Storage::Disc } else { Storage::Ram };
         let placement = self.default_placement.get().cloned().unwrap_or_default();
@@ -324,7 +327,7 @@ impl Catalog {
             .durability(self.default_storage.unwrap_or_default())
     }
 
-    /// Which nodes have new tables that are kept in RAM and on disc, unless their makers say otherwise. Counts once.
+    /// Sets the default placement of new RAM-and-disk tables. Only the first call has an effect.
     pub fn set_default_placement(&self, placement: Placement) {
         let _ = self.default_placement.set(placement);
     }
@@ -340,13 +343,13 @@ impl Catalog {
     }
 
     /// # Errors
-    /// `DiscFull`, `Store`: there is no such database.
+    /// `DiscFull`, `Store`: the database was not created.
     fn make_database(&self, number: usize, schema: &Schema) -> Result<Arc<Table>, TableError> {
         let table = TableId(number as u32);
         let definition = definition(schema)?;
         let create = SchemaChange::Create { table, spec: schema.copy_spec() };
         for change in [create, SchemaChange::Define { table, definition }] {
-            // Stands in the log before the first commit on the database, so it needs not be waited for.
+            // No need to wait for the sync: this entry precedes the database's first commit in the log.
             if let CommitResult::Ready(Err(refused)) = self.replica.change_schema(&change) {
                 self.take_back(table);
                 return Err(refused.into());
@@ -361,22 +364,22 @@ impl Catalog {
         Table::new(schema, copy, self.replica.clone(), self.shared())
     }
 
-    /// The numbered database that this table is.
+    /// Returns the numbered database with this table ID.
     #[must_use]
     pub fn database_of(&self, table: TableId) -> Option<&Arc<Table>> {
         self.databases.get(database_place(table))?.get()
     }
 
-    /// Makes all numbered databases, so that none has to be noted in the log while a client waits for it. For nodes with
-    /// a log, after it was given to the store.
+    /// Creates all numbered databases up front, so that no client has to wait for one to be logged. Call this
+    /// on nodes with a log, after attaching the log to the store.
     ///
     /// # Errors
-    /// `DiscFull`, `Store` when the log takes nothing.
+    /// `DiscFull` or `Store` if the log rejects writes.
     pub fn make_databases(&self) -> Result<(), TableError> {
-        // A node whose disc is full can still be read, if nothing has to be noted.
+        // Skip existing databases, so that a node with a full disk can still start and serve reads.
         for (number, place) in self.databases.iter().enumerate().filter(|(_, place)| place.get().is_none()) {
             let made = self.make_database(number, &self.database_schema(number))?;
-            // Nobody else makes databases before the node has started.
+            // Nothing else creates databases before the node has started.
             let _ = place.set(made);
         }
         Ok(())
@@ -387,7 +390,7 @@ impl Catalog {
         self.databases.iter().enumerate().filter_map(|(number, table)| Some((number, table.get()?)))
     }
 
-    /// The users' tables, by name.
+    /// The user tables, sorted by name.
     #[must_use]
     pub fn user_tables(&self) -> Vec<Arc<Table>> {
         let mut tables: Vec<_> = self.tables.load().values().cloned().collect();
@@ -395,13 +398,13 @@ impl Catalog {
         tables
     }
 
-    /// All tables: the databases in use, then the users'.
+    /// All tables: the databases in use, then the user tables.
     #[must_use]
     pub fn tables(&self) -> Vec<Arc<Table>> {
         self.databases().map(|(_, table)| table.clone()).chain(self.user_tables()).collect()
     }
 
-    /// Changes which tables there are, and tells those who watch.
+    /// Updates the table map and notifies watchers.
     pub(crate) fn show(&self, change: impl FnOnce(&mut Tables) -> Option<Arc<Table>>) {
         let _showing = self.showing.lock();
         let mut tables = Tables::clone(&self.tables.load());
@@ -410,8 +413,8 @@ impl Catalog {
         self.changes.send_modify(|changes| *changes += 1);
     }
 
-    /// Tells whenever tables were made, dropped or replaced by others of their name; [`tables`](Self::tables) says which there
-    /// are. Several changes may be told as one.
+    /// Returns a receiver that is notified when tables are created, dropped or replaced. Notifications may be
+    /// coalesced; call [`tables`](Self::tables) for the current set.
     #[must_use]
     pub fn watch_tables(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
@@ -425,7 +428,7 @@ impl Catalog {
 
     fn shapeable(&self, name: &str) -> Result<Arc<Table>, TableError> {
         check_whole(name)?;
-        // A database that is partitioned is no table of this node.
+        // Check the name first, because a partitioned database is not a table of this node.
         let table = if database_number(name).is_some() { None } else { Some(self.table(name)?) };
         table.filter(|table| !is_database(table.id())).ok_or_else(|| {
             let cause = "the databases db0…db15 keep their shape; make a table of your own";
@@ -434,22 +437,22 @@ impl Catalog {
     }
 }
 
-/// What the store keeps of a schema for the way back from the disc.
+/// Serializes a schema into the definition that the store persists for recovery.
 fn definition(schema: &Schema) -> Result<Vec<u8>, TableError> {
     serde_json::to_vec(schema).map_err(|cause| TableError::BadSchema(cause.to_string()))
 }
 
-/// Databases that several nodes have are numbered by their group as by a node.
+/// The database index of a table ID. Groups number their databases the same way as nodes do.
 fn database_place(table: TableId) -> usize {
     table.number() as usize
 }
 
-/// Whether this is a numbered database or a partition of one: those have raw keys and keep their shape.
+/// Whether this is a numbered database or a partition of one. These have raw keys and a fixed schema.
 pub(crate) fn is_database(table: TableId) -> bool {
     database_place(table) < DATABASES || table.is_shared() && table.number() < FIRST_UNNUMBERED
 }
 
-/// The number in `db0`…`db15`, which no other tables can be called.
+/// Parses the number from `db0`…`db15`. These names are reserved.
 #[must_use]
 pub fn database_number(name: &str) -> Option<usize> {
     let number = name.strip_prefix("db")?;
@@ -458,7 +461,7 @@ pub fn database_number(name: &str) -> Option<usize> {
 }
 
 impl TableVersion {
-    /// The version of the next schema; never one that a transaction may have noted.
+    /// Returns the next schema version, which is greater than any version a transaction may have recorded.
     pub(crate) fn next_schema_version(&self) -> u64 {
         self.copy().schema_version().max(self.schema().version()) + 1
     }

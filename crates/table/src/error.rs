@@ -1,20 +1,20 @@
-//! What can go wrong in a table operation.
+//! Errors of table operations.
 
 use mnemon_store::{OpError, StoreError};
 
 use crate::catalog::database_number;
 
-/// Why a request was refused. Unless a variant says otherwise nothing was applied.
+/// An error from a table operation. Unless a variant states otherwise, the operation had no effect.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TableError {
-    /// There is no table of this name.
+    /// No table has this name.
     #[error("there is no table {0:?}; create it or list the tables that exist")]
     NoTable(String),
-    /// A table of this name exists.
+    /// A table with this name already exists.
     #[error("table {0:?} exists already; {how}", how = way_out_of(.0))]
     TableExists(String),
-    /// Another node has a table or rows of its own under the name of a table that all nodes are to have.
+    /// A table cannot be replicated because another node has a local table or keys under the same name.
     #[error(
         "node {node:?} has {what} of its own under the name {table:?}; export it there and drop or clear it, or place that node's",
         what = what_is_there(*.keys)
@@ -24,10 +24,10 @@ pub enum TableError {
         table: String,
         /// The node.
         node: String,
-        /// How many keys its database of that name has; `None`: it has a table.
+        /// The number of keys in the node's database of that name, or `None` if it has a table.
         keys: Option<u64>,
     },
-    /// Other nodes of the cluster have the table, and this one has not.
+    /// The table exists in the cluster, but this node has no replica.
     #[error("this node has no copy of table {table:?}; ask a node that has one: {nodes}")]
     NoCopy {
         /// The table.
@@ -35,21 +35,21 @@ pub enum TableError {
         /// The names of the nodes that have copies.
         nodes: String,
     },
-    /// Another node has refused, in these words.
+    /// Another node rejected the request with this message.
     #[error("{0}")]
     Elsewhere(String),
-    /// A schema that cannot be.
+    /// The schema is invalid.
     #[error("bad schema: {0}")]
     BadSchema(String),
-    /// A record that does not fit its table's schema.
+    /// The record does not match the table's schema.
     #[error("table {table:?} cannot take the record: {cause}")]
     BadRecord {
         /// The table.
         table: String,
-        /// What does not fit.
+        /// A description of the mismatch.
         cause: String,
     },
-    /// A key of another type than the table's: no record can have it. Nothing was looked for, or nothing found.
+    /// The key's type differs from the table's key type, so no record can match it.
     #[error(
         "table {table:?} has keys of type {expected}, and {given} is none; give the key as it stands in the records"
     )]
@@ -61,29 +61,30 @@ pub enum TableError {
         /// The key that was given, with its type.
         given: String,
     },
-    /// A condition or pattern that cannot be.
+    /// The condition or pattern is invalid.
     #[error("bad query: {0}")]
     BadQuery(String),
     /// The table is read-only.
     #[error("table {0:?} is read-only; change its access mode first")]
     ReadOnly(String),
-    /// The table's records are still being read from the disc.
+    /// The table's records are still being read from the disk.
     #[error("table {table:?} is being loaded ({percent} %); wait for it or try again")]
     Loading {
         /// The table.
         table: String,
-        /// How much of it is there.
+        /// The percentage loaded so far.
         percent: u8,
     },
-    /// The table's records cannot be read from the disc.
+    /// The table's records cannot be read from the disk.
     #[error("table {table:?} could not be loaded: {cause}")]
     NotLoaded {
         /// The table.
         table: String,
-        /// Why loading ended, with the table and file at fault, which may be another one.
+        /// Why loading stopped, including the table and file at fault. That may be a different table.
         cause: String,
     },
-    /// The table's records cannot be read: a file of it in the data directory is damaged. Other tables are not concerned.
+    /// One of the table's files in the data directory is damaged, so its records cannot be read. Other tables
+    /// are unaffected.
     #[error(
         "table {table:?} is damaged: {cause}; look with `mnemon repair --dry-run` on the stopped node, restore the table from \
          a backup, or clear or drop it"
@@ -91,13 +92,13 @@ pub enum TableError {
     Damaged {
         /// The table.
         table: String,
-        /// What was found, with the file.
+        /// A description of the damage, including the file.
         cause: String,
     },
     /// A change of the table was cancelled before it took effect.
     #[error("the change of table {0:?} was cancelled; the table is as it was")]
     Cancelled(String),
-    /// There is no change of the table that could be cancelled.
+    /// The table has no running change to cancel.
     #[error("no change of table {0:?} is under way; it has ended, or was never begun")]
     NoChange(String),
     /// The table's records are being transformed, moved or restored.
@@ -119,20 +120,20 @@ pub enum TableError {
         /// The attribute.
         attribute: String,
     },
-    /// This kind of table cannot do that.
+    /// The table does not support the operation.
     #[error("table {table:?} cannot do that: {cause}")]
     Unsupported {
         /// The table.
         table: String,
-        /// Why.
+        /// The reason.
         cause: &'static str,
     },
-    /// The operation was refused by the value it met.
+    /// The operation is invalid for the stored value.
     #[error("table {table:?}: {cause}")]
     Refused {
         /// The table.
         table: String,
-        /// Why.
+        /// The reason.
         cause: OpError,
     },
     /// A transaction read more rows than can be validated.
@@ -140,47 +141,48 @@ pub enum TableError {
         "the transaction read more than {0} rows; read on a snapshot (a read-only transaction) or in parts"
     )]
     TooLarge(usize),
-    /// A transaction may use tables of one group only.
+    /// The transaction used tables from more than one replication group.
     #[error(
         "table {0:?} is not on the same nodes as the others of the transaction; bring them together with T.PLACE, or use one transaction for each"
     )]
     CrossGroup(String),
-    /// A transaction on a partitioned table uses one of its partitions, and no other table.
+    /// A transaction on a partitioned table used a second partition or another table.
     #[error(
         "a transaction on the partitioned table {0:?} uses one partition of it and nothing else; keep text keys together with a {{tag}} in them"
     )]
     CrossPartition(String),
-    /// The transaction met newer data than it had read; it is run again.
+    /// Data that the transaction read has changed. The transaction is retried.
     #[error("what the transaction read has changed; it is run again")]
     Conflict,
-    /// The transaction was given up; nothing was applied.
+    /// The transaction was aborted and had no effect.
     #[error("the transaction was aborted: {0}")]
     Aborted(String),
     /// A handle or cursor was used after its transaction had ended.
     #[error("the transaction of this handle has ended; use the handle inside its closure only")]
     NoTransaction,
-    /// The transaction may only read.
+    /// A read-only transaction attempted a write.
     #[error("the transaction was declared read-only; start one that may write")]
     ReadOnlyTransaction,
-    /// A loader of `fetch` failed or panicked; every waiter is told.
+    /// The loader of a `fetch` failed or panicked. Every waiting caller receives this error.
     #[error("loading failed: {0}")]
     LoadFailed(String),
     /// The snapshot was closed before the reader was done.
     #[error("{0}")]
     SnapshotExpired(StoreError),
-    /// A term, record or JSON text that cannot be.
+    /// A term, record or JSON text is invalid.
     #[error(transparent)]
     Term(#[from] mnemon_term::Error),
-    /// The disc takes no more. Reads go on, and writes do when there is room again.
+    /// The disk is full. Reads continue, and writes resume once space is available.
     #[error("{0}")]
     DiscFull(StoreError),
-    /// The commit was applied, and then the disc failed: whether it will be there after a restart is not known.
+    /// The operation may or may not have taken effect, for example because the disk failed after the commit
+    /// was applied, or the quorum was lost after it was proposed.
     #[error("{0}")]
     OutcomeUnknown(StoreError),
-    /// Too few of the nodes that have the table can be reached. Nothing was applied.
+    /// A quorum of the table's nodes is unreachable. Nothing was applied.
     #[error("{0}")]
     NoQuorum(StoreError),
-    /// The store refused.
+    /// Another error from the storage layer.
     #[error(transparent)]
     Store(StoreError),
 }
@@ -193,7 +195,7 @@ fn what_is_there(keys: Option<u64>) -> String {
     }
 }
 
-/// What to do about a name that is taken.
+/// Returns advice for a table name that is already taken.
 fn way_out_of(name: &str) -> &'static str {
     match database_number(name) {
         Some(_) => "the numbered databases are always there; choose another name",
@@ -202,7 +204,7 @@ fn way_out_of(name: &str) -> &'static str {
 }
 
 impl TableError {
-    /// Refuses what needs all nodes to agree, for a table that each writes by itself.
+    /// The error for an operation that needs consensus on an eventual table.
     #[doc(hidden)]
     #[must_use]
     pub fn eventual(table: &str) -> Self {
@@ -211,7 +213,7 @@ impl TableError {
         Self::Unsupported { table: table.to_owned(), cause }
     }
 
-    /// Whether the same request may well succeed when it is made again.
+    /// Returns whether retrying the same request may succeed.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         matches!(
@@ -246,7 +248,7 @@ impl TableError {
         }
     }
 
-    /// The refusal of a record whose key, or entry of an index, no table on disc only can hold.
+    /// The error for a record whose key or index entry is too long for a disk-only table.
     pub(crate) fn key_too_long(table: &str, bytes: usize, limit: usize) -> Self {
         let cause = format!("a key of {bytes} bytes; rows on disc and their indexes have at most {limit}");
         Self::BadRecord { table: table.to_owned(), cause }

@@ -1,7 +1,8 @@
-//! Subscriptions: events of a table in the order of the commit clock, a commit's together.
+//! Subscriptions. A table's events are delivered in commit order, and the events of one commit are
+//! consecutive.
 //!
-//! Each subscriber has a bounded queue. One that is too slow misses events and is told so, with the clock from which
-//! to go on: it reads a snapshot and continues with the events after its clock. Nobody waits for a subscriber.
+//! Each subscriber has a bounded queue, and writers never wait for it. A slow subscriber misses events and is
+//! notified of the gap. It then reads a snapshot and continues with the events after the snapshot's clock.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,16 +13,16 @@ use mnemon_store::{Batch, Cause, Change, Replica, Row, Sink, Synced, TableId};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-/// Events that wait for a subscriber, by default.
+/// The default capacity of a subscriber's queue.
 pub const DEFAULT_QUEUE: usize = 4_096;
 
-/// How much an event tells, Mnesia's `simple` and `detailed`.
+/// The level of detail in events, like Mnesia's `simple` and `detailed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Detail {
-    /// What was written or deleted.
+    /// Only the written or deleted row.
     #[default]
     Simple,
-    /// Also what stood there before.
+    /// Also the previous row.
     Detailed,
 }
 
@@ -29,18 +30,18 @@ pub enum Detail {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Event {
-    /// A row as a whole.
+    /// A whole row changed.
     Row {
         /// The clock of the commit.
         clock: u64,
         /// Why it changed.
         cause: Cause,
-        /// What was there before; only in detailed subscriptions, else the last known row of a deletion's key.
+        /// The previous row. Set for every deletion, but for writes only in detailed subscriptions.
         old: Option<Row>,
-        /// What is there now.
+        /// The new row.
         new: Option<Row>,
     },
-    /// Fields of a hash.
+    /// Fields of a hash changed.
     Fields {
         /// The clock of the commit.
         clock: u64,
@@ -49,19 +50,19 @@ pub enum Event {
         /// The fields and their new values; `None`: removed.
         fields: Vec<FieldChange>,
     },
-    /// All rows are gone.
+    /// The table was cleared.
     Cleared {
         /// The clock of the commit.
         clock: u64,
     },
-    /// The subscriber was too slow and events were dropped, or all rows have changed places with those of another table. Read a
-    /// snapshot and go on from its clock.
+    /// Events were dropped because the subscriber was too slow, or the table's rows were swapped with another
+    /// table's. Read a snapshot and continue from its clock.
     Lagged,
 }
 
 struct Subscriber {
     queue: mpsc::Sender<Vec<Event>>,
-    /// Events up to this clock are not for this subscriber.
+    /// Events up to and including this clock predate the subscription.
     after: u64,
     detail: Detail,
     lagged: Arc<AtomicBool>,
@@ -79,11 +80,11 @@ pub struct Subscription {
     events: mpsc::Receiver<Vec<Event>>,
     ready: std::vec::IntoIter<Event>,
     clock: u64,
-    /// Events were dropped behind those in the queue.
+    /// Set if events were dropped after the ones in the queue.
     lagged: Arc<AtomicBool>,
-    /// Whose commits must be durable before they are told of.
+    /// Delays events until their commits are durable.
     gate: Option<Gate>,
-    /// Events that wait for that.
+    /// Events that are waiting for a sync.
     held: Option<(Vec<Event>, Synced)>,
 }
 
@@ -91,7 +92,7 @@ pub struct Subscription {
 struct Gate(Arc<dyn Replica>, Arc<AtomicBool>);
 
 impl Gate {
-    /// What has to be waited for before anything is told.
+    /// Returns the sync to await before delivering events.
     fn closed(&self) -> Option<Synced> {
         self.1.load(Ordering::SeqCst).then(|| self.0.store().unsynced()).flatten()
     }
@@ -108,19 +109,19 @@ impl std::fmt::Debug for Gate {
 }
 
 impl Subscription {
-    /// Events that come from other nodes.
+    /// Creates a subscription for events from other nodes.
     pub(crate) fn of_others(events: mpsc::Receiver<Vec<Event>>) -> Self {
         let (ready, lagged) = (Vec::new().into_iter(), Arc::default());
         Self { events, ready, clock: 0, lagged, gate: None, held: None }
     }
 
-    /// Holds events back until their commits are durable, while they have to be.
+    /// Delays events until their commits are durable, whenever `synced` is set.
     pub(crate) fn gated(mut self, replica: Arc<dyn Replica>, synced: Arc<AtomicBool>) -> Self {
         self.gate = Some(Gate(replica, synced));
         self
     }
 
-    /// Takes in the events of a commit.
+    /// Accepts the events of one commit.
     fn take(&mut self, events: Vec<Event>) {
         match self.gate.as_ref().and_then(Gate::closed) {
             Some(synced) => self.held = Some((events, synced)),
@@ -140,7 +141,7 @@ impl Subscription {
             if let Some((_, synced)) = &mut self.held {
                 let durable = synced.await;
                 let (events, _) = self.held.take()?;
-                // What the disc may have lost did not happen for anybody, so the subscription ends before it.
+                // The commit may have been lost and must not be observed, so end the subscription here.
                 durable.ok()?;
                 self.ready = events.into_iter();
             }
@@ -181,8 +182,8 @@ impl Feed {
         self.subscribers.lock().get(&table).map_or(0, Vec::len)
     }
 
-    /// Adds a subscriber to a table whose commits report already. `clock` is asked while nothing can be published:
-    /// what was published before is not younger, and what comes after finds the subscriber.
+    /// Adds a subscriber to a table that already publishes its commits. `clock` is called while publishing is
+    /// blocked, so earlier events are not newer than it and later events reach the subscriber.
     pub(crate) fn subscribe(
         &self,
         table: TableId,
@@ -204,12 +205,13 @@ impl Feed {
         self.subscribers.lock().remove(&table);
     }
 
-    /// Gives the subscribers of a table to another one, whose commits report already.
-    /// `is_whole`: all that happened to the one was told.
+    /// Transfers subscribers to another table that already publishes its commits. `is_whole` is true if every
+    /// change to the old table was reported.
     pub(crate) fn hand_over(&self, from: TableId, to: TableId, is_whole: bool) {
         let mut subscribers = self.subscribers.lock();
         let mut of_table = subscribers.remove(&from).unwrap_or_default();
-        // The other table may be of another store, whose clock is behind. It has told nothing yet that was before the subscription.
+        // The new table may be in another store with a lower clock. None of its events predate the
+        // subscription.
         of_table.iter_mut().for_each(|subscriber| subscriber.after = 0);
         if !is_whole {
             of_table.iter().for_each(|subscriber| subscriber.lagged.store(true, Ordering::SeqCst));
@@ -217,7 +219,7 @@ impl Feed {
         subscribers.entry(to).or_default().extend(of_table);
     }
 
-    /// Forgets subscribers that have gone; whether any is left.
+    /// Removes closed subscribers and returns whether any remain.
     pub(crate) fn prune(&self, table: TableId) -> bool {
         let mut subscribers = self.subscribers.lock();
         let Some(of_table) = subscribers.get_mut(&table) else {
@@ -242,7 +244,7 @@ impl Sink for Feed {
 }
 
 impl Subscriber {
-    /// Hands over the batch's events of the table; `false` when the subscriber has gone.
+    /// Sends the batch's events for `table`. Returns `false` if the subscriber has closed.
     fn send(&mut self, table: TableId, batch: &Batch) -> bool {
         let of_table = batch.changes.iter().filter(|change| change.concerns(table));
         let mut events: Vec<Event> = of_table.map(|change| event(change, batch.clock, self.detail)).collect();
@@ -253,7 +255,7 @@ impl Subscriber {
         if self.lagged.swap(false, Ordering::SeqCst) {
             events.insert(0, Event::Lagged);
         }
-        // There is room: only this thread, which holds the feed's lock, puts anything in.
+        // The queue has space, because only the holder of the feed's lock sends to it.
         self.queue.try_send(events).is_ok()
     }
 }
@@ -267,9 +269,9 @@ fn event(change: &Change, clock: u64, detail: Detail) -> Event {
         Change::Fields { key, fields, .. } => {
             Event::Fields { clock, key: key.clone(), fields: fields.clone() }
         }
-        // The table has all rows of another one, which nobody wants told one by one.
+        // All rows were replaced, which is too much to report row by row.
         Change::Swapped { .. } => Event::Lagged,
-        // `Change` may grow; what this version does not know concerns the table as a whole.
+        // `Change` may gain variants. Treat unknown ones as affecting the whole table.
         _ => Event::Cleared { clock },
     }
 }

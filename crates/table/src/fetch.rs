@@ -1,7 +1,8 @@
-//! `fetch`: reads a record, or loads it once however many callers wait for it.
+//! `fetch`: reads a record, loading it on a miss. Concurrent callers share one load.
 //!
-//! What must stay true: a load may bring what was there when it began, so it is kept only if nothing was written, deleted or cleared
-//! under its key since; and a caller that comes after such a change does not wait for a load that began before it.
+//! Invariants: a load may return data as old as its start, so its result is cached only if the key has not
+//! been written, deleted or cleared since. A caller that arrives after such a change does not wait for a load
+//! that began before it.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -17,23 +18,24 @@ use crate::object::{Object, first_object};
 use crate::prepared::Prepared;
 use crate::table::Table;
 
-/// What a loader says of the record it brings.
+/// A loaded record, and whether to cache it.
 #[derive(Clone, Debug)]
 pub enum Load {
     /// Write it to the table, with the table's time to live.
     Commit(Prepared<Record>),
-    /// Write it to the table, to live this many milliseconds.
+    /// Write it to the table, with this time to live in milliseconds.
     CommitFor(Prepared<Record>, u64),
-    /// Give it to those who wait and do not keep it.
+    /// Return it to the waiting callers without caching it.
     Ignore(Prepared<Record>),
 }
 
-/// What `fetch` gives.
+/// The result of `fetch`.
 #[derive(Clone, Debug)]
 pub enum Fetched {
     /// The record was in the table.
     Found(Object),
-    /// It was absent: what this caller has loaded, or one who was waiting already, or what others have written meanwhile.
+    /// The record was absent. This is the result of this or a concurrent caller's load, or a record written
+    /// during the load.
     Loaded(Record),
 }
 
@@ -41,7 +43,7 @@ impl Fetched {
     /// The record.
     ///
     /// # Errors
-    /// As [`Object::to_record`].
+    /// Same as [`Object::to_record`].
     pub fn to_record(&self) -> Result<Record, TableError> {
         match self {
             Self::Found(object) => object.to_record(),
@@ -52,31 +54,32 @@ impl Fetched {
 
 type Answer = Option<Result<Record, TableError>>;
 
-/// The loads of a table that are under way, by key bytes.
+/// A table's running loads, by encoded key.
 #[derive(Default)]
 pub(crate) struct Loads(Mutex<HashMap<Vec<u8>, UnderWay>>);
 
 /// A load that callers can wait for.
 struct UnderWay {
     answer: watch::Receiver<Answer>,
-    /// The right to write what it brings.
+    /// Permits caching the result while the key is unchanged.
     lease: Arc<Lease>,
 }
 
 impl UnderWay {
-    /// Whether its record will be what a load that begins now would bring, as far as the table knows.
+    /// Whether the key is unchanged since the load began, so that a new caller can share its result.
     fn is_current(&self, table: &Table) -> bool {
         Arc::ptr_eq(self.lease.copy(), table.shared_copy()) && self.lease.holds()
     }
 }
 
 impl Table {
-    /// The record under `key`; when it is absent, what `loader` brings. While a load is under way, other callers of
-    /// the same key wait for it instead of loading again; its error or panic reaches all of them and is not kept:
-    /// the next caller loads anew. The load goes on when its caller is dropped. Must be called inside a tokio runtime.
+    /// Returns the record under `key`, running `loader` on a miss. Concurrent callers for the same key wait
+    /// for the running load. Its error or panic is returned to all of them and is not cached, so the next
+    /// call loads again. The load continues if its caller is dropped. Must be called inside a tokio runtime.
     ///
-    /// What is written, deleted or cleared under the key while it is loaded counts, and the loaded record is not kept: those who
-    /// wait get the record that is there then, or else the loaded one, and those who come after the change load anew.
+    /// A write, delete or clear of the key during the load takes precedence, and the loaded record is not
+    /// cached. Waiting callers receive the stored record if there is one, and otherwise the loaded record.
+    /// Callers that arrive after the change do not wait for that load.
     ///
     /// # Errors
     /// `LoadFailed` with the loader's error or panic; errors of writing the record.
@@ -97,7 +100,7 @@ impl Table {
                 Some(under_way) => under_way.answer.clone(),
                 None => {
                     let lease = Arc::new(self.shared_copy().lease(&bytes));
-                    // It may have been loaded between the look and the lock.
+                    // Another load may have finished between the first read and taking the lock.
                     if let Some(found) = self.dirty_read(key)? {
                         return Ok(Fetched::Found(found));
                     }
@@ -121,7 +124,7 @@ impl Table {
     }
 }
 
-/// Waits for a load, keeps its record if it says so, and tells all who wait.
+/// Awaits a load, caches its record if requested, and notifies the waiting callers.
 async fn finish<E: std::fmt::Display>(
     table: Arc<Table>,
     (key, lease): (Vec<u8>, Arc<Lease>),
@@ -136,9 +139,9 @@ async fn finish<E: std::fmt::Display>(
         }
         Err(_) => Err(TableError::LoadFailed("the loader was cancelled".to_owned())),
     };
-    // The record is in the table before the load is forgotten, so that nobody loads it again in between.
+    // Remove the load only after storing its record, so that no caller loads it again in between.
     let mut loads = table.loads.0.lock();
-    // In its place there may be one that began after a change.
+    // A newer load, started after a change, may have replaced this entry.
     if loads.get(&key).is_some_and(|load| Arc::ptr_eq(&load.lease, &lease)) {
         loads.remove(&key);
     }

@@ -1,7 +1,8 @@
-//! Hash scans: the raw rows of a `set` in the order of their hashes, from any place on.
+//! Hash scans: the raw rows of a `set` in hash order, starting from a cursor.
 //!
-//! A place is the hash of a key, cut to 53 bits so that every client can hold it as a number. It needs no memory on
-//! the server, and stays good however the table grows or shrinks meanwhile: rows that are there all the time are met.
+//! A cursor (a "place") is a key's hash truncated to 53 bits, so that every client can represent it as a
+//! number. It needs no server state and stays valid as the table grows or shrinks. Rows that exist throughout
+//! a scan are always returned.
 
 use std::ops::Bound;
 
@@ -12,33 +13,33 @@ use crate::search::MidCommit;
 use crate::table_version::TableVersion;
 use crate::view::{AsOf, Span, View, Walk, walk_pages};
 
-/// Bits of a hash that a place leaves out.
+/// Number of hash bits omitted from a cursor.
 const CUT: u32 = 11;
 const HASH_LEN: usize = 8;
 
 /// Which state of the rows a scan sees.
 #[derive(Clone, Copy, Debug)]
 pub enum State<'a> {
-    /// Each row as it is when it is met.
+    /// Each row as it is when the scan reaches it.
     Present,
-    /// As they were when the snapshot was opened.
+    /// The rows as of the snapshot.
     Snapshot(&'a Snapshot),
-    /// As they were in the middle of a commit, after so many of its operations.
+    /// The rows partway through a commit, after the given number of operations.
     InCommit(&'a Before, usize),
 }
 
-/// Some rows of a scan.
+/// One page of a scan.
 #[derive(Debug, Default)]
 pub struct HashScanPage {
     /// Live rows.
     pub rows: Vec<Row>,
-    /// The place to go on from; `None` at the end.
+    /// The cursor of the next page, or `None` at the end.
     pub next: Option<u64>,
 }
 
 impl TableVersion {
-    /// About `count` rows from a place on (0: the beginning). Rows whose places are equal come together, so a scan
-    /// always gets on. O(count), locks for a page at a time.
+    /// Returns about `count` rows starting at cursor `from` (0 is the beginning). Rows with the same cursor
+    /// are returned together, so a scan always makes progress. O(count), locking one page at a time.
     ///
     /// # Errors
     /// `SnapshotExpired` when the state is too old to be read.
@@ -59,7 +60,7 @@ impl TableVersion {
         let count = count.max(1);
         let mut scanned = HashScanPage::default();
         let mut last = None;
-        // The one behind them tells where to go on.
+        // Read one extra row to find the next cursor.
         self.scan_pages(state, from, count.saturating_add(1), &mut |row| {
             if scanned.rows.len() >= count {
                 let at = self.place_of(row.key());
@@ -77,10 +78,10 @@ impl TableVersion {
         Ok(scanned)
     }
 
-    /// Visits the rows from a place on until `visit` has had enough.
+    /// Visits the rows starting at cursor `from` until `visit` returns `false`.
     ///
     /// # Errors
-    /// As [`TableVersion::hash_scan`].
+    /// Same as [`TableVersion::hash_scan`].
     pub fn scan_each(
         &self,
         state: State<'_>,
@@ -90,7 +91,7 @@ impl TableVersion {
         self.scan_pages(state, from, usize::MAX, visit)
     }
 
-    /// The same, by a visitor who wants about `most` rows.
+    /// Like `scan_each`, with a hint that the visitor needs about `most` rows.
     fn scan_pages(
         &self,
         state: State<'_>,
@@ -98,7 +99,7 @@ impl TableVersion {
         most: usize,
         visit: &mut dyn FnMut(&Row) -> bool,
     ) -> Result<(), TableError> {
-        // Past the last place there is nothing.
+        // A cursor beyond the last hash has no rows.
         let Some(hash) = from.checked_mul(1 << CUT) else { return Ok(()) };
         let from = Bound::Included(hash.to_be_bytes().to_vec());
         let span = Span { source: Source::Rows, from, to: Bound::Unbounded, reverse: false };
@@ -113,7 +114,7 @@ impl TableVersion {
         }
     }
 
-    /// The place of a key in a scan.
+    /// The cursor position of a key.
     #[must_use]
     pub fn place_of(&self, key: &[u8]) -> u64 {
         let position = self.copy().position(key);

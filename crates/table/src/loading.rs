@@ -1,7 +1,7 @@
-//! Tables whose rows are still being read from the disc, or cannot be: who is told, and who waits.
+//! Status of tables that are still loading from disk or are damaged, and waiting for them.
 //!
-//! What must stay true: a table that loads answers nothing but `Loading`, a damaged one nothing but `Damaged`, a loaded one
-//! answers meanwhile, and every wait has a deadline. Reading the rows is left to the store.
+//! Invariants: a loading table returns only `Loading`, a damaged table returns only `Damaged`, a loaded table
+//! serves requests while others load, and every wait has a deadline. The store does the actual reading.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::error::TableError;
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
-/// How many tables are still to be loaded, and whether that goes on.
+/// The number of tables still to load, and the failure that stopped loading, if any.
 pub(crate) struct Loads {
     left: AtomicUsize,
-    /// Counts what has changed, so that nobody misses a change between looking and waiting.
+    /// A change counter, so that a waiter cannot miss an update between checking and waiting.
     changes: watch::Sender<u64>,
     failure: OnceLock<String>,
 }
@@ -37,7 +37,7 @@ impl Default for Loads {
 pub struct TableLoading {
     /// Its name.
     pub table: String,
-    /// How far it is.
+    /// Its progress.
     pub progress: LoadProgress,
 }
 
@@ -47,12 +47,12 @@ pub struct TableLoading {
 pub struct TableDamage {
     /// Its name.
     pub table: String,
-    /// What was found, with the file.
+    /// A description of the damage, including the file.
     pub cause: String,
 }
 
 impl Catalog {
-    /// Whether any table is still being loaded. One read of memory.
+    /// Whether any table is still loading. Costs one memory load.
     #[must_use]
     pub fn is_loading(&self) -> bool {
         self.reading.left.load(Ordering::Relaxed) > 0
@@ -71,13 +71,13 @@ impl Catalog {
         self.tables().into_iter().filter_map(loading).collect()
     }
 
-    /// Whether there is a table that answers nobody: it is being loaded, or damaged. One read of memory.
+    /// Whether any table is unavailable because it is loading or damaged. Costs one memory load.
     #[must_use]
     pub fn has_closed_tables(&self) -> bool {
         self.store().closed_copies() > 0
     }
 
-    /// The tables that are damaged: their records cannot be read from the disc. O(tables) when there are any.
+    /// The tables that are damaged: their records cannot be read from the disk. O(tables) when there are any.
     #[must_use]
     pub fn damaged(&self) -> Vec<TableDamage> {
         if !self.has_closed_tables() {
@@ -90,24 +90,25 @@ impl Catalog {
         self.tables().into_iter().filter_map(damaged).collect()
     }
 
-    /// Why loading ended before it was done.
+    /// The reason that loading stopped early, if it did.
     #[must_use]
     pub fn load_failure(&self) -> Option<&str> {
         self.reading.failure.get().map(String::as_str)
     }
 
-    /// Notes how many tables there are to load; before anybody else has the catalog.
+    /// Records the number of tables to load. Call it before sharing the catalog.
     pub(crate) fn begin_loading(&self) {
-        // Those whose rows come from other nodes are not read here.
+        // Tables whose rows come from other nodes are not loaded from this disk.
         let left = self.store().copies().iter().filter(|copy| copy.is_to_be_read()).count();
         self.reading.left.store(left, Ordering::Relaxed);
     }
 
-    /// Loads the tables, those first whose schema has the highest `load_order`. `loaded` is told of each that can be used or was found
-    /// damaged; the others go on. Blocks.
+    /// Loads the tables in descending `load_order`. Calls `loaded` for each table that becomes usable or is
+    /// found damaged; a damaged table does not stop the others. Blocking.
     ///
     /// # Errors
-    /// Why it ended before all were there, with the table's name, as [`load_failure`](Self::load_failure) tells from then on.
+    /// The reason that loading stopped early, with the table's name. [`load_failure`](Self::load_failure)
+    /// returns it afterwards.
     pub fn load(&self, loading: Loading, loaded: impl Fn(&Table) + Sync) -> Result<(), String> {
         let tables: HashMap<TableId, Arc<Table>> =
             self.tables().into_iter().map(|table| (table.id(), table)).collect();
@@ -127,14 +128,14 @@ impl Catalog {
         })
     }
 
-    /// Once for each table that `begin_loading` has counted.
+    /// Called once for each table that `begin_loading` counted.
     fn note_loaded(&self) {
         self.reading.left.fetch_sub(1, Ordering::SeqCst);
         self.reading.changes.send_modify(|changes| *changes += 1);
     }
 
-    /// To be told when loading has ended before it was done: the callers that wait hear of it. Gives what is told: the first failure
-    /// counts.
+    /// Records that loading stopped early and wakes the waiters. Returns the recorded cause, which is that of
+    /// the first failure.
     pub fn end_loading(&self, cause: String) -> String {
         let text = self.reading.failure.get_or_init(|| cause).clone();
         self.reading.changes.send_modify(|changes| *changes += 1);
@@ -144,8 +145,8 @@ impl Catalog {
     /// Waits until these tables can be used, Mnesia's `wait_for_tables`.
     ///
     /// # Errors
-    /// `Loading` with the first that is not there when `timeout` has passed, `Damaged` and `NotLoaded` when it cannot be
-    /// brought back, `NoTable`.
+    /// `Loading` for the first table that is still loading after `timeout`; `Damaged` or `NotLoaded` if a
+    /// table cannot be loaded; `NoTable`.
     pub async fn wait_for_tables(
         &self,
         names: &[impl AsRef<str>],
@@ -181,7 +182,7 @@ impl Catalog {
 }
 
 impl TableVersion {
-    /// Whether the records can be used.
+    /// Checks that the records are accessible.
     ///
     /// # Errors
     /// `Loading`, `Damaged`.
@@ -189,13 +190,13 @@ impl TableVersion {
         if self.copy().is_open() { Ok(()) } else { Err(self.closed_error()) }
     }
 
-    /// Why the records cannot be read from the disc, with the file, if that is so.
+    /// Describes the damage, including the file, if the table is damaged.
     #[must_use]
     pub fn damage(&self) -> Option<String> {
         self.copy().damage()
     }
 
-    /// What is answered while the table is being loaded, and when it is damaged.
+    /// The error for a table that is loading or damaged.
     #[cold]
     pub(crate) fn closed_error(&self) -> TableError {
         if let Some(cause) = self.damage() {

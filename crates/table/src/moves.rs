@@ -1,7 +1,9 @@
-//! Tables whose records are going to other nodes or into partitions, and operations that meet them on their way.
+//! Tracks tables that are moving to other nodes or into partitions, and retries the operations that a move
+//! rejects.
 //!
-//! What must stay true: an operation that was refused because the table is moving has done nothing, so it is tried again where the records
-//! are by then. One whose outcome is not known is never tried again. A move ends only after the table's handles lead to the new location.
+//! Invariants: an operation rejected by a move had no effect, so it is retried at the table's current
+//! location. An operation with an unknown outcome is never retried. A move ends only after the table's
+//! handles lead to the new location.
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
@@ -20,19 +22,19 @@ use crate::table_version::TableVersion;
 
 /// How long an operation waits for a table that is moving.
 pub const MOVED_WITHIN: Duration = Duration::from_secs(10);
-/// How often it is tried again meanwhile.
+/// The retry interval during a move.
 pub const TRY_AGAIN_EVERY: Duration = Duration::from_millis(10);
 
-/// An answer under way.
+/// A pending reply.
 type Following<'f> = Pin<Box<dyn Future<Output = Result<Reply, TableError>> + Send + 'f>>;
 
 /// The tables that are moving, by name.
 #[derive(Default)]
 pub(crate) struct Moves {
     names: Mutex<BTreeSet<String>>,
-    /// Whether there are any, so that others pay one read of memory.
+    /// Whether any table is moving, so that the common case costs one memory load.
     any: AtomicBool,
-    /// The group of all nodes, which agrees on where tables are.
+    /// The main group, which decides table locations.
     main: Mutex<Option<Weak<dyn Group>>>,
 }
 
@@ -53,7 +55,7 @@ impl Moves {
         *self.main.lock() = Some(Arc::downgrade(main));
     }
 
-    /// Waits until this node knows where the tables are by all that was agreed on before.
+    /// Waits until this node has applied all table locations committed before the call.
     ///
     /// # Errors
     /// `NoQuorum`.
@@ -77,7 +79,7 @@ impl Moves {
     }
 }
 
-/// Whether an operation was refused for a reason that passes when the table has moved: nothing was done.
+/// Whether the error may be caused by a move, so that the operation had no effect and may succeed afterwards.
 fn passes(refused: &TableError) -> bool {
     matches!(
         refused,
@@ -91,7 +93,8 @@ fn passes(refused: &TableError) -> bool {
 }
 
 impl TableVersion {
-    /// Whether the table is moving, or has moved since this handle was looked up. Then what was refused may be done elsewhere.
+    /// Whether the table is moving, or has moved since this handle was looked up. A rejected operation may
+    /// then succeed at the new location.
     #[must_use]
     pub fn is_moving(&self) -> bool {
         self.moves.has(&self.name()) || self.has_gone_on()
@@ -112,12 +115,13 @@ impl TableVersion {
         may_lag && self.moves.agreed().await.is_ok() && self.is_moving()
     }
 
-    /// Whether the records are elsewhere by now.
+    /// Whether this version has been superseded by a move.
     fn has_gone_on(&self) -> bool {
         self.handle().is_some_and(|table| !std::ptr::eq(table.newest_handle().first_version(), self))
     }
 
-    /// Whether the records of a moving table are elsewhere, by all that was agreed on before: others may write to them there already.
+    /// Whether a moving table has already moved according to the main group, in which case other nodes may be
+    /// writing to the new location.
     ///
     /// # Errors
     /// `NoQuorum`.
@@ -128,17 +132,18 @@ impl TableVersion {
         Ok(self.has_gone_on())
     }
 
-    /// Waits as `caught_up`. Gives whether the records of a table of several nodes are elsewhere by now.
+    /// Waits like `caught_up`, then returns whether a replicated table has moved.
     ///
     /// # Errors
-    /// As `caught_up`.
+    /// Same as `caught_up`.
     #[inline]
     pub(crate) async fn has_left(&self) -> Result<bool, TableError> {
         self.caught_up().await?;
         Ok(self.id().is_shared() && self.has_gone_on())
     }
 
-    /// The answer to an operation, or that to the same one where the records are by now if it was refused because they are moving.
+    /// Returns `answer`, unless a move rejected the operation, in which case it is retried at the new
+    /// location.
     pub(crate) async fn follow<T>(
         &self,
         answer: Result<T, TableError>,
@@ -151,7 +156,7 @@ impl TableVersion {
         }
     }
 
-    /// Boxed, because what is asked may have to follow the table in turn.
+    /// Boxed because the retry may recursively follow another move.
     fn ask_again(&self, refused: TableError, request: Request) -> Following<'_> {
         Box::pin(self.ask_until_moved(refused, request))
     }
@@ -165,7 +170,7 @@ impl TableVersion {
             let newest = self.handle().map(|table| table.newest_handle());
             let elsewhere = newest.filter(|newest| !std::ptr::eq(newest.first_version(), self));
             match elsewhere {
-                // What was made by another shape of the records must not be written there.
+                // A record encoded for different attributes must not be written to the new table.
                 Some(newest) if newest.schema().attributes() != self.schema().attributes() => {
                     return Err(last);
                 }
@@ -174,7 +179,7 @@ impl TableVersion {
                     answer => return answer,
                 },
                 None if self.moves.has(&self.name()) => {}
-                // It stays where it is.
+                // The move was aborted, so retry here.
                 None => return self.answer(request).await,
             }
             sleep(TRY_AGAIN_EVERY).await;

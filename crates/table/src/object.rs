@@ -1,4 +1,4 @@
-//! What a read of a table gives: a record, still in the row it was found in.
+//! The result of a table read: a record that references the row it was found in.
 
 use mnemon_store::{Collection, Row, Value};
 use mnemon_term::{Record, RecordRef};
@@ -12,7 +12,7 @@ pub struct Object(Form);
 #[derive(Clone, Debug)]
 enum Form {
     Row(Row),
-    /// One of several under a bag's key.
+    /// One of the records under a bag's key.
     Own {
         record: Record,
         version: u64,
@@ -20,7 +20,7 @@ enum Form {
 }
 
 impl Object {
-    /// A record that is in no row of this node.
+    /// Wraps a record that is not backed by a local row.
     pub(crate) fn own(record: Record, version: u64) -> Self {
         Self(Form::Own { record, version })
     }
@@ -34,7 +34,7 @@ impl Object {
         }
     }
 
-    /// The commit clock of the commit that wrote it; for a bag, of the last change under its key.
+    /// The clock of the commit that wrote the record or, in a bag, that last changed its key.
     #[must_use]
     pub fn version(&self) -> u64 {
         match &self.0 {
@@ -52,7 +52,7 @@ impl Object {
     }
 }
 
-/// The records under one key: one in a set, any number in a bag, in order of their insertion.
+/// The records under one key: one in a set, or any number in a bag, in insertion order.
 pub(crate) fn objects(row: &Row) -> Vec<Object> {
     match row.value() {
         Value::Bytes(_) => vec![Object(Form::Row(row.clone()))],

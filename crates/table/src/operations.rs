@@ -1,7 +1,8 @@
-//! The operations of a table by Mnesia's and ETS's names, outside of transactions.
+//! Non-transactional table operations, named as in Mnesia and ETS.
 //!
-//! The plain names are single-operation commits and, for reads of several rows, of one state. The `dirty_*` names
-//! answer at once from this node's copy, row by row as it is met (`dirty.rs`); with a local table, writes are the same commits.
+//! Each write is a single-operation commit, and each multi-row read uses a snapshot. The `dirty_*` variants
+//! in `dirty.rs` run synchronously on this node's replica and read without a snapshot. On a local table their
+//! writes are the same commits.
 
 mod dirty;
 
@@ -20,7 +21,7 @@ use crate::table_version::TableVersion;
 use crate::view::AsOf;
 use mnemon_store::Kind;
 
-/// How long a read of several rows may take, in milliseconds.
+/// The time limit of a multi-row read, in milliseconds.
 const READ_DEADLINE_MS: u64 = 60_000;
 
 fn put_op<'r>(key: &'r [u8], record: RecordRef<'r>, expiry: Expiry, when: When) -> Op<'r> {
@@ -45,12 +46,12 @@ impl TableVersion {
         expiry: Expiry,
         when: When,
     ) -> Result<R, TableError> {
-        // Before the schema that the record is checked against.
+        // Read the epoch before the schema that the record is checked against.
         let epoch = self.schema_epoch().min(schema_epoch);
         Ok(perform(self, epoch, &put_op(&self.record_key(record)?, record, expiry, when)))
     }
 
-    /// Checks a record and deletes its equal.
+    /// Validates a record and deletes the stored record equal to it.
     fn take_out<R>(
         &self,
         perform: impl FnOnce(&Self, u64, &Op<'_>) -> R,
@@ -91,7 +92,7 @@ impl TableVersion {
     /// The operation that adds to an integer attribute, within the range of its field where the table has a Rust type.
     ///
     /// # Errors
-    /// `Unsupported` in a bag, `BadRecord` where there is nothing to count in.
+    /// `Unsupported` in a bag; `BadRecord` if the attribute cannot be a counter.
     pub fn counter_op(&self, key: &Term, attribute: u16, by: i64) -> Result<Op<'static>, TableError> {
         if self.kind() == Kind::Bag {
             return Err(TableError::Unsupported { table: self.name(), cause: "a bag has no counters" });
@@ -103,13 +104,13 @@ impl TableVersion {
             let initial = Some(initial.into_bytes().into());
             return Ok(Op::Counter { key, attribute, by, initial, expires_at });
         }
-        // Without a record that the type can hold to begin with, there must be one.
+        // If the Rust type cannot represent the initial record, the record must already exist.
         let initial = schema.admit(initial).ok().map(|record| record.into_bytes().into());
         let (min, max) = schema.counter_range(attribute).unwrap_or(i64::MIN..=i64::MAX).into_inner();
         Ok(Op::BoundedCounter { key, attribute, by, initial, expires_at, min, max })
     }
 
-    /// Writes a record; in a bag, adds it unless an equal one is there. O(1), O(log n) in an `ordered_set`.
+    /// Writes a record. In a bag, adds it unless an equal one exists. O(1), or O(log n) in an `ordered_set`.
     ///
     /// # Errors
     /// `BadRecord`, `ReadOnly`, `NoTable`.
@@ -125,7 +126,7 @@ impl TableVersion {
     /// Writes a record that lives for `ttl_ms` milliseconds.
     ///
     /// # Errors
-    /// As `write`.
+    /// Same as `write`.
     pub async fn write_with_ttl(
         &self,
         record: impl Into<Prepared<RecordRef<'_>>>,
@@ -139,10 +140,10 @@ impl TableVersion {
         self.follow(written, || write_request(record, Some(ttl_ms), false), written_elsewhere).await
     }
 
-    /// Writes a record unless its key is there already; whether it was written.
+    /// Writes a record only if its key is absent. Returns whether it was written.
     ///
     /// # Errors
-    /// As `write`.
+    /// Same as `write`.
     pub async fn insert_new(&self, record: impl Into<Prepared<RecordRef<'_>>>) -> Result<bool, TableError> {
         let record = record.into();
         if self.is_remote() {
@@ -152,7 +153,7 @@ impl TableVersion {
         self.follow(written, || write_request(record, None, true), Reply::changed).await
     }
 
-    /// Deletes all records under a key; whether there were any.
+    /// Deletes all records under a key. Returns whether there were any.
     ///
     /// # Errors
     /// `ReadOnly`, `NoTable`.
@@ -164,10 +165,10 @@ impl TableVersion {
         self.follow(deleted, || Ok(Request::Delete(key.clone())), Reply::changed).await
     }
 
-    /// Deletes the record that equals this one; whether it was there.
+    /// Deletes the record equal to `record`. Returns whether it existed.
     ///
     /// # Errors
-    /// As `write`.
+    /// Same as `write`.
     pub async fn delete_object(
         &self,
         record: impl Into<Prepared<RecordRef<'_>>>,
@@ -182,10 +183,12 @@ impl TableVersion {
         self.follow(deleted, request, Reply::changed).await
     }
 
-    /// Adds to an integer attribute; gives the sum. A missing record is made first, its other attributes nil.
+    /// Adds to an integer attribute and returns the new value. A missing record is created with nil in its
+    /// other attributes.
     ///
     /// # Errors
-    /// `Refused` when the attribute holds no integer or the sum leaves 64 bits; as `write`.
+    /// `Refused` if the attribute is not an integer or the result overflows 64 bits, and the errors of
+    /// `write`.
     pub async fn update_counter(
         &self,
         key: &Term,
@@ -216,7 +219,8 @@ impl TableVersion {
         cleared.map(|count| u64::try_from(count).unwrap_or(0))
     }
 
-    /// How many rows there are, wherever they are; of a bag, how many keys. O(shards), and one question a partition.
+    /// Counts the rows (keys, in a bag) on whichever nodes store them. O(shards), with one request per
+    /// partition.
     ///
     /// # Errors
     /// `NoTable`, `NoQuorum`.
@@ -253,7 +257,7 @@ impl TableVersion {
         self.dirty_lookup(key)
     }
 
-    /// The first key, the last one, or that beside another, as of now.
+    /// Returns the current first, last, next or previous key.
     async fn step_now(&self, step: Step, key: Option<&Term>) -> Result<Option<Term>, TableError> {
         if self.is_remote() || self.has_left().await? {
             return self.ask(Request::Step(step, key.cloned().into_iter().collect())).await?.key();
@@ -261,7 +265,7 @@ impl TableVersion {
         self.step(step, key)
     }
 
-    /// The first key: the least in an `ordered_set`, any in others.
+    /// The first key: the smallest in an `ordered_set`, and an arbitrary one otherwise.
     ///
     /// # Errors
     /// `NoTable`.
@@ -293,7 +297,7 @@ impl TableVersion {
         self.step_now(Step::Prev, Some(key)).await
     }
 
-    /// Opens a snapshot for reads of several rows, which may take a minute.
+    /// Opens a snapshot for multi-row reads, valid for one minute.
     ///
     /// # Errors
     /// `NoTable`, `Loading`, `Damaged`.
@@ -323,7 +327,7 @@ impl TableVersion {
             let request = Request::IndexRead { attribute: attribute.to_owned(), value: value.clone() };
             return self.ask(request).await?.objects();
         }
-        // An index is built when all rows are there, so a table that loads has none yet.
+        // Indexes are built after loading, so report a loading table before looking for the index.
         self.check_exists()?;
         let attribute = self.indexed_place(attribute)?;
         let snapshot = self.snapshot()?;
@@ -342,7 +346,7 @@ impl TableVersion {
         reading::match_object(&mut AsOf::new(self.store(), &snapshot), self, pattern)
     }
 
-    /// The records that fulfil a query, through the key or an index where one serves.
+    /// The records that match a query, using the key or an index where possible.
     ///
     /// # Errors
     /// `SnapshotExpired`.
@@ -354,7 +358,7 @@ impl TableVersion {
         reading::select(&mut AsOf::new(self.store(), &snapshot), self, query)
     }
 
-    /// Folds all records, as of one state. O(n).
+    /// Folds all records of a snapshot. O(n).
     ///
     /// # Errors
     /// `SnapshotExpired`.
@@ -366,7 +370,7 @@ impl TableVersion {
         self.fold_objects(start, |sum, object| step(sum, object.record())).await
     }
 
-    /// As `fold`, with the version of each record.
+    /// Same as `fold`, with the version of each record.
     ///
     /// # Errors
     /// `SnapshotExpired`.
@@ -389,7 +393,7 @@ impl TableVersion {
         reading::fold(&mut AsOf::new(self.store(), &snapshot), self, start, step)
     }
 
-    /// The place of an attribute that has an index.
+    /// Returns the position of an indexed attribute.
     ///
     /// # Errors
     /// `BadQuery` when there is no such attribute, `NoIndex`.
@@ -399,14 +403,14 @@ impl TableVersion {
             let names = schema.attribute_names().join(", ");
             return Err(TableError::BadQuery(format!("there is no attribute {attribute:?}, only {names}")));
         };
-        // A crash may have come between an index and the schema that names it, or takes it away.
+        // Check both: after a crash while adding or dropping an index, the store and the schema may disagree.
         if !schema.indexes().contains(&place) || !self.copy().indexed().contains(&place) {
             return Err(TableError::NoIndex { table: self.name(), attribute: attribute.to_owned() });
         }
         Ok(place)
     }
 
-    /// Follows the table's changes from now on; `None` when the rows have just moved from here.
+    /// Subscribes to the local rows. Returns `None` if they have just moved.
     pub(crate) fn subscribe_here(
         &self,
         detail: Detail,
@@ -424,25 +428,26 @@ impl TableVersion {
         Ok(Some(subscription.gated(self.replica().clone(), self.synced.clone())))
     }
 
-    /// All commits on the rows where they are now, without waiting for the disc.
+    /// Subscribes to all commits on the rows at their current location, without waiting for syncs.
     pub(crate) fn watch_commits(&self, queue: usize) -> Subscription {
         let _one_at_a_time = self.subscribing.lock();
         self.store().set_subscribed(self.copy(), true);
         self.feed.subscribe(self.id(), Detail::Simple, queue, || self.store().clock())
     }
 
-    /// Hands the subscriptions over to the version that takes the place of this one. Nobody writes to either.
+    /// Transfers the subscriptions to the version that replaces this one. Neither version may be written
+    /// during the call.
     pub(crate) fn hand_over_subscribers(&self, next: &Self) {
         let mut moved = self.subscribing.lock();
         *moved = true;
         if self.copy().is_subscribed() {
             self.store().set_subscribed(next.copy(), true);
-            // A row whose time had passed, and that was not deleted yet, was not moved either.
+            // Rows that had expired but were not yet deleted were skipped by the move without an event.
             self.feed.hand_over(self.id(), next.id(), self.size() == next.size());
         }
     }
 
-    /// Stops reporting changes once nobody listens any more.
+    /// Stops publishing changes once no subscriber is left.
     pub fn prune_subscribers(&self) {
         self.forget_readers();
         let _one_at_a_time = self.subscribing.lock();

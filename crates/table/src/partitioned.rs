@@ -1,7 +1,9 @@
-//! Requests to a table that is divided: each goes to the partition of its key, or to all partitions, whose answers become one.
+//! Routes requests for a partitioned table, either to the key's partition or to all partitions with the
+//! replies merged.
 //!
-//! What must stay true: an answer is of all partitions or an error, never of some. What was refused because a partition is on its way to
-//! other nodes is asked again: nothing was done then. So is what only reads when the node ends that was asked. Each partition answers as of a moment of its own.
+//! Invariants: a result covers all partitions or is an error; it is never partial. A request rejected because
+//! a partition is moving had no effect and is retried. A read-only request is also retried if the node
+//! serving it stops. Each partition is read at its own point in time.
 
 mod here;
 
@@ -27,32 +29,32 @@ use crate::remote::{RemoteError, Reply, Request, join_writes};
 use crate::schema::partition_of;
 use crate::table_version::TableVersion;
 
-/// How long a partition is waited for that is on its way to other nodes.
+/// How long to wait for a partition that is moving.
 const MOVED_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// How many records of each partition are in memory while all are folded in order.
+/// Records per partition held in memory during an ordered fold.
 const PAGE_RECORDS: usize = 256;
 
-/// An answer under way. Boxed, because a partition may ask another node in turn.
+/// A pending reply. Boxed because a partition may forward the request to another node.
 pub(crate) type Answering<T> = Pin<Box<dyn Future<Output = Result<T, TableError>> + Send>>;
 
-/// In which order records of several partitions come.
+/// The order in which records from several partitions are merged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Order {
     Any,
     Keys,
-    /// That of the index on the attribute at this place.
+    /// The order of the index on the attribute at this position.
     Index(u16),
 }
 
 impl TableVersion {
-    /// How the table is divided, if it is.
+    /// The table's partitioning, if it is partitioned.
     #[must_use]
     pub fn partitions(&self) -> Option<&Arc<Partitioned>> {
         self.remote.as_ref()?.partitions.as_ref()
     }
 
-    /// Has the partitions do what a program asks of the table.
+    /// Routes a request for the table to its partitions.
     pub(crate) async fn ask_partitions(
         &self,
         of: &Partitioned,
@@ -87,7 +89,7 @@ impl TableVersion {
             Request::Range(_) | Request::IndexRead { .. } | Request::Match(_) | Request::Select(_) => {
                 self.records_of_all(of, &request).await
             }
-            // These are for a partition.
+            // These requests must be addressed to a single partition.
             Request::Commit(_)
             | Request::Page { .. }
             | Request::CloseScan(_)
@@ -102,7 +104,7 @@ impl TableVersion {
         answer.map_err(|error| self.as_of_whole(error))
     }
 
-    /// Folds the records of one partition after the other, so that no more than those of one are in memory.
+    /// Folds the records one partition at a time, so that only one partition's records are in memory.
     pub(crate) async fn fold_partitions<A>(
         &self,
         of: &Partitioned,
@@ -117,7 +119,8 @@ impl TableVersion {
         Ok(sum)
     }
 
-    /// Folds the records of an `ordered_set` in the order of their keys, with some of each partition in memory at a time.
+    /// Folds the records of an `ordered_set` in key order, as a k-way merge with one page per partition in
+    /// memory.
     pub(crate) async fn fold_in_order<A>(
         &self,
         of: &Partitioned,
@@ -146,7 +149,7 @@ impl TableVersion {
         Ok(sum)
     }
 
-    /// The next records of a partition.
+    /// Fetches the next page of records from a partition.
     async fn page(
         &self,
         of: &Partitioned,
@@ -173,7 +176,7 @@ impl TableVersion {
         }
     }
 
-    /// The answers of these partitions, which are asked at the same time.
+    /// Sends a request to these partitions concurrently and collects the replies.
     async fn ask_each(&self, names: &[String], request: &Request) -> Result<Vec<Reply>, TableError> {
         let Some(remote) = &self.remote else { return Ok(Vec::new()) };
         let ask = |name: &String| tokio::spawn(asking(remote.placer.clone(), name.clone(), request.clone()));
@@ -185,7 +188,7 @@ impl TableVersion {
         Ok(replies)
     }
 
-    /// The records that a search finds in all partitions that can have such.
+    /// Runs a search on every partition that may hold matching records, and merges the results.
     async fn records_of_all(&self, of: &Partitioned, request: &Request) -> Result<Reply, TableError> {
         let (mut order, mut limit, mut reverse) = (Order::Any, None, false);
         let mut names = of.names().to_vec();
@@ -220,7 +223,8 @@ impl TableVersion {
         Ok(Reply::Records(records))
     }
 
-    /// Leaves the partitions that can have records of a condition. Gives the order in which each finds them.
+    /// Narrows `names` to the partitions that may hold matching records. Returns the order in which each
+    /// partition returns them.
     fn narrow(&self, of: &Partitioned, condition: &Condition, names: &mut Vec<String>) -> Order {
         let by_key = if self.kind() == Kind::OrderedSet { Order::Keys } else { Order::Any };
         match Route::choose(condition, self.kind(), self.schema().indexes()) {
@@ -236,7 +240,7 @@ impl TableVersion {
         }
     }
 
-    /// Where a record stands in an order, as bytes that compare so.
+    /// A record's sort key for `order`, as bytes that compare in that order.
     fn position(&self, order: Order, record: &Record) -> Vec<u8> {
         let mut bytes = Vec::new();
         if let Order::Index(place) = order
@@ -248,7 +252,7 @@ impl TableVersion {
         bytes
     }
 
-    /// The first or last of the keys that the partitions of an `ordered_set` find.
+    /// The smallest or largest of the keys returned by the partitions of an `ordered_set`.
     async fn outermost_key(
         &self,
         of: &Partitioned,
@@ -265,7 +269,7 @@ impl TableVersion {
         Ok(Reply::Keys(key.into_iter().collect()))
     }
 
-    /// The next key on a walk through one partition after the other.
+    /// The next key in a traversal that visits the partitions in sequence.
     async fn key_of_walk(&self, of: &Partitioned, step: Step, key: &[Term]) -> Result<Reply, TableError> {
         let mut from = 0;
         if let (Step::Next | Step::Prev, Some(key)) = (step, key.first()) {
@@ -287,7 +291,7 @@ impl TableVersion {
         Ok(Reply::Keys(Vec::new()))
     }
 
-    /// A partition's error in the name of the table.
+    /// Rewrites a partition's error to name the parent table.
     fn as_of_whole(&self, error: TableError) -> TableError {
         match error {
             TableError::Unsupported { cause, .. } => TableError::Unsupported { table: self.name(), cause },
@@ -297,11 +301,11 @@ impl TableVersion {
     }
 }
 
-/// Applies operations in the partitions of their keys, as one commit in each and at the same time. `counts`: it gives how many rows of others
-/// they took the place of.
+/// Applies operations to the partitions of their keys concurrently, with one commit per partition. If
+/// `counts` is set, returns the number of rows replaced.
 ///
 /// # Errors
-/// As of writing; `OutcomeUnknown` if only some of the commits were applied.
+/// The errors of a write; `OutcomeUnknown` if only some of the commits were applied.
 pub(crate) async fn commit_in_partitions(
     placer: &Weak<dyn Placer>,
     of: &Partitioned,
@@ -321,12 +325,13 @@ pub(crate) async fn commit_in_partitions(
     Ok(u64::try_from(join_writes(under_way).await?).unwrap_or(0))
 }
 
-/// The same as a future of a known type, since what it asks may be divided in turn, as far as the compiler knows.
+/// A boxed `ask`. The compiler cannot tell that a partition is never itself partitioned, so it sees
+/// recursion.
 pub(crate) fn asking(placer: Weak<dyn Placer>, name: String, request: Request) -> Answering<Reply> {
     Box::pin(async move { ask(&placer, &name, request).await })
 }
 
-/// Has whatever node has a partition do something, and waits while the partition is on its way to another one.
+/// Sends a request to a node that has the partition, retrying while the partition moves.
 async fn ask(placer: &Weak<dyn Placer>, name: &str, request: Request) -> Result<Reply, TableError> {
     let until = Instant::now() + MOVED_WITHIN;
     loop {
@@ -337,9 +342,9 @@ async fn ask(placer: &Weak<dyn Placer>, name: &str, request: Request) -> Result<
         };
         let is_passing = match &answer {
             Err(TableError::Transforming(_) | TableError::Loading { .. } | TableError::NoCopy { .. }) => true,
-            // The node has ended that was asked, and another one may have a copy.
+            // The node stopped before replying. Another node may have a replica.
             Err(TableError::OutcomeUnknown(_)) => request.only_reads(),
-            // It may begin anew, unless the whole table is gone.
+            // The partition may be recreated, unless the whole table was dropped.
             Err(TableError::NoTable(_)) => partition_of(name).is_some_and(|(table, _)| {
                 placer.table(table).is_ok_and(|table| table.partitions().is_some())
             }),
@@ -362,7 +367,7 @@ mod tests {
     use crate::catalog::{Catalog, GroupPlace, Placing};
     use crate::schema::{Placement, Schema};
 
-    /// Asks a node that ends before it answers, and then one that has the table too.
+    /// A placer whose first node stops before replying, and whose second node has the table too.
     struct Ending(Arc<Catalog>, AtomicBool);
 
     impl Placer for Ending {

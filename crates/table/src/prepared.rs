@@ -1,11 +1,11 @@
-//! What was made by a table's schema, with the schema epoch of before.
+//! Values derived from a table's schema, tagged with the schema epoch read beforehand.
 
 use mnemon_term::{Record, RecordRef};
 
-/// A record, or the place of an attribute, that was made by a table's schema. A write that takes it is refused with `Transforming`,
-/// and a transaction runs again, when the table's records have got another shape since.
+/// A record or attribute position that was derived from a table's schema. If the table's shape has changed
+/// since, a write fails with `Transforming` and a transaction is retried.
 ///
-/// A bare one is taken as made when the write is called.
+/// An unwrapped value is treated as prepared at the time of the write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Prepared<T> {
     pub(crate) value: T,
@@ -13,7 +13,8 @@ pub struct Prepared<T> {
 }
 
 impl<T> Prepared<T> {
-    /// `schema_epoch`: what [`TableVersion::schema_epoch`](crate::TableVersion::schema_epoch) said before the schema was looked at.
+    /// `schema_epoch` is the value of [`TableVersion::schema_epoch`](crate::TableVersion::schema_epoch)
+    /// before the schema was read.
     #[must_use]
     pub fn new(schema_epoch: u64, value: T) -> Self {
         Self { value, schema_epoch }
@@ -27,7 +28,7 @@ impl<T> From<T> for Prepared<T> {
 }
 
 impl Prepared<Record> {
-    /// The same, borrowed.
+    /// Borrows the record.
     #[must_use]
     pub fn as_ref(&self) -> Prepared<RecordRef<'_>> {
         Prepared::new(self.schema_epoch, self.value.as_ref())

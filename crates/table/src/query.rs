@@ -1,9 +1,9 @@
-//! Queries: which records of a table are asked for, as data.
+//! Queries, represented as data.
 //!
-//! A [`Query`] is a condition with a limit and a direction, a [`Pattern`] is what Mnesia's `match_object` takes, and a
-//! [`Plan`] says which rows can fulfil a condition at all. What must stay true: every record that fulfils a condition
-//! is inside its plan; evaluation allocates nothing; what comes from outside is bounded in depth and size before it is
-//! evaluated. Reading rows is left to others.
+//! A [`Query`] is a condition with a limit and a direction. A [`Pattern`] is the argument of Mnesia's
+//! `match_object`. A [`Plan`] describes which rows can satisfy a condition. Invariants: a plan covers every
+//! record that satisfies its condition, evaluation does not allocate, and untrusted input is limited in depth
+//! and size before evaluation. This module does not read rows.
 
 mod condition;
 mod equality;
@@ -32,7 +32,7 @@ use crate::TableError;
 use crate::schema::Schema;
 use names::Names;
 
-/// A question to one table.
+/// A query on one table.
 ///
 /// Attributes that were given by name are looked up by name each time a table runs the query. A stored query therefore tests the same
 /// attributes after a transformation, or fails with `BadQuery` if one of them is gone.
@@ -64,7 +64,7 @@ pub struct Query {
 }
 
 impl Query {
-    /// All records that fulfil a condition.
+    /// Creates a query for all records that satisfy a condition.
     ///
     /// # Errors
     /// `BadQuery` when the condition is nested deeper than [`MAX_NESTING`] or has more than [`MAX_NODES`] nodes.
@@ -80,10 +80,10 @@ impl Query {
         Self { condition: Condition::all(), limit: None, reverse: false, names: Names::default() }
     }
 
-    /// Reads a condition in the match language, which `docs/match.md` describes. O(bytes × nesting).
+    /// Parses a condition in the match language described in `docs/match.md`. O(bytes × nesting).
     ///
     /// # Errors
-    /// `BadQuery` for what is no JSON, an unknown attribute or operator, an operand that does not fit, and those of
+    /// `BadQuery` for invalid JSON, an unknown attribute or operator, an invalid operand, and the errors of
     /// [`Query::new`].
     pub fn from_json(input: &[u8], schema: &Schema) -> Result<Self, TableError> {
         let mut query = Self::new(language::parse(input, schema)?)?;
@@ -91,45 +91,46 @@ impl Query {
         Ok(query)
     }
 
-    /// At most so many records.
+    /// Limits the number of records returned.
     #[must_use]
     pub fn limit(mut self, limit: impl Into<Option<usize>>) -> Self {
         self.limit = limit.into();
         self
     }
 
-    /// Whether the records come in descending order; only ordered tables and indexes have one.
+    /// Whether to return records in descending order. Applies only to ordered tables and indexes.
     #[must_use]
     pub fn reverse(mut self, reverse: bool) -> Self {
         self.reverse = reverse;
         self
     }
 
-    /// What a record must fulfil.
+    /// The condition that records must satisfy.
     #[must_use]
     pub fn condition(&self) -> &Condition {
         &self.condition
     }
 
-    /// Most records that are asked for.
+    /// The maximum number of records to return.
     #[must_use]
     pub fn max_records(&self) -> Option<usize> {
         self.limit
     }
 
-    /// Whether the records are asked for in descending order.
+    /// Whether records are returned in descending order.
     #[must_use]
     pub fn is_reverse(&self) -> bool {
         self.reverse
     }
 
-    /// Whether a record fulfils the condition. O(nodes × bytes); allocates nothing.
+    /// Whether a record satisfies the condition. O(nodes × bytes); allocates nothing.
     #[must_use]
     pub fn matches(&self, record: RecordRef<'_>) -> bool {
         self.condition.matches(record)
     }
 
-    /// The query with its named attributes at their places in `schema`. Allocates only if one has moved.
+    /// Returns the query with its named attributes bound to their positions in `schema`. Allocates only if
+    /// one has moved.
     ///
     /// # Errors
     /// `BadQuery` if the schema lacks one of them.
@@ -142,7 +143,7 @@ impl Query {
         Ok(Cow::Owned(query))
     }
 
-    /// Where the records are to be looked for in a table of this kind with these complete indexes.
+    /// Chooses the access plan for a table of this kind whose usable indexes are `indexed`.
     #[must_use]
     pub fn plan(&self, kind: Kind, indexed: &[u16]) -> Plan {
         Plan::choose(&self.condition, kind, indexed)

@@ -1,4 +1,4 @@
-//! Reads by Mnesia's and ETS's names, written once over a [`View`].
+//! Mnesia- and ETS-style reads, implemented once for any [`View`].
 
 use std::cell::Cell;
 use std::collections::HashSet;
@@ -16,16 +16,16 @@ use crate::query::{Pattern, Query, Route, Spans, equal};
 use crate::table_version::TableVersion;
 use crate::view::{Span, View, Walk};
 
-/// A part of an `ordered_set` by its keys.
+/// A key range of an `ordered_set`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct KeyRange {
-    /// Where it begins.
+    /// The lower bound.
     pub from: Bound<Term>,
-    /// Where it ends.
+    /// The upper bound.
     pub to: Bound<Term>,
     /// At most this many records.
     pub limit: Option<usize>,
-    /// From the end to the beginning.
+    /// Whether to return records in descending key order.
     pub reverse: bool,
 }
 
@@ -51,17 +51,17 @@ pub(crate) fn lookup(
     Ok(row(view, table, key)?.map(|row| objects(&row)).unwrap_or_default())
 }
 
-/// Written where it is used: with a call more, the next read's row is out of the processor's sight.
+/// Inlined, because an extra call keeps the CPU from fetching the next read's row early.
 #[inline(always)]
 fn row(view: &mut impl View, table: &TableVersion, key: &Term) -> Result<Option<Row>, TableError> {
     match *key {
-        // Its bytes stay where they are made: see there.
+        // Encode integer keys in place to avoid a copy. See `NumberKey`.
         Term::Int(value) => view.row(table, &NumberKey::of_int(value, table.kind().keying())),
         _ => view.row(table, &table.key(key)),
     }
 }
 
-/// Which neighbour of a key is wanted.
+/// A step of a key traversal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Step {
     First,
@@ -70,8 +70,8 @@ pub(crate) enum Step {
     Prev,
 }
 
-/// The key at the beginning, at the end, or beside another. In a `set` or `bag` the order is that of the scan, and
-/// back is forth, as in ETS.
+/// Returns the first, last, next or previous key. A `set` or `bag` uses scan order and, as in ETS, treats
+/// backward steps as forward ones.
 pub(crate) fn step(
     view: &mut impl View,
     table: &TableVersion,
@@ -118,8 +118,8 @@ pub(crate) fn range(
     collect(view, table, &[span], range.limit, |_| true)
 }
 
-/// Records whose attribute equals the value. 1 equals 1.0 in an `ordered_set` and not in others, like their keys; an atom equals
-/// the text of its characters in all.
+/// Returns the records whose attribute equals `value`. As with keys, 1 equals 1.0 only in an `ordered_set`.
+/// An atom equals the string with the same characters in every kind of table.
 pub(crate) fn index_read(
     view: &mut impl View,
     table: &TableVersion,
@@ -134,7 +134,7 @@ pub(crate) fn index_read(
     })
 }
 
-/// The parts of a source to walk one after another.
+/// The spans of a source, in the order in which to walk them.
 fn spans_in(source: Source, spans: Spans, reverse: bool) -> SmallVec<[Span; 2]> {
     let span = |(from, to)| Span { source, from, to, reverse };
     let mut spans: SmallVec<_> = spans.into_bounds().map(span).collect();
@@ -152,7 +152,7 @@ pub(crate) fn select(
     loop {
         let shape = table.shape();
         let found = select_in_shape(view, table, query, shape % 2 == 1);
-        // Otherwise a transformation began or ended meanwhile, and attributes may have moved.
+        // Otherwise a transformation started or ended during the read, and attributes may have moved.
         if table.shape() == shape {
             return found;
         }
@@ -167,7 +167,7 @@ fn select_in_shape(
     is_transforming: bool,
 ) -> Result<Vec<Object>, TableError> {
     let query = query.bound_to(&table.schema())?;
-    // During a transformation an index may be on a place of either schema.
+    // During a transformation, an index may refer to a position in either schema.
     let indexed = if is_transforming { Default::default() } else { table.copy().indexed() };
     let route = Route::choose(query.condition(), table.kind(), &indexed);
     let (since, lacks_attribute) = (table.shape_since(), Cell::new(false));
@@ -191,7 +191,7 @@ pub(crate) fn match_object(
     find(view, table, route, (None, false), |object| pattern.matches(object.record()))
 }
 
-/// The wanted records among those that a route leads to.
+/// Returns the records along a route for which `wanted` holds.
 fn find(
     view: &mut impl View,
     table: &TableVersion,
@@ -199,11 +199,11 @@ fn find(
     (limit, reverse): (Option<usize>, bool),
     wanted: impl Fn(&Object) -> bool,
 ) -> Result<Vec<Object>, TableError> {
-    // Rows without an order are not walked backwards.
+    // Unordered rows are never walked backwards.
     let all = Span { reverse: reverse && table.kind() == Kind::OrderedSet, ..Span::all() };
     let spans = match route {
         Route::Keys(mut keys) => {
-            // They are ascending, which is the order of the rows where there is one.
+            // The keys are ascending, which is the row order of an ordered table.
             if all.reverse {
                 keys.reverse();
             }
@@ -214,7 +214,7 @@ fn find(
         Route::Scan => smallvec![all.clone()],
     };
     match collect(view, table, &spans, limit, &wanted) {
-        // The index was dropped, or is younger than the snapshot: the rows themselves are there.
+        // The index was dropped or is newer than the snapshot, so scan the rows instead.
         Err(TableError::Store(StoreError::NoIndex { .. })) => collect(view, table, &[all], limit, &wanted),
         answer => answer,
     }
@@ -257,7 +257,7 @@ pub(crate) fn fold<A>(
     Ok(sum.expect("taken and given back at each step"))
 }
 
-/// The wanted records of parts of one source, in the order of the parts.
+/// Collects the records for which `wanted` holds from spans of one source, in span order.
 fn collect(
     view: &mut impl View,
     table: &TableVersion,
@@ -267,14 +267,14 @@ fn collect(
 ) -> Result<Vec<Object>, TableError> {
     let limit = limit.unwrap_or(usize::MAX);
     let mut found: Vec<Object> = Vec::new();
-    // A bag's key stands in an index once a value, and leads to all its objects each time.
+    // A bag's key has one index entry per value, and each entry leads to all its records, so deduplicate.
     let is_indexed = spans.iter().any(|span| span.source != Source::Rows);
     let mut met: Option<HashSet<Box<[u8]>>> = (table.kind() == Kind::Bag && is_indexed).then(HashSet::new);
     for span in spans {
         if found.len() >= limit {
             break;
         }
-        // What is read by an index or a range of keys is in use. A walk over all rows says nothing of any.
+        // Index and range reads count as uses for eviction. A full scan does not.
         let is_sought = *span != Span { reverse: span.reverse, ..Span::all() };
         view.walk(table, span, &mut |row: &Row| {
             if met.as_mut().is_none_or(|met| met.insert(row.key().into())) {

@@ -1,7 +1,8 @@
-//! Remote tables: this node has no copy of them, and a node that has one does what its programs ask.
+//! Remote tables. This node has no replica, so it forwards operations to a node that has one.
 //!
-//! What must stay true: nobody looks for the rows here. What is no [`Request`] is refused with `NoCopy`, never answered from an empty
-//! table. A request says by which schema it was made, and a node with another one does nothing but tell it.
+//! Invariants: rows are never looked up locally. An operation that cannot be sent as a [`Request`] fails with
+//! `NoCopy` instead of reading an empty table. Each request carries its schema version, and a node with a
+//! different version only replies with its own schema.
 
 mod error;
 mod split;
@@ -30,13 +31,13 @@ use crate::table_version::TableVersion;
 pub(crate) use error::RemoteError;
 pub(crate) use split::join_writes;
 
-/// Where the rows of a table are that this node has no copy of.
+/// The location of a table that has no replica on this node.
 pub(crate) struct Remote {
     pub(crate) placer: Weak<dyn Placer>,
     group: AtomicU32,
-    /// How the table is divided, if it is. Then its partitions are asked.
+    /// The table's partitioning, if any. Requests then go to its partitions.
     pub(crate) partitions: Option<Arc<Partitioned>>,
-    /// Held while the schema is renewed, and while records that were made by it are checked against it.
+    /// Held while the schema is refreshed, and while prepared records are checked against it.
     renewing: Mutex<()>,
 }
 
@@ -46,7 +47,7 @@ impl Remote {
         Self { placer, group, partitions, renewing: Mutex::default() }
     }
 
-    /// Why what needs the rows cannot be done here.
+    /// The error for an operation that needs local rows.
     pub(crate) fn no_copy(&self, table: String) -> TableError {
         if self.partitions.is_some() {
             return TableError::Unsupported { table, cause: NOT_IN_PARTITIONS };
@@ -56,18 +57,18 @@ impl Remote {
         TableError::NoCopy { table, nodes: nodes.unwrap_or_default() }
     }
 
-    /// Another group has the rows from now on.
+    /// Records that the rows have moved to another group.
     pub(crate) fn set_group(&self, group: u32) {
         self.group.store(group, Ordering::SeqCst);
     }
 }
 
-/// What one node asks another for a program.
+/// A request that one node forwards to another on behalf of an embedding program.
 #[derive(Serialize, Deserialize)]
 struct Question {
     table: String,
     group: u32,
-    /// The version of the schema by which the request was made.
+    /// The schema version that the request was prepared for.
     schema: u64,
     request: Request,
 }
@@ -75,7 +76,7 @@ struct Question {
 /// A single operation on a table.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Nothing but the schema.
+    /// Only checks that the schema is current.
     Schema,
     Write {
         record: Record,
@@ -98,26 +99,26 @@ pub(crate) enum Request {
     },
     Match(Pattern),
     Select(Query),
-    /// With one key, or none for the first and the last.
+    /// Carries one key, or none for the first and last steps.
     Step(Step, Vec<Term>),
-    /// How many rows there are.
+    /// Counts the rows.
     Size,
-    /// An encoded [`mnemon_store::Commit`], in which the table may have any number.
+    /// An encoded [`mnemon_store::Commit`]. Its table IDs are ignored.
     Commit(#[serde(with = "serde_bytes")] Vec<u8>),
-    /// A page of the rows as of one consistent snapshot: see `row_transfer.rs`.
+    /// A page of rows from a consistent snapshot: see `row_transfer.rs`.
     Page {
         scan: u64,
         page: u32,
     },
-    /// No more pages of this scan are wanted.
+    /// Closes a scan.
     CloseScan(u64),
-    /// Fences a partition while its table is made whole: see `catalog/fencing.rs`.
+    /// Fences a partition while its table's partitions are merged: see `catalog/fencing.rs`.
     Fence(Fence),
     /// Lifts the fence with this ID.
     Unfence(u64),
-    /// The rows under the bytes of these keys, all of one state.
+    /// Reads the rows with these encoded keys atomically.
     RowsUnder(Vec<ByteBuf>),
-    /// What has changed since the last batch: see `remote_events.rs`.
+    /// Requests the changes since the last batch: see `remote_events.rs`.
     Events {
         reader: u64,
         batch: u64,
@@ -126,7 +127,7 @@ pub(crate) enum Request {
 }
 
 impl Request {
-    /// Whether it can be made again when nobody knows what became of it.
+    /// Whether the request is safe to retry when its outcome is unknown.
     pub(crate) fn only_reads(&self) -> bool {
         match self {
             Self::Write { .. }
@@ -160,9 +161,10 @@ pub(crate) enum Reply {
     Count(i64),
     /// Records, each with the clock of the commit that wrote it.
     Records(Vec<(u64, Record)>),
-    /// One or none.
+    /// At most one key.
     Keys(Vec<Term>),
-    /// Nothing was done: this is the schema now, as JSON, and the clock after which records were written by it.
+    /// The request was not executed because the schema differs. Holds the current schema as JSON, and the
+    /// clock after which records were written with it.
     OtherSchema {
         schema: String,
         since: u64,
@@ -210,14 +212,14 @@ impl Reply {
 }
 
 impl TableVersion {
-    /// Whether other nodes have the rows, and this one has not.
+    /// Whether the rows are stored only on other nodes.
     #[must_use]
     #[inline]
     pub fn is_remote(&self) -> bool {
         self.remote.is_some()
     }
 
-    /// Has a node that has the rows write a record.
+    /// Sends a write to a node that has the rows.
     #[cold]
     pub(crate) async fn ask_to_write(
         &self,
@@ -230,10 +232,10 @@ impl TableVersion {
         self.ask_prepared(Prepared::new(schema_epoch, request)).await?.changed()
     }
 
-    /// Has a node that has the rows do this, whatever schema it was made by.
+    /// Sends a request to a node that has the rows, regardless of its schema version.
     ///
     /// # Errors
-    /// As of the operation; `NoQuorum` when no such node can be reached.
+    /// The errors of the operation; `NoQuorum` if no such node is reachable.
     #[cold]
     pub(crate) async fn ask(&self, request: Request) -> Result<Reply, TableError> {
         if self.has_moved_by_now().await? {
@@ -254,7 +256,7 @@ impl TableVersion {
                 Reply::OtherSchema { schema, since } => {
                     self.renew_schema(&schema, since)?;
                     if matches!(request, Request::Commit(_)) {
-                        // Its rows were made by the schema of before.
+                        // Its rows were encoded for the previous schema.
                         return Err(TableError::Transforming(self.name()));
                     }
                 }
@@ -263,10 +265,10 @@ impl TableVersion {
         }
     }
 
-    /// The same for what was made by the schema of an epoch.
+    /// Like `ask`, for a request that was prepared at a specific schema epoch.
     ///
     /// # Errors
-    /// `Transforming` when the table has another schema by now.
+    /// `Transforming` if the table's schema has changed since.
     #[cold]
     pub(crate) async fn ask_prepared(&self, request: Prepared<Request>) -> Result<Reply, TableError> {
         let again = request.value.clone();
@@ -309,7 +311,7 @@ impl TableVersion {
             let group = remote.group.load(Ordering::SeqCst);
             let question = Question { table: self.name(), group, schema, request: request.clone() };
             match placer.ask(group, &question.table, to_record(&question)?.into_bytes()).await {
-                // Other nodes have got the table meanwhile.
+                // The table moved to another group during the request.
                 Err(TableError::NoQuorum(_)) if remote.group.load(Ordering::SeqCst) != group => {}
                 Err(TableError::NoQuorum(_)) if self.is_dropped() => {
                     return Err(TableError::NoTable(self.name()));
@@ -323,7 +325,7 @@ impl TableVersion {
         }
     }
 
-    /// Goes on with the schema that the table has by now.
+    /// Adopts the table's current schema.
     fn renew_schema(&self, schema: &str, since: u64) -> Result<(), TableError> {
         let schema: Schema = serde_json::from_str(schema).map_err(|_| nonsense())?;
         let _renewing = self.remote.as_ref().map(|remote| remote.renewing.lock());
@@ -336,7 +338,7 @@ impl TableVersion {
         Ok(())
     }
 
-    /// What this node's copy says to a request.
+    /// Executes a request on this version of the table.
     pub(crate) async fn answer(&self, request: Request) -> Result<Reply, TableError> {
         let found = |objects: Vec<Object>| -> Result<Reply, TableError> {
             let record = |object: &Object| Ok((object.version(), object.to_record()?));
@@ -400,7 +402,7 @@ impl TableVersion {
 }
 
 impl Table {
-    /// A table that others have. `before`: this node's copy, which has gone.
+    /// Creates the handle of a remote table. `before` is the local replica that it replaces, if any.
     pub(crate) fn remote(
         remote: Remote,
         schema: Schema,
@@ -426,15 +428,16 @@ impl Table {
 }
 
 impl Catalog {
-    /// The answer to a program that nothing was done, or found, for this reason.
+    /// Encodes a reply that rejects a forwarded request with this message.
     #[must_use]
     pub fn refuse_program(cause: String) -> Vec<u8> {
-        // A text of this length is always a record.
+        // A message of this length always fits in a record.
         to_record(&(Reply::Refused(RemoteError::Other(cause)),)).map(Record::into_bytes).unwrap_or_default()
     }
 
-    /// Does what a program on another node asks of a table. `None`: this node has no copy of it, and has done nothing. Whether the answer is
-    /// final: else nothing was done either, and another node that has the table may be able to.
+    /// Executes a request forwarded from another node. Returns `None`, without any effect, if this node has
+    /// no replica. Otherwise returns the encoded reply and whether it is final. A non-final reply means that
+    /// the request had no effect and may succeed on another replica.
     pub async fn answer_program(&self, question: &[u8]) -> Option<(Vec<u8>, bool)> {
         let question: Question = RecordRef::parse(question).and_then(from_record).ok()?;
         if self.placed_here(&question.table) != Some(question.group) {

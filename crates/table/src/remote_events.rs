@@ -1,8 +1,8 @@
-//! Subscriptions to partitioned tables: each partition's changes come from a node that has it.
+//! Subscriptions to partitioned tables. Each partition's changes are read from a node that has it.
 //!
-//! The reader asks for the next changes, and the node answers when there are some, or after a while. What must stay true: changes of one
-//! partition come in their order and once; where some may be missing, because a partition has gone to other nodes, the reader is told
-//! `Lagged`.
+//! The reader long-polls for the next batch. Invariants: a partition's changes are delivered in order and at
+//! most once, and the reader receives `Lagged` wherever changes may be missing because the partition has
+//! moved.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,18 +25,18 @@ use crate::row_transfer::random_number;
 use crate::schema::partition_of;
 use crate::table_version::TableVersion;
 
-/// How long a node waits for changes before it answers that there are none.
+/// How long a node waits for changes before it returns an empty batch.
 const WAIT: Duration = Duration::from_secs(5);
-/// After which silence a reader has gone.
+/// A reader is considered gone after this long without a request.
 const GONE_AFTER_MS: u64 = 60_000;
-/// Changes that are sent at once.
+/// Maximum number of events per batch.
 const BATCH_EVENTS: usize = 256;
-/// How long it may take until all partitions are followed.
+/// How long to wait for all partitions to be subscribed.
 const BEGIN_WITHIN: Duration = Duration::from_secs(10);
-/// Between two attempts to follow a partition.
+/// Pause between attempts to subscribe to a partition.
 const TRY_EVERY: Duration = Duration::from_millis(200);
 
-/// A change on its way.
+/// The wire form of an event.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum EventImage {
     Row { clock: u64, cause: Cause, old: Option<ByteBuf>, new: Option<ByteBuf> },
@@ -81,22 +81,22 @@ impl EventImage {
     }
 }
 
-/// Readers on other nodes, by the numbers that they have chosen.
+/// Readers on other nodes, keyed by the IDs that they chose.
 #[derive(Default)]
 pub(crate) struct Readers(Mutex<HashMap<u64, Arc<Reader>>>);
 
 struct Reader {
     subscription: tokio::sync::Mutex<Subscription>,
-    /// The batch that is asked for next.
+    /// The number of the next expected batch.
     next: AtomicU64,
     asked_ms: AtomicU64,
 }
 
 impl TableVersion {
-    /// The next changes for a reader on another node. Batch 0 begins and has none.
+    /// Returns the next changes for a reader on another node. Batch 0 starts the subscription and is empty.
     ///
     /// # Errors
-    /// `SnapshotExpired` when this node knows no such reader, or a batch was lost.
+    /// `SnapshotExpired` if the reader is unknown or a batch was lost.
     pub(crate) async fn events_for(
         &self,
         reader: u64,
@@ -136,7 +136,7 @@ impl TableVersion {
         Ok(Reply::Events(events))
     }
 
-    /// Ends the subscriptions of readers that have gone.
+    /// Removes the subscriptions of readers that have timed out.
     pub(crate) fn forget_readers(&self) {
         let now_ms = self.store().monotonic_ms();
         let is_there =
@@ -144,8 +144,9 @@ impl TableVersion {
         self.readers.0.lock().retain(|_, reader| is_there(reader));
     }
 
-    /// Follows all partitions. The second value becomes true when that has begun: what is written from then on is told. `tells_begin`: then
-    /// `Lagged` is told as well, for callers that do not wait for it.
+    /// Subscribes to all partitions. The returned watch becomes true once the subscription has started; all
+    /// later writes are reported. With `tells_begin`, `Lagged` is also sent at that point, for callers that
+    /// do not wait on the watch.
     ///
     /// # Errors
     /// `NoTable`; `Aborted` outside of a tokio runtime.
@@ -167,7 +168,7 @@ impl TableVersion {
             follow_all(placer, &of, detail, send).await;
             begun.send_replace(true);
             if let Some(first) = first {
-                // A subscriber that has gone need not be told.
+                // Ignore the error if the subscriber was dropped.
                 drop(first.send(vec![Event::Lagged]).await);
             }
         });
@@ -175,7 +176,8 @@ impl TableVersion {
     }
 }
 
-/// Begins to follow all partitions. Ends when that is done, or has taken too long: then the missing ones tell `Lagged` when they are followed.
+/// Starts subscribing to all partitions, and returns when all have started or the timeout expires. Partitions
+/// that start late send `Lagged`.
 async fn follow_all(
     placer: Weak<dyn Placer>,
     of: &Partitioned,
@@ -183,7 +185,7 @@ async fn follow_all(
     send: mpsc::Sender<Vec<Event>>,
 ) {
     let until = Instant::now() + BEGIN_WITHIN;
-    // Each partition drops its sender when it is followed, so the receiver ends with the last.
+    // Each partition drops its sender once it is subscribed, so the channel closes after the last one.
     let (following, mut all_follow) = mpsc::channel::<()>(1);
     for name in of.names() {
         let (placer, name, send) = (placer.clone(), name.clone(), send.clone());
@@ -199,7 +201,7 @@ struct Followed {
     name: String,
     detail: Detail,
     send: mpsc::Sender<Vec<Event>>,
-    /// Until when nobody takes the table for followed.
+    /// The startup deadline. A partition that starts later must send `Lagged`.
     until: Instant,
 }
 
@@ -219,7 +221,7 @@ impl Followed {
         }
     }
 
-    /// Whether the table is still there.
+    /// Whether the table still exists.
     fn is_there(&self) -> bool {
         let table = partition_of(&self.name).map_or(&*self.name, |(table, _)| table);
         self.placer
@@ -227,7 +229,7 @@ impl Followed {
             .is_some_and(|placer| !matches!(placer.table(table), Err(TableError::NoTable(_))))
     }
 
-    /// Hands changes on until some are lost, or nobody wants them.
+    /// Forwards changes until some are lost or the subscriber is dropped.
     async fn read(&self, reader: u64) {
         for batch in 1.. {
             let events = tokio::select! {
@@ -252,7 +254,7 @@ impl Followed {
     }
 }
 
-/// The events of an answer.
+/// Decodes the events of a reply.
 ///
 /// # Errors
 /// `Encoding`.

@@ -1,8 +1,7 @@
-//! Rows on their way between nodes: the rows of a table as of one consistent snapshot, page by page, and commits that another node has
-//! prepared.
+//! Row transfer between nodes: paged scans of a consistent snapshot, and commits prepared on another node.
 //!
-//! What must stay true: a page that was lost on its way is sent once more, and no row is left out or comes twice. A snapshot whose reader
-//! has gone ends by itself, at the latest when its time has passed.
+//! Invariants: a lost page can be requested again, and no row is skipped or duplicated. An abandoned snapshot
+//! is closed when its time to live expires, at the latest.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Weak, mpsc};
@@ -19,11 +18,11 @@ use crate::partitioned::{asking, commit_in_partitions};
 use crate::remote::{Reply, Request};
 use crate::table_version::TableVersion;
 
-/// Bytes after which a page is full. A row is never divided.
+/// The size in bytes at which a page is full. Rows are never split.
 const PAGE_BYTES: usize = 256 << 10;
 /// How long a snapshot is kept for a reader on another node.
 const SNAPSHOT_TTL_MS: u64 = 4 * 3_600_000;
-/// Pages that wait for a reader.
+/// Number of pages fetched ahead of the reader.
 const PAGES_AHEAD: usize = 4;
 
 /// The scans of a table that other nodes read page by page.
@@ -35,17 +34,18 @@ struct OpenScan {
     number: u64,
     snapshot: Snapshot,
     scan: Scan,
-    /// How many pages were asked for, and the last of them.
+    /// The number of pages requested so far. `last` holds the most recent one, for retransmission.
     pages: u32,
     last: Vec<u8>,
     is_done: bool,
 }
 
 impl TableVersion {
-    /// A page of the scan of this number. Page 0 opens it and has no rows; of the others the last one is empty.
+    /// Returns a page of scan `number`. Page 0 opens the scan and is empty; any later empty page marks the
+    /// end.
     ///
     /// # Errors
-    /// `SnapshotExpired` when this node has no such scan any more; `NoQuorum`.
+    /// `SnapshotExpired` if the scan is no longer open on this node; `NoQuorum`.
     pub(crate) async fn page_of_scan(&self, number: u64, page: u32) -> Result<Reply, TableError> {
         if page == 0 {
             self.caught_up().await?;
@@ -89,7 +89,7 @@ impl TableVersion {
         Ok(bytes)
     }
 
-    /// The rows under these keys, as of one state.
+    /// Reads the rows under these keys atomically.
     ///
     /// # Errors
     /// `NoQuorum`, `NoTable`.
@@ -114,10 +114,12 @@ impl TableVersion {
         self.scans.0.lock().retain(|open| open.number != number);
     }
 
-    /// Applies a commit that another node has prepared for this table, whatever numbers its tables have there.
+    /// Applies a commit that another node prepared for this table, replacing its table IDs with the local
+    /// one.
     ///
     /// # Errors
-    /// `Conflict` when something that it relies on has changed; `Refused` for the first operation that its row refuses; as of writing.
+    /// `Conflict` if one of its checks fails; `Refused` for the first operation that is invalid for its row;
+    /// the errors of a write.
     pub(crate) async fn apply_commit(&self, bytes: &[u8]) -> Result<Reply, TableError> {
         self.check_exists()?;
         let mut commit = Commit::decode(bytes)?;
@@ -150,10 +152,10 @@ impl TableVersion {
         Ok(Reply::Count(i64::try_from(replaced).unwrap_or(i64::MAX)))
     }
 
-    /// Applies operations where the rows are, of which this node has no copy. Gives how many rows of others they took the place of.
+    /// Applies operations to a remote table. Returns the number of rows replaced.
     ///
     /// # Errors
-    /// As of writing. In a partitioned table a part of them may be applied then.
+    /// The errors of a write. In a partitioned table, some operations may have been applied despite an error.
     pub(crate) async fn commit_elsewhere(&self, ops: Vec<TableOp<'_>>) -> Result<u64, TableError> {
         let Some(remote) = &self.remote else { return Err(TableError::NoTable(self.name())) };
         if let Some(of) = &remote.partitions {
@@ -164,7 +166,7 @@ impl TableVersion {
     }
 }
 
-/// Rows of all partitions, one partition after the other, for a thread that may block.
+/// A blocking iterator over the rows of all partitions, one partition at a time.
 pub(crate) struct PartitionPages {
     pages: mpsc::Receiver<Result<Vec<Row>, TableError>>,
     /// How many pages may be fetched ahead.
@@ -172,7 +174,7 @@ pub(crate) struct PartitionPages {
 }
 
 impl PartitionPages {
-    /// Opens a consistent snapshot of each partition, and begins to read them.
+    /// Opens a consistent snapshot of each partition and starts reading them.
     pub(crate) fn read(placer: Weak<dyn Placer>, of: Arc<Partitioned>) -> Self {
         let (send, pages) = mpsc::channel();
         let ahead = Arc::new(Semaphore::new(PAGES_AHEAD));
@@ -223,7 +225,7 @@ async fn send_pages(
             let permit = ahead.acquire().await.map(SemaphorePermit::forget);
             let goes_on = rows.is_ok() && permit.is_ok();
             if send.send(rows).is_err() || !goes_on {
-                // Told already, or nobody reads any more.
+                // The error was already sent, or the reader was dropped.
                 for name in of.names() {
                     drop(ask(name, Request::CloseScan(scan)).await);
                 }
@@ -236,7 +238,7 @@ async fn send_pages(
     }
 }
 
-/// A number by which another node knows who asks. Requests carry numbers of 63 bits.
+/// A random ID that identifies a requester to another node. Requests carry 63-bit numbers.
 pub(crate) fn random_number() -> u64 {
     RandomState::new().hash_one(0) >> 1
 }
@@ -250,10 +252,10 @@ fn with_row(mut bytes: Vec<u8>, row: &Row) -> Result<Vec<u8>, StoreError> {
     Ok(bytes)
 }
 
-/// The rows of a page.
+/// Decodes the rows of a page.
 ///
 /// # Errors
-/// `Encoding`: another version has made them.
+/// `Encoding` if an incompatible version encoded them.
 pub(crate) fn rows_of_page(mut bytes: &[u8]) -> Result<Vec<Row>, TableError> {
     let cut = || StoreError::Encoding("a page of rows is cut short".to_owned());
     let mut rows = Vec::new();

@@ -1,8 +1,7 @@
-//! The schema of a table: what its rows look like and how they are kept, as checked data.
+//! A table's validated schema: its record layout and storage settings.
 //!
-//! What must stay true: the caller that holds a [`Schema`] holds one that passed every check, whether it was built, altered
-//! or read from a log; it never changes in place. Applying schema changes, filling indexes and keeping rows are left
-//! to others.
+//! Invariant: every [`Schema`] has passed validation, whether it was built, altered or read from a log, and
+//! is immutable. This module does not apply schema changes, build indexes or store rows.
 
 mod attribute;
 mod builder;
@@ -29,7 +28,8 @@ pub(crate) use definition::{PARTITION, partition_of};
 
 /// The schema of one table.
 ///
-/// The first attribute is the key. `serde` writes it for logs; what is read back is checked like a new one.
+/// The first attribute is the key. A schema is serialized with `serde` for logs, and validated again when it
+/// is deserialized.
 ///
 /// ```
 /// use mnemon_table::schema::{AttributeType, Kind, Schema};
@@ -55,13 +55,13 @@ pub(crate) use definition::{PARTITION, partition_of};
 pub struct Schema(Definition);
 
 impl Schema {
-    /// A builder of the schema of a new table: a local, unbounded, writable `set` in RAM with the attributes `key`
-    /// and `val`, unless told otherwise.
+    /// Returns a builder for a new table's schema. The default is a local, unbounded, writable `set` in RAM
+    /// with the attributes `key` and `val`.
     pub fn builder(name: impl Into<String>) -> SchemaBuilder {
         SchemaBuilder::new(name.into())
     }
 
-    /// A builder that starts from this schema, one version on.
+    /// Returns a builder that starts from this schema, with the version incremented.
     pub fn alter(&self) -> SchemaBuilder {
         SchemaBuilder::from_definition(&self.0)
     }
@@ -71,7 +71,7 @@ impl Schema {
         &self.0.name
     }
 
-    /// How rows are kept.
+    /// The table kind.
     pub fn kind(&self) -> Kind {
         self.0.kind
     }
@@ -81,12 +81,12 @@ impl Schema {
         &self.0.attributes
     }
 
-    /// The names of the attributes in order, as the JSON functions of `mnemon_term` want them. Allocates.
+    /// The attribute names in order, as the JSON functions of `mnemon_term` expect them. Allocates.
     pub fn attribute_names(&self) -> Vec<&str> {
         self.0.attributes.iter().map(Attribute::name).collect()
     }
 
-    /// What the fields of a Rust type are called, attribute by attribute. Allocates.
+    /// The Rust field name of each attribute. Allocates.
     pub fn field_names(&self) -> Vec<&str> {
         if self.knows_fields() {
             return self.0.fields.iter().map(String::as_str).collect();
@@ -94,12 +94,12 @@ impl Schema {
         self.attribute_names()
     }
 
-    /// The same table as a whole, on this node alone.
+    /// Returns this schema as an unpartitioned local table.
     pub(crate) fn unpartitioned(&self) -> Result<Self, TableError> {
         self.alter().version(self.version()).unpartitioned().placement(Placement::Local).build()
     }
 
-    /// Whether the table was made for a Rust type, whose fields have the names of [`field_names`](Self::field_names).
+    /// Whether the table was created for a Rust type, whose fields are [`field_names`](Self::field_names).
     pub fn knows_fields(&self) -> bool {
         self.0.fields.len() == self.arity()
     }
@@ -109,7 +109,7 @@ impl Schema {
         self.0.attributes.len()
     }
 
-    /// The places of the indexed attributes, each once, ascending, never 0.
+    /// The positions of the indexed attributes: sorted, unique and never 0.
     pub fn indexes(&self) -> &[u16] {
         &self.0.indexes
     }
@@ -124,7 +124,7 @@ impl Schema {
         self.0.storage
     }
 
-    /// When commits are synced, if the table is kept on disc.
+    /// When commits are synced, if the table is kept on disk.
     pub fn durability(&self) -> Durability {
         self.0.durability
     }
@@ -134,60 +134,60 @@ impl Schema {
         &self.0.placement
     }
 
-    /// What the nodes that have the table promise each other.
+    /// The consistency model of the table's replicas.
     pub fn consistency(&self) -> Consistency {
         self.0.consistency
     }
 
-    /// Into how many partitions the table is divided, if it is.
+    /// The number of partitions, if the table is partitioned.
     pub fn partitions(&self) -> Option<u32> {
         Some(self.0.partitions).filter(|count| *count > 0)
     }
 
-    /// The schema of one of its partitions, on these nodes. Each has its share of the bounds.
+    /// Returns the schema of one partition, with the given placement and its share of the size limits.
     pub(crate) fn partition(&self, number: u32, placement: Placement) -> Result<Self, TableError> {
         self.alter().version(self.version()).of_partition(number).placement(placement).build()
     }
 
-    /// Whether the table is one of the group of all nodes, which keeps everything on disc.
+    /// Whether the table belongs in the main group, which stores everything on disk.
     pub(crate) fn is_of_all(&self) -> bool {
         *self.placement() == Placement::All && self.storage() != Storage::Ram
     }
 
-    /// How long a row lives after it was written, unless the write says otherwise.
+    /// The default time to live of a row, measured from its last write.
     pub fn ttl_ms(&self) -> Option<u64> {
         self.0.ttl_ms
     }
 
-    /// Most rows the table holds; of a bag, most keys.
+    /// The maximum number of rows (keys, in a bag).
     pub fn max_entries(&self) -> Option<u64> {
         self.0.max_entries
     }
 
-    /// Most bytes the rows take in RAM.
+    /// The maximum memory used by the rows, in bytes.
     pub fn max_bytes(&self) -> Option<u64> {
         self.0.max_bytes
     }
 
-    /// Tables with a higher one are loaded before others at the start of a node.
+    /// The load priority at startup. Higher values load first.
     pub fn load_order(&self) -> i32 {
         self.0.load_order
     }
 
-    /// Counts the changes of this table's schema, from 1.
+    /// The schema version, which starts at 1 and increases with each change.
     pub fn version(&self) -> u64 {
         self.0.version
     }
 
-    /// The place of the attribute of this name. O(attributes).
+    /// The position of the named attribute. O(attributes).
     pub fn place_of(&self, name: &str) -> Option<u16> {
         let place = self.0.attributes.iter().position(|attribute| attribute.name() == name)?;
         u16::try_from(place).ok()
     }
 
-    /// What the store must know.
+    /// The options that the store needs for this table.
     pub fn copy_spec(&self) -> TableOptions {
-        // What several nodes have is in the log of their group.
+        // Replicated tables are logged by their group instead.
         let is_logged_here = self.0.placement == Placement::Local && self.0.storage.is_on_disc();
         TableOptions {
             max_entries: self.0.max_entries,
@@ -198,13 +198,13 @@ impl Schema {
         }
     }
 
-    /// Appends the key bytes of a key of this table. O(size of the key).
+    /// Appends the encoding of a key of this table. O(size of the key).
     pub fn encode_key<'t>(&self, key: impl Into<TermRef<'t>>, out: &mut Vec<u8>) {
         key::encode(key, self.0.kind.keying(), out);
     }
 
-    /// Appends the key bytes of a record's key; nothing for malformed trusted bytes, which [`check`](Self::check)
-    /// refuses.
+    /// Appends the encoded key of a record. Appends nothing for malformed trusted bytes, which
+    /// [`check`](Self::check) rejects.
     pub fn key_of(&self, record: RecordRef<'_>, out: &mut Vec<u8>) {
         if let Some(key) = record.key() {
             self.encode_key(key, out);

@@ -1,4 +1,5 @@
-//! The shapes that a table's records have had: by which attributes a record was written, and whether that is about to change.
+//! The history of a table's record shapes: which schema a record was written with, and whether a
+//! transformation is running.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -9,15 +10,15 @@ use crate::error::TableError;
 use crate::schema::Schema;
 use crate::table_version::TableVersion;
 
-/// Most shapes that are kept; events of before them have long been delivered.
+/// Maximum number of shapes kept. Events from older shapes have long been delivered.
 const SHAPES_MAX: usize = 8;
 
-/// The schemas under which records were written, each with the commit clock after which it began.
+/// The schemas that records were written with, each with the commit clock after which it applied.
 pub(crate) struct SchemaHistory {
     schemas: ArcSwap<Vec<(u64, Arc<Schema>)>>,
-    /// Counts beginnings and ends of rewritings: odd while one is under way.
+    /// Incremented when a rewrite starts and when it ends, so it is odd during a rewrite.
     count: AtomicU32,
-    /// Whether the log was told of a record that is no value of its Rust type.
+    /// Whether an unreadable record has already been logged.
     warned: AtomicBool,
 }
 
@@ -32,7 +33,8 @@ impl SchemaHistory {
 }
 
 impl SchemaHistory {
-    /// Those of the same table when its rows are in another store, whose clock does not compare with that of before.
+    /// Starts a new history for a table whose rows moved to another store, since the two stores' clocks are
+    /// not comparable.
     pub(crate) fn elsewhere(&self, schema: Schema) -> Self {
         let count = self.count.load(Ordering::SeqCst);
         Self { count: AtomicU32::new((count + 1) | 1), ..Self::new(schema) }
@@ -50,16 +52,17 @@ impl Clone for SchemaHistory {
 }
 
 impl TableVersion {
-    /// Another number for each shape that the table's records have had since the start, and an odd one while they are being
-    /// rewritten. Read after a record, it is no older than the record.
+    /// A number that identifies the current record shape since startup, and is odd during a rewrite. If read
+    /// after a record, it is at least as new as that record.
     #[must_use]
     #[inline]
     pub fn shape(&self) -> u32 {
         self.schema_history.count.load(Ordering::Acquire)
     }
 
-    /// The schema by whose attributes a row of this version was written: while the table is transformed, and in
-    /// events of before, it may be an older one than that in force. Version 0 has what a transaction has just written.
+    /// Returns the schema that a row of this version was written with. During a transformation, or for an
+    /// earlier event, it may be older than the current schema. Version 0 denotes a transaction's own
+    /// uncommitted write.
     #[must_use]
     pub fn schema_of(&self, version: u64) -> Arc<Schema> {
         if version == 0 {
@@ -70,22 +73,23 @@ impl TableVersion {
         written_in.map_or_else(|| Arc::clone(&self.schema()), |(_, schema)| schema.clone())
     }
 
-    /// The clock after which records were written by the schema in force.
+    /// The clock after which records were written with the current schema.
     pub(crate) fn shape_since(&self) -> u64 {
         self.schema_history.schemas.load().last().map_or(0, |(after, _)| *after)
     }
 
-    /// From here on records are written in another shape; nobody else writes meanwhile.
+    /// Starts a new record shape. There must be no other writers during the call.
     pub(crate) fn begin_shape(&self, schema: &Schema) {
         self.begin_shape_after(self.store().clock(), schema);
     }
 
-    /// The same for records that were written after this clock.
+    /// Starts a new shape for records written after `clock`.
     pub(crate) fn begin_shape_after(&self, clock: u64, schema: &Schema) {
         let mut schemas = Vec::clone(&self.schema_history.schemas.load());
         schemas.push((clock, Arc::new(schema.clone())));
         if schemas.len() > SHAPES_MAX {
-            // Events that old have been delivered or dropped; rows were all rewritten since.
+            // Events of the oldest shape have been delivered or dropped, and all its rows have been
+            // rewritten.
             schemas.remove(0);
             schemas[0].0 = 0;
         }
@@ -95,13 +99,13 @@ impl TableVersion {
         self.schema_history.count.store((count + 1) | 1, Ordering::SeqCst);
     }
 
-    /// All records have the shape of the schema in force.
+    /// Records that all rows now have the shape of the current schema.
     pub(crate) fn end_shape(&self) {
         let count = self.schema_history.count.load(Ordering::SeqCst);
         self.schema_history.count.store(count + (count & 1), Ordering::SeqCst);
     }
 
-    /// Tells the log of a record that a read of several had to leave out, once a table and start.
+    /// Logs that a multi-record read skipped an unreadable record, once per table and process start.
     #[cold]
     pub fn warn_unreadable(&self, error: &TableError) {
         if !self.schema_history.warned.swap(true, Ordering::Relaxed) {

@@ -1,8 +1,8 @@
-//! Searches as data, and searches inside a commit.
+//! Searches represented as data, and their evaluation inside a commit.
 //!
-//! Redis's `EXEC` is one commit of all queued operations. Searches queued among them are answered afterwards, from a
-//! snapshot of the state just before the commit and from what the operations ahead of them changed: as if each had
-//! run in its place, and with no lock held while they scan.
+//! Redis's `EXEC` is one commit of all queued operations. Queued searches are evaluated afterwards, on a
+//! snapshot from just before the commit plus the changes of the operations ahead of them. The result is as if
+//! each had run at its position in the queue, but no lock is held during the scan.
 
 use mnemon_store::event::FieldChange;
 use mnemon_store::{
@@ -20,7 +20,7 @@ use crate::table::Table;
 use crate::table_version::TableVersion;
 use crate::view::{AsOf, Span, View, Walk};
 
-/// A read of several records, as data.
+/// A multi-record read, represented as data.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Search {
@@ -33,15 +33,15 @@ pub enum Search {
         /// The value.
         value: Term,
     },
-    /// Records that fulfil a query.
+    /// Records that match a query.
     Select(Query),
 }
 
 impl Search {
-    /// The records, as of one present state.
+    /// Runs the search on a snapshot of the current state.
     ///
     /// # Errors
-    /// As [`TableVersion::range`], [`TableVersion::index_read`] and [`TableVersion::select`].
+    /// Same as [`TableVersion::range`], [`TableVersion::index_read`] and [`TableVersion::select`].
     pub async fn run(&self, table: &Table) -> Result<Vec<Object>, TableError> {
         match self {
             Self::Range(range) => table.range(range).await,
@@ -50,11 +50,11 @@ impl Search {
         }
     }
 
-    /// The records as they were in the middle of a commit that was submitted by [`Catalog::submit_around`]: after its
-    /// first `ahead` operations.
+    /// Runs the search on the state after the first `ahead` operations of a commit that was submitted with
+    /// [`Catalog::submit_around`].
     ///
     /// # Errors
-    /// As `run`.
+    /// Same as `run`.
     pub fn run_in_commit(
         &self,
         table: &Table,
@@ -74,10 +74,10 @@ impl Search {
 }
 
 impl Catalog {
-    /// As [`Catalog::submit`], but does not queue behind transactions that are being retried.
+    /// Same as [`Catalog::submit`], but does not queue behind transactions that are being retried.
     ///
     /// # Errors
-    /// As `submit`.
+    /// Same as `submit`.
     pub fn submit_at_once<'a>(
         &self,
         checks: Vec<Check<'a>>,
@@ -87,11 +87,11 @@ impl Catalog {
         self.explained(&commit, self.submit_commit(&commit))
     }
 
-    /// As [`Catalog::submit_at_once`]; the answer also brings the state around the commit, for
-    /// [`Search::run_in_commit`]. Drop it soon: it holds a snapshot.
+    /// Like [`Catalog::submit_at_once`], but the result also holds the state around the commit, for
+    /// [`Search::run_in_commit`]. Drop it promptly, because it holds a snapshot.
     ///
     /// # Errors
-    /// As `submit`.
+    /// Same as `submit`.
     pub fn submit_around<'a>(
         &self,
         checks: Vec<Check<'a>>,
@@ -106,7 +106,7 @@ impl Catalog {
 pub(crate) struct MidCommit<'a> {
     before: AsOf<'a>,
     overlay: Overlay,
-    /// The table that had the rows before the commit.
+    /// The table that held these rows before the commit.
     origin: TableId,
 }
 
@@ -141,7 +141,8 @@ impl<'a> MidCommit<'a> {
                 let row = self.row(table, key)?;
                 self.overlay.load(self.origin, key, row);
                 for field in fields {
-                    // The commit has done the same, so it succeeds. At time 0 nothing expires: that is a change of its own.
+                    // This succeeds because the commit did the same. Time 0 disables expiry, which is a
+                    // separate change.
                     drop(self.overlay.apply(self.origin, table.kind(), &field_op(key, field), 0));
                 }
             }
@@ -152,7 +153,7 @@ impl<'a> MidCommit<'a> {
     }
 }
 
-/// The table that had the rows which this one has after the changes.
+/// Returns the table that originally held the rows which `table` has after the swaps in `changes`.
 fn origin_after<'c>(table: TableId, changes: impl Iterator<Item = &'c Change>) -> TableId {
     let mut overlay = Overlay::default();
     for change in changes {
@@ -163,7 +164,7 @@ fn origin_after<'c>(table: TableId, changes: impl Iterator<Item = &'c Change>) -
     overlay.origin(table)
 }
 
-/// The operation that makes this change to a hash.
+/// The operation that applies this change to a hash.
 fn field_op<'a>(key: &'a [u8], (field, value): &'a FieldChange) -> Op<'a> {
     let (key, field) = (key.into(), (&**field).into());
     match value.as_deref() {
@@ -217,7 +218,7 @@ fn is_ahead(one: &[u8], other: &[u8], reverse: bool) -> bool {
     if reverse { one > other } else { one < other }
 }
 
-/// Rows with their places in a span, in its direction; those outside are left out.
+/// Returns the rows inside a span with their positions, sorted in the span's direction.
 pub(crate) fn positioned<'r>(
     table: &TableVersion,
     span: &Span,
@@ -239,14 +240,14 @@ pub(crate) fn positioned<'r>(
 }
 
 impl TableVersion {
-    /// Where the records that fulfil a query are looked for at present.
+    /// The access plan that the query would use now.
     #[must_use]
     pub fn plan(&self, query: &Query) -> Plan {
         let bound = query.bound_to(&self.schema());
         bound.map_or(Plan::Scan, |query| query.plan(self.kind(), &self.copy().indexed()))
     }
 
-    /// The first place of a row in a span.
+    /// The first position of a row in a span.
     pub(crate) fn position_in(&self, span: &Span, row: &Row) -> Vec<u8> {
         positioned(self, span, std::iter::once(row)).into_iter().next().map(|(at, _)| at).unwrap_or_default()
     }
@@ -299,7 +300,7 @@ mod tests {
                 vec![put(&table, 3, 30), put(&table, 4, 31), delete(&table, 6), clear, put(&table, 9, 30)];
             let applied = catalog.submit_around(Vec::new(), ops).ready().unwrap().unwrap();
             let before = applied.before.unwrap();
-            // What others do afterwards does not show.
+            // Later writes are not visible.
             table.write(record(5, 30).as_ref()).await.unwrap();
             let found = |search: Search, ahead| {
                 let objects = search.run_in_commit(&table, &before, ahead).unwrap();

@@ -1,7 +1,7 @@
-//! The handle of a table, which leads to its rows wherever they have been moved.
+//! The table handle, which follows the rows when they move.
 //!
-//! What must stay true: one load and one branch lead to the rows of a table that was never moved; the caller that has looked the rows
-//! up and is overtaken by a move reads what they were at its end, and can write nothing any more.
+//! Invariants: reaching the rows of a table that never moved costs one load and one branch. A caller that
+//! resolved the rows before a move reads their final state and can no longer write.
 
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock, Weak};
@@ -15,23 +15,23 @@ use crate::schema::Schema;
 use crate::table_version::TableVersion;
 use crate::transaction::RetryQueues;
 
-/// One table. Cheap to clone behind its `Arc`; stays usable until the table is dropped, after which every call says
-/// `NoTable`. It goes on when the rows move to the disc alone, back, or are transformed there. What can be done with it is told
-/// at [`TableVersion`].
+/// A table handle, shared through an `Arc`. It stays valid when the rows move to or from disk-only storage or
+/// are transformed there. Once the table is dropped, every call returns `NoTable`. See [`TableVersion`] for
+/// its operations.
 pub struct Table {
     current: TableVersion,
-    /// Where the rows have gone.
+    /// The successor, once the rows have moved.
     next: OnceLock<Arc<Table>>,
 }
 
-/// What a table has of its catalog.
+/// The catalog state shared with each table.
 pub(crate) type Shared = (Arc<Feed>, Arc<RetryQueues>, Arc<Moves>);
 
-/// The version of a table that a reader is to look at.
+/// A reference to the table version that a reader should use.
 pub(crate) enum TableVersionRef<'t> {
-    /// It is in the table's chain of versions.
+    /// A version in the handle's chain.
     Here(&'t TableVersion),
-    /// It is kept: for the snapshots that see it, or until an answer comes.
+    /// An owned version, kept alive for a snapshot or a pending reply.
     Kept(Arc<Table>),
 }
 
@@ -68,12 +68,13 @@ impl Table {
         Self::with_version(|table| TableVersion::new(schema, copy, replica, shared, table))
     }
 
-    /// A table whose rows were nowhere else before.
+    /// Creates a handle around the version that `current` builds.
     pub(crate) fn with_version(current: impl FnOnce(Weak<Self>) -> TableVersion) -> Arc<Self> {
         Arc::new_cyclic(|table| Self { current: current(table.clone()), next: OnceLock::new() })
     }
 
-    /// The table after this one, once its rows are in that copy. The old one leads there from [`Table::lead_to`] on.
+    /// Creates the successor of `before`, with its rows in `copy`. [`Table::lead_to`] redirects the old
+    /// handle to it.
     pub(crate) fn after(
         before: &Arc<Self>,
         schema: Schema,
@@ -83,17 +84,17 @@ impl Table {
         Self::with_version(|table| TableVersion::after(before, schema, copy, replica, table))
     }
 
-    /// Whether this is the handle that was made for the table of that number.
+    /// Whether this handle was created for table `id`.
     pub(crate) fn began_as(&self, id: TableId) -> bool {
         self.current.id() == id
     }
 
-    /// The store's refusal of something that was submitted to the rows where this handle had them first.
+    /// Converts a store error for an operation that was submitted to this handle's first version.
     pub(crate) fn explain_first(&self, error: StoreError) -> TableError {
         self.current.explain(error)
     }
 
-    /// From here on all handles of this table mean that one.
+    /// Redirects all handles of this table to `next`.
     pub(crate) fn lead_to(&self, next: Arc<Self>) {
         let (store, copy) = (next.current.store(), next.current.shared_copy().clone());
         if copy.id().is_shared() {
@@ -103,21 +104,22 @@ impl Table {
             return store.begin_schema_epoch(&copy);
         }
         let version = copy.schema_version();
-        // What was prepared by the schema of before must not be written there: plain writers are let in when nobody finds the
-        // old one any more.
+        // Block ordinary writes until the old version is unreachable, so that operations prepared for the old
+        // schema cannot land in the new table.
         store.set_schema_version(&copy, version, true);
-        // A table is moved once; where it has gone is moved from there.
+        // Each version moves only once. A later move starts from its successor.
         let _ = self.next.set(next.clone());
         store.set_schema_version(&copy, version, false);
     }
 
-    /// The same when the rows come to this node from others, or have left it: nothing is written through the old one any more.
+    /// Like `lead_to`, for rows that arrive on this node or leave it. The old version no longer accepts
+    /// writes.
     pub(crate) fn go_on_as(&self, next: Arc<Self>) {
-        // A handle is led on once.
+        // A handle is redirected only once.
         let _ = self.next.set(next);
     }
 
-    /// The last handle that this one leads to.
+    /// The last handle in the chain of redirections.
     pub(crate) fn newest_handle(self: &Arc<Self>) -> Arc<Self> {
         let mut table = self;
         while let Some(next) = table.next.get() {
@@ -126,7 +128,7 @@ impl Table {
         table.clone()
     }
 
-    /// Frees the rows that were here.
+    /// Frees the rows of this handle's first version.
     pub(crate) fn retire(&self) {
         self.current.shared_copy().retire();
     }
@@ -143,7 +145,7 @@ impl Table {
     /// The version whose rows a snapshot sees.
     ///
     /// # Errors
-    /// `SnapshotExpired` when it is gone.
+    /// `SnapshotExpired` if that version has been freed.
     pub(crate) fn as_of(&self, snapshot: &Snapshot) -> Result<TableVersionRef<'_>, TableError> {
         let mut seen = self.current.is_seen_by(snapshot).then_some(self);
         let mut table = self;
@@ -163,13 +165,14 @@ impl Table {
         Ok(TableVersionRef::Kept(table))
     }
 
-    /// The rows where this handle had them first.
+    /// The version that this handle was created with, ignoring redirections.
     pub(crate) fn first_version(&self) -> &TableVersion {
         &self.current
     }
 
-    /// The rows that a snapshot sees, some hundreds at a time, wherever they are now; no lock outlives a page. In the order of
-    /// their keys in an `ordered_set`. Ends after an error, which is `SnapshotExpired`.
+    /// Iterates over the rows visible to a snapshot in pages of a few hundred, following moves and holding no
+    /// lock between pages. An `ordered_set` is returned in key order. Ends after an error
+    /// (`SnapshotExpired`).
     pub fn pages<'t>(
         &'t self,
         snapshot: &'t Snapshot,
@@ -190,9 +193,10 @@ impl Table {
         Ok(page.map(|page| page.rows))
     }
 
-    /// Follows the table's changes from now on, also when its rows move. `queue`: commits that may wait before events are
-    /// dropped. The changes of a partitioned table come from the nodes that have its partitions, each partition's in its order and by its own
-    /// clock; the first event is `Lagged`, as soon as all are followed.
+    /// Subscribes to the table's future changes, including across moves. `queue` is the number of commits
+    /// buffered before events are dropped. For a partitioned table, each partition's events come from its
+    /// nodes, in that partition's order and with its own clock. The first event is then `Lagged`, sent once
+    /// all partitions are subscribed.
     ///
     /// # Errors
     /// `NoTable`.

@@ -1,4 +1,4 @@
-//! A table with its rows where they are now: what it is, and who may use it.
+//! One version of a table: its rows at a single location, with their schema and access checks.
 
 mod commits;
 mod removal;
@@ -30,66 +30,67 @@ use removal::Removals;
 /// Stands for "no time to live" in [`Table::ttl_ms`].
 const NO_TTL: u64 = u64::MAX;
 
-/// A table as it stands, which a [`Table`] leads to: the caller that has looked at it sees it through, also when the rows are moved
-/// meanwhile. Then it reads what they were at the end, and its writes are refused with `Transforming`.
+/// The version of a table that a [`Table`] handle resolves to. A caller keeps using the version it resolved,
+/// even if the rows move. After a move, reads see the final state before the move and writes fail with
+/// `Transforming`.
 pub struct TableVersion {
     copy: Arc<TableReplica>,
     replica: Arc<dyn Replica>,
-    /// The handle that this is a part of.
+    /// The handle that owns this version.
     table: Weak<Table>,
     schema: ArcSwap<Schema>,
     pub(crate) schema_history: SchemaHistory,
-    /// Of the schema, for those who write: loading it costs as much as writing a row.
+    /// Cached from the schema for writers, because loading the schema costs as much as writing a row.
     read_only: AtomicBool,
-    /// Of the schema.
+    /// Cached from the schema.
     ttl_ms: AtomicU64,
     dropped: AtomicBool,
     expired: AtomicU64,
     evicted: AtomicU64,
     removals: Removals,
     pub(crate) feed: Arc<Feed>,
-    /// Of all its versions.
+    /// Shared by all versions of the table.
     pub(crate) loads: Arc<Loads>,
-    /// Of all tables.
+    /// Shared by all tables.
     pub(crate) retry_queues: Arc<RetryQueues>,
-    /// Whether what is told of it must be durable before; of all its versions.
+    /// Whether commits must be durable before they are reported. Shared by all versions of the table.
     pub(crate) synced: Arc<AtomicBool>,
-    /// Held while reporting is switched on or off. Whether the rows have moved from here.
+    /// Held while publishing is switched on or off. The value is true once the rows have moved away.
     pub(crate) subscribing: Mutex<bool>,
-    /// The number of its first version.
+    /// The ID of the table's first version.
     lasting_id: TableId,
-    /// The clock of the last commit before the rows were here, and where they were.
+    /// The previous location of the rows, and the clock of the last commit before they moved here.
     origin: Option<Origin>,
-    /// Where the rows are, if this node has no copy of them.
+    /// The location of the rows, if this node has no replica.
     pub(crate) remote: Option<Remote>,
-    /// Which tables are going to other nodes.
+    /// The tables that are currently moving.
     pub(crate) moves: Arc<Moves>,
     pub(crate) scans: Scans,
     pub(crate) readers: Readers,
 }
 
-/// Where a table's rows were before.
+/// The previous location of a table's rows.
 struct Origin {
     since: OnceLock<u64>,
     before: Weak<Table>,
 }
 
-/// What [`TableVersion::info`] tells.
+/// Table statistics, returned by [`TableVersion::info`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableInfo {
-    /// Rows, those included whose time has passed and that are not yet deleted.
+    /// Number of rows, including expired rows that have not been deleted yet.
     pub size: usize,
-    /// Bytes that the rows take in memory.
+    /// Memory used by the rows, in bytes.
     pub memory_bytes: usize,
-    /// Bytes that they take on disc, when they are there only.
+    /// Disk space used by a disk-only table, in bytes.
     pub disc_bytes: Option<u64>,
     /// Rows with a time to live.
     pub expiring: usize,
     /// Live subscriptions.
     pub subscribers: usize,
-    /// Rows deleted because their time had passed, since the start.
+    /// Rows expired since startup.
     pub expired: u64,
-    /// Rows deleted to keep the table within its bounds, since the start.
+    /// Rows evicted since startup.
     pub evicted: u64,
 }
 
@@ -129,13 +130,13 @@ impl TableVersion {
         current
     }
 
-    /// Takes a place among those who wait for elements of the lists or sorted sets under these keys.
+    /// Registers a waiter for elements of the lists or sorted sets under these keys.
     #[must_use]
     pub fn expect(&self, keys: Vec<Box<[u8]>>) -> KeyWaiter {
         self.copy.expect(keys)
     }
 
-    /// The version of that table when its rows are in this copy, filled from now on.
+    /// Creates the version that succeeds `before`, with its rows to be loaded into `copy`.
     pub(crate) fn after(
         before: &Arc<Table>,
         schema: Schema,
@@ -161,10 +162,10 @@ impl TableVersion {
         }
     }
 
-    /// Takes over from the version before, whose rows were moved here up to this clock.
+    /// Takes over from the previous version, whose rows were moved here as of `clock`.
     pub(crate) fn begin_here(&self, before: &Self, clock: u64) {
         if let Some(origin) = &self.origin {
-            // It begins once.
+            // This is set only once.
             let _ = origin.since.set(clock);
         }
         self.synced.store(self.is_synced(), Ordering::SeqCst);
@@ -173,28 +174,28 @@ impl TableVersion {
         self.evicted.store(before.evicted.load(Ordering::Relaxed), Ordering::Relaxed);
     }
 
-    /// The clock of the last commit before the rows were here; 0 when they were here ever since.
+    /// The clock of the last commit before the rows moved here, or 0 if they never moved.
     pub(crate) fn since(&self) -> u64 {
         self.origin.as_ref().map_or(0, |origin| origin.since.get().copied().unwrap_or(u64::MAX))
     }
 
-    /// Whether a snapshot sees the rows that are here: it is of this version's store, and not of before they were here.
+    /// Whether a snapshot sees this version: it must be of the same store and must not predate the move.
     pub(crate) fn is_seen_by(&self, snapshot: &Snapshot) -> bool {
         self.since() <= snapshot.clock() && self.store().has_opened(snapshot)
     }
 
-    /// The table whose rows were moved here, while anybody has it.
+    /// The previous version's handle, if it is still alive.
     pub(crate) fn before(&self) -> Option<Arc<Table>> {
         self.origin.as_ref()?.before.upgrade()
     }
 
-    /// A number that the table keeps while the node runs, also when its rows move.
+    /// An ID that stays the same across moves while the node runs.
     #[must_use]
     pub fn lasting_id(&self) -> TableId {
         self.lasting_id
     }
 
-    /// The table's number on this node.
+    /// The table's ID on this node.
     #[must_use]
     pub fn id(&self) -> TableId {
         self.copy.id()
@@ -206,7 +207,7 @@ impl TableVersion {
         self.schema.load().name().to_owned()
     }
 
-    /// The schema in force.
+    /// The current schema.
     #[must_use]
     pub fn schema(&self) -> Guard<Arc<Schema>> {
         self.schema.load()
@@ -215,7 +216,7 @@ impl TableVersion {
     pub(crate) fn set_schema(&self, schema: Schema) {
         let is_read_only = schema.access() == AccessMode::ReadOnly;
         if !self.read_only.swap(is_read_only, Ordering::SeqCst) && is_read_only {
-            // A writer that was allowed before must not write later.
+            // Invalidate writes that passed the access check earlier.
             self.store().begin_schema_epoch(&self.copy);
         }
         self.ttl_ms.store(schema.ttl_ms().unwrap_or(NO_TTL), Ordering::SeqCst);
@@ -224,13 +225,13 @@ impl TableVersion {
         self.schema.store(Arc::new(schema));
     }
 
-    /// Whether what is told of the table must be durable before: see [`Store::unsynced`].
+    /// Whether commits must be durable before they are reported. See [`Store::unsynced`].
     #[must_use]
     pub fn is_synced(&self) -> bool {
         self.copy.disc() == Some(Durability::Commit)
     }
 
-    /// Whether its commits are noted in the log.
+    /// Whether the table's commits are written to the log.
     #[must_use]
     pub fn is_logged(&self) -> bool {
         self.copy.disc().is_some()
@@ -269,24 +270,25 @@ impl TableVersion {
         self.remote.as_ref().map_or(Ok(&self.replica), |remote| Err(remote.no_copy(self.name())))
     }
 
-    /// Whether what is submitted is answered when the call returns: always, unless other nodes have copies that must agree first.
+    /// Whether a submitted operation completes before the call returns. True unless replicas must agree
+    /// first.
     #[must_use]
     pub fn answers_at_once(&self) -> bool {
         self.replica.answers_at_once()
     }
 
-    /// This version, for an answer that comes when its caller may have gone.
+    /// An owned reference to this version, for a reply that may outlive its caller.
     pub(crate) fn kept(&self) -> TableVersionRef<'static> {
         TableVersionRef::Kept(self.table.upgrade().expect("a form is used through its table"))
     }
 
-    /// The handle that this is a part of, while anybody has it.
+    /// The handle that owns this version, if it is still alive.
     pub(crate) fn handle(&self) -> Option<Arc<Table>> {
         self.table.upgrade()
     }
 
-    /// Sizes and counts. O(shards) after a write, else O(1). While a commit of thousands of operations is under way they may be those of a
-    /// moment before it.
+    /// Returns sizes and counts. O(shards) after a write, otherwise O(1). During a commit of thousands of
+    /// operations, the values may predate it.
     #[must_use]
     pub fn info(&self) -> TableInfo {
         let (size, expiring) = self.copy.recent_rows();
@@ -301,7 +303,7 @@ impl TableVersion {
         }
     }
 
-    /// Rows deleted since the start: because their time had passed, and to keep the table within its bounds.
+    /// The numbers of rows expired and evicted since startup.
     pub(crate) fn removed_rows(&self) -> (u64, u64) {
         (self.expired.load(Ordering::Relaxed), self.evicted.load(Ordering::Relaxed))
     }
@@ -314,7 +316,7 @@ impl TableVersion {
 
     pub(crate) fn mark_dropped(&self) {
         self.dropped.store(true, Ordering::SeqCst);
-        // A write that was allowed before must not be answered as if the table were there.
+        // A write that passed its checks earlier must not succeed on the dropped table.
         self.store().begin_schema_epoch(&self.copy);
     }
 
@@ -323,7 +325,8 @@ impl TableVersion {
     }
 
     /// # Errors
-    /// `NoTable` once the table was dropped, `Loading` while its rows come from the disc, `Damaged` when they cannot.
+    /// `NoTable` after the table is dropped, `Loading` while its rows are read from disk, `Damaged` if they
+    /// cannot be read.
     pub(crate) fn check_exists(&self) -> Result<(), TableError> {
         if self.dropped.load(Ordering::Relaxed) {
             return Err(TableError::NoTable(self.name()));
@@ -334,7 +337,7 @@ impl TableVersion {
         self.check_open()
     }
 
-    /// For the caller that gives the rows up: a damaged table will do.
+    /// Like `check_exists`, but accepts a damaged table, for callers that discard the rows.
     ///
     /// # Errors
     /// `NoTable`, `Loading`.
@@ -354,7 +357,7 @@ impl TableVersion {
         self.read_only.load(Ordering::SeqCst)
     }
 
-    /// A key as the bytes its rows are found by.
+    /// Encodes a key for lookup.
     #[must_use]
     pub fn key_bytes(&self, term: &Term) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(24);
@@ -362,18 +365,18 @@ impl TableVersion {
         bytes
     }
 
-    /// As `key_bytes`, for as long as a row is looked for.
+    /// Like `key_bytes`, but returns a temporary buffer for a single lookup.
     pub(crate) fn key(&self, term: &Term) -> KeyBytes {
         KeyBytes::of(term.into(), self.kind().keying())
     }
 
-    /// The key bytes of a record that fits the schema.
+    /// Validates a record and returns its encoded key.
     pub(crate) fn record_key(&self, record: RecordRef<'_>) -> Result<KeyBytes, TableError> {
         let key = self.schema.load().checked_key(record)?;
         Ok(KeyBytes::of(key, self.kind().keying()))
     }
 
-    /// The expiry of a record written now without one of its own.
+    /// The expiry of a record written now with the table's default time to live.
     pub(crate) fn default_expiry(&self) -> Expiry {
         match self.ttl_ms.load(Ordering::SeqCst) {
             NO_TTL => Expiry::Never,
@@ -381,7 +384,7 @@ impl TableVersion {
         }
     }
 
-    /// When a record that is written now without a time to live of its own expires, by the table's `ttl_ms`.
+    /// The expiry time of a record written now with the table's `ttl_ms`.
     #[must_use]
     pub fn default_expires_at(&self) -> Option<u64> {
         match self.default_expiry() {
@@ -390,7 +393,7 @@ impl TableVersion {
         }
     }
 
-    /// The expiry of a record that is to live this long.
+    /// The expiry of a record written now with this time to live.
     pub(crate) fn expiry_in(&self, ttl_ms: u64) -> Expiry {
         Expiry::At(self.store().now_ms().saturating_add(ttl_ms))
     }

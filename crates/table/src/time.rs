@@ -1,4 +1,4 @@
-//! The time as tables have it: by which their records expire, and by which waits and ages are counted.
+//! The clocks used for record expiry, deadlines and ages.
 
 use mnemon_store::ClockStatus;
 
@@ -6,20 +6,20 @@ use crate::catalog::Catalog;
 use crate::table_version::TableVersion;
 
 impl Catalog {
-    /// The node's time in milliseconds since the epoch, for stamps. Records expire by the time of their table:
+    /// The node's time in milliseconds since the epoch, for timestamps. Records expire by their table's time:
     /// [`TableVersion::now_ms`].
     #[must_use]
     pub fn now_ms(&self) -> u64 {
         self.store().now_ms()
     }
 
-    /// Milliseconds by a clock that nobody sets, for deadlines and ages.
+    /// Monotonic milliseconds, for deadlines and ages.
     #[must_use]
     pub fn monotonic_ms(&self) -> u64 {
         self.store().monotonic_ms()
     }
 
-    /// How the node's time stands to the system clock.
+    /// The state of the node's time relative to the system clock.
     #[must_use]
     pub fn clock_status(&self) -> ClockStatus {
         self.store().clock_status()
@@ -34,7 +34,8 @@ impl TableVersion {
         self.store().now_ms()
     }
 
-    /// What [`now_ms`](Self::now_ms) answered last, to anybody: nearly free, and as old as that.
+    /// The most recent value that [`now_ms`](Self::now_ms) returned to any caller. Nearly free, but possibly
+    /// stale.
     #[must_use]
     #[inline]
     pub fn recent_ms(&self) -> u64 {

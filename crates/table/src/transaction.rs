@@ -1,9 +1,9 @@
-//! Transactions: what a closure reads is of one state, and what it writes is applied as a whole or not at all.
+//! Transactions: a closure reads a consistent state, and its writes are applied atomically.
 //!
-//! Optimistic: nothing is locked while the closure runs. Reads are noted with their versions, writes are kept back;
-//! at the end both become one [`mnemon_store::Commit`], which is refused when something read has changed. Then the
-//! closure runs again, so it must do nothing that may not be done twice. One that loses repeatedly queues for a
-//! turn, and in the end others wait for it (`retry`, `retry_queues`). See `consistent` for how a single run stays consistent.
+//! Concurrency control is optimistic, so no locks are held while the closure runs. Reads are recorded with their versions and writes are buffered.
+//! Both become one [`mnemon_store::Commit`], which is rejected if anything read has changed. The closure is then retried, so it must be safe to run
+//! more than once. A transaction that conflicts repeatedly queues for a turn, and eventually makes other writers wait (`retry`, `retry_queues`).
+//! `consistent` explains how each attempt stays consistent.
 
 mod attempt;
 mod consistent;
@@ -37,17 +37,16 @@ use retry::Touched;
 pub(crate) use retry_queues::RetryQueues;
 pub use run::TransactionOptions;
 
-/// The handle of one run of a transaction's closure. Used after the closure has ended, it answers `NoTransaction`.
+/// The handle of one attempt of a transaction. After the closure has ended, it returns `NoTransaction`.
 #[derive(Clone)]
 pub struct Transaction(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    /// Where the store lies: tables of another one are refused. An address, so that transactions do not all count
-    /// references on one cache line; the table that a call names keeps its store alive. At first that of this node's own tables; the
-    /// first table that is used decides.
+    /// The address of the transaction's store; tables of other stores are rejected. Using an address avoids contention on a shared reference count,
+    /// and the table passed to each call keeps the store alive. It starts as the local store, and the first table used determines it.
     store: AtomicUsize,
-    /// Those of other catalogs are refused from the start; see [`Store::catalog_mark`].
+    /// Identifies the catalog, so that tables of other catalogs are always rejected. See [`Store::catalog_mark`].
     catalog: usize,
     read_only: bool,
     deadline_ms: u64,
@@ -56,7 +55,7 @@ struct Shared {
 
 impl Transaction {
     fn begin(store: &Store, read_only: bool, deadline_ms: u64) -> Self {
-        // The default is made where it is kept. Any other value would be copied there, three times 500 bytes.
+        // `Arc::default` constructs in place. Any other value would have its 500 bytes copied three times.
         let mut shared = Arc::<Shared>::default();
         let new = Arc::get_mut(&mut shared).expect("it was just made");
         (new.catalog, new.read_only, new.deadline_ms) = (store.catalog_mark(), read_only, deadline_ms);
@@ -84,7 +83,7 @@ impl Transaction {
         })
     }
 
-    /// Prepares a search: joins the table's group, if the transaction has used no other yet. Refuses partitioned tables.
+    /// Prepares a search by joining the table's group, unless the transaction already uses another. Rejects partitioned tables.
     #[inline]
     async fn join(&self, table: &Table) -> Result<(), TableError> {
         if self.has_rows_of(table) {
@@ -94,7 +93,7 @@ impl Transaction {
         if table.partitions().is_some() { table.check_exists() } else { Ok(()) }
     }
 
-    /// Begins anew in another group, with what that has agreed on up to now.
+    /// Restarts an unused attempt in the table's group, after catching up with that group.
     #[cold]
     async fn join_group(&self, table: &Table) -> Result<(), TableError> {
         if self.0.store.load(Ordering::Relaxed) == address(table.store()) {
@@ -110,17 +109,17 @@ impl Transaction {
             attempt.begin(table.store(), self.0.read_only, self.0.deadline_ms);
             self.0.store.store(address(table.store()), Ordering::Relaxed);
         }
-        // Another one is refused by whatever is to be done with the table.
+        // If the attempt already uses another group, the operation itself rejects the table.
         Ok(())
     }
 
-    /// What a run that was lost had to do with.
+    /// Returns the rows involved in a conflicted attempt.
     fn touched(&self) -> Touched {
         let mut attempt = self.0.attempt.lock();
         Touched { conflicted_on: attempt.conflicted_on.take(), all: attempt.touched() }
     }
 
-    /// The attempt, if it still runs and the table is of its group, and the table as it sees it.
+    /// Locks the attempt and returns it with the table version that it sees. Fails if the attempt has ended or the table is in another group.
     fn enter<'t>(
         &self,
         table: &'t Table,
@@ -157,7 +156,7 @@ impl Transaction {
         Ok((attempt, current))
     }
 
-    /// As `enter`, for writing what was made by the table's schema of that epoch.
+    /// Like `enter`, for a write that was prepared at `schema_epoch`.
     fn enter_to_write<'t>(
         &self,
         table: &'t Table,
@@ -193,7 +192,7 @@ impl Transaction {
     /// The record under a key, with this transaction's own writes; in a bag, the first.
     ///
     /// # Errors
-    /// `Conflict` when the run is lost (return it), `NoTransaction`, `TooLarge`, `CrossGroup`.
+    /// `Conflict` if the attempt must be retried (return it from the closure), `NoTransaction`, `TooLarge`, `CrossGroup`.
     pub async fn read(&self, table: &Table, key: &Term) -> Result<Option<Object>, TableError> {
         if !self.has_rows_of(table) {
             self.prepare_row(table, |table| Ok(table.key_bytes(key))).await?;
@@ -204,7 +203,7 @@ impl Transaction {
     /// All records under a key.
     ///
     /// # Errors
-    /// As `read`.
+    /// Same as `read`.
     pub async fn lookup(&self, table: &Table, key: &Term) -> Result<Vec<Object>, TableError> {
         if !self.has_rows_of(table) {
             self.prepare_row(table, |table| Ok(table.key_bytes(key))).await?;
@@ -230,10 +229,10 @@ impl Transaction {
         attempt.write(&current, &key, record, current.default_expires_at())
     }
 
-    /// Writes a record unless its key is there; whether it was written.
+    /// Writes a record only if its key is absent. Returns whether it was written.
     ///
     /// # Errors
-    /// As `write`.
+    /// Same as `write`.
     pub async fn insert_new(
         &self,
         table: &Table,
@@ -254,7 +253,7 @@ impl Transaction {
     /// Deletes all records under a key.
     ///
     /// # Errors
-    /// As `write`.
+    /// Same as `write`.
     pub async fn delete(&self, table: &Table, key: &Term) -> Result<(), TableError> {
         if !self.has_rows_of(table) {
             self.prepare_row(table, |table| Ok(table.key_bytes(key))).await?;
@@ -268,7 +267,7 @@ impl Transaction {
     /// Deletes the record that equals this one.
     ///
     /// # Errors
-    /// As `write`.
+    /// Same as `write`.
     pub async fn delete_object(
         &self,
         table: &Table,
@@ -283,7 +282,7 @@ impl Transaction {
         attempt.delete_object(&current, &key, record)
     }
 
-    /// Adds to an integer attribute; gives the sum. A missing record is made first, its other attributes nil.
+    /// Adds to an integer attribute and returns the new value. A missing record is created with nil in its other attributes.
     ///
     /// # Errors
     /// `Refused`; as `write`.
@@ -310,7 +309,7 @@ impl Transaction {
     /// The first key; see [`TableVersion::dirty_first`].
     ///
     /// # Errors
-    /// As `read`.
+    /// Same as `read`.
     pub async fn first(&self, table: &Table) -> Result<Option<Term>, TableError> {
         self.join(table).await?;
         self.reading(table, |view, table| reading::step(view, table, Step::First, None))
@@ -319,7 +318,7 @@ impl Transaction {
     /// The last key.
     ///
     /// # Errors
-    /// As `read`.
+    /// Same as `read`.
     pub async fn last(&self, table: &Table) -> Result<Option<Term>, TableError> {
         self.join(table).await?;
         self.reading(table, |view, table| reading::step(view, table, Step::Last, None))
@@ -328,7 +327,7 @@ impl Transaction {
     /// The key after this one.
     ///
     /// # Errors
-    /// As `read`.
+    /// Same as `read`.
     pub async fn next(&self, table: &Table, key: &Term) -> Result<Option<Term>, TableError> {
         self.join(table).await?;
         self.reading(table, |view, table| reading::step(view, table, Step::Next, Some(key)))
@@ -337,7 +336,7 @@ impl Transaction {
     /// The key before this one.
     ///
     /// # Errors
-    /// As `read`.
+    /// Same as `read`.
     pub async fn prev(&self, table: &Table, key: &Term) -> Result<Option<Term>, TableError> {
         self.join(table).await?;
         self.reading(table, |view, table| reading::step(view, table, Step::Prev, Some(key)))
@@ -371,16 +370,16 @@ impl Transaction {
     /// The records that match a pattern.
     ///
     /// # Errors
-    /// As `read`.
+    /// Same as `read`.
     pub async fn match_object(&self, table: &Table, pattern: &Pattern) -> Result<Vec<Object>, TableError> {
         self.join(table).await?;
         self.reading(table, |view, table| reading::match_object(view, table, pattern))
     }
 
-    /// The records that fulfil a query.
+    /// The records that match a query.
     ///
     /// # Errors
-    /// As `read`.
+    /// Same as `read`.
     pub async fn select(&self, table: &Table, query: &Query) -> Result<Vec<Object>, TableError> {
         self.join(table).await?;
         self.reading(table, |view, table| reading::select(view, table, query))
@@ -389,7 +388,7 @@ impl Transaction {
     /// Folds all records.
     ///
     /// # Errors
-    /// As `read`.
+    /// Same as `read`.
     pub async fn fold<A>(
         &self,
         table: &Table,
@@ -399,10 +398,10 @@ impl Transaction {
         self.fold_objects(table, start, |sum, object| step(sum, object.record())).await
     }
 
-    /// As `fold`, with the version of each record.
+    /// Same as `fold`, with the version of each record.
     ///
     /// # Errors
-    /// As `read`.
+    /// Same as `read`.
     pub async fn fold_objects<A>(
         &self,
         table: &Table,
@@ -413,11 +412,10 @@ impl Transaction {
         self.reading(table, |view, table| reading::fold(view, table, start, step))
     }
 
-    /// Runs an inner transaction. When it fails its writes are dropped and its reads stay in the read set; the outer
-    /// one may go on.
+    /// Runs a nested transaction. If it fails, its writes are rolled back, its reads stay in the read set, and the outer transaction can continue.
     ///
     /// # Errors
-    /// The inner closure's.
+    /// Any error returned by `body`.
     pub async fn nested<T, E, F, A>(&self, body: F) -> Result<T, E>
     where
         F: FnOnce(Self) -> A,
@@ -443,7 +441,7 @@ fn address(store: &Store) -> usize {
     std::ptr::from_ref(store).addr()
 }
 
-/// An inner transaction that runs. One that is dropped while it waits takes its writes back.
+/// A guard for a running nested transaction, which rolls back its writes if its future is dropped.
 struct Inner<'t> {
     shared: &'t Shared,
     savepoint: Savepoint,
@@ -457,7 +455,7 @@ impl Drop for Inner<'_> {
 }
 
 impl TableVersion {
-    /// The sum and the record that a counter's update makes of a row.
+    /// Applies a counter update to a row, and returns the new value and record.
     fn counted(
         &self,
         row: Option<&Row>,

@@ -1,10 +1,10 @@
-//! `transform_table`: giving every record of a table a new shape, and the table a new schema.
+//! `transform_table`: rewrites every record of a table and installs a new schema.
 //!
-//! Writers are refused with `Transforming` (a transaction waits) while it runs, readers go on. All records are
-//! computed first, so one that cannot be transformed leaves the table as it was. Then they are written in batches of
-//! row commits, never one commit that would hold every lock for seconds; a reader without a snapshot may meet both
-//! shapes meanwhile. A table on disc only, which may not fit into memory, is moved instead, a page at a time, into one of the new
-//! shape. At the end the new schema is in force and transactions that began under the old one run again.
+//! During a transformation, reads continue, writes fail with `Transforming`, and transactions wait. All new
+//! records are computed first, so a failure leaves the table unchanged. They are then written in batches,
+//! because a single commit would hold every lock for seconds; a reader without a snapshot may see both
+//! shapes. A disk-only table may not fit in memory, so it is instead copied page by page into a new table.
+//! Finally the new schema is activated, and transactions that began under the old one are retried.
 
 use std::sync::Arc;
 
@@ -25,10 +25,10 @@ use crate::view::{Present, Span, View, Walk};
 /// Keys that one commit of a transformation rewrites.
 const BATCH_KEYS: usize = 256;
 
-/// Where an attribute of the new shape comes from.
+/// The source of an attribute in the new shape.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Column {
-    /// The old attribute at this place.
+    /// The old attribute at this position.
     Old(u16),
     /// This value in every record.
     Constant(Term),
@@ -39,7 +39,7 @@ pub enum Column {
 pub struct Reshape(pub Vec<Column>);
 
 impl Reshape {
-    /// Keeps the attributes that both schemas name alike; new ones are nil.
+    /// Keeps the attributes that have the same name in both schemas. New attributes are nil.
     #[must_use]
     pub fn by_name(old: &Schema, new: &Schema) -> Self {
         let column = |name: &&str| old.place_of(name).map_or(Column::Constant(Term::nil()), Column::Old);
@@ -59,7 +59,7 @@ impl Reshape {
     }
 }
 
-/// The objects that a key is to have, and until when.
+/// The new records of a key, and their expiry.
 struct Reshaped {
     key: Vec<u8>,
     bodies: Vec<Vec<u8>>,
@@ -67,34 +67,35 @@ struct Reshaped {
 }
 
 impl Reshaped {
-    /// The objects of a row, for the way back.
+    /// The original records of a row, for rollback.
     fn as_it_was(row: &Row) -> Self {
         let bodies = bodies(row).into_iter().map(<[u8]>::to_vec).collect();
         Self { key: row.key().to_vec(), bodies, expires_at: row.expires_at() }
     }
 }
 
-/// The rewriting of a sealed table.
+/// A running rewrite of a sealed table.
 struct Rewriting<'r> {
     table: &'r Table,
-    /// The schema's version that commits have to know.
+    /// The schema version that its commits must carry.
     sealed: u64,
     job: &'r Arc<SchemaJob>,
-    /// What was written over so far.
+    /// The rows overwritten so far.
     undo: Vec<Row>,
 }
 
 impl Catalog {
-    /// Rewrites every record by `change` and puts `schema` in force. Gives how many records there were; those of a bag that have become
-    /// equal are one from then on. The table's name, kind, bounds and keys stay:
-    /// `change` must give each record the key it had. O(n), twice the table's memory while it runs. It goes on to its
-    /// end when the caller is dropped; [`Catalog::changes`] tells how far it is, and it can be cancelled. Must be called inside a
-    /// tokio runtime.
+    /// Rewrites every record with `change` and activates `schema`. Returns the original number of records; in
+    /// a bag, records that become equal are merged. The table's name, kind and limits cannot change, and
+    /// `change` must preserve each key. Takes O(n) time and temporarily doubles the table's memory use. It
+    /// continues if the future is dropped, reports progress through [`Catalog::changes`], and can be
+    /// cancelled. Must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// `BadSchema` when name, kind or bounds differ, `BadRecord` when `change` gives a record that does not fit or
-    /// has another key, `change`'s own, `Aborted` when it panics, `Cancelled`: nothing was changed. `NoTable`, `Unsupported` for
-    /// `db0`…`db15`. `Transforming` if another change of the schema takes effect first.
+    /// The table is unchanged after these errors: `BadSchema` if the name, kind or limits differ; `BadRecord`
+    /// if `change` returns an invalid record or alters a key; any error from `change`; `Aborted` if it
+    /// panics; `Cancelled`. Also `NoTable`, `Unsupported` for `db0`…`db15`, and `Transforming` if another
+    /// schema change takes effect first.
     pub async fn transform_table<F>(
         self: &Arc<Self>,
         name: &str,
@@ -108,11 +109,13 @@ impl Catalog {
         self.transform_from(source, schema, change).await
     }
 
-    /// As [`Catalog::transform_table`], for a `schema` and `change` that were derived from `source`, the table's schema at that time.
-    /// Of several transformations from the same source, on any nodes, at most one takes effect.
+    /// Same as [`Catalog::transform_table`], for a `schema` and `change` that were derived from `source`, the
+    /// table's schema at that time. Of several transformations from the same source, on any nodes, at most
+    /// one takes effect.
     ///
     /// # Errors
-    /// As `transform_table`. After `Transforming` nothing was changed: derive both from the current schema and retry.
+    /// Same as `transform_table`. After `Transforming` nothing was changed: derive both from the current
+    /// schema and retry.
     pub async fn transform_from<F>(
         self: &Arc<Self>,
         source: Schema,
@@ -125,7 +128,7 @@ impl Catalog {
         let table = self.user_table(source.name())?;
         table.check_schema_is(&source)?;
         if table.schema().storage() == Storage::Disc && !table.is_shared() {
-            // Asked before anything is done.
+            // Fail early if there is no data directory.
             self.storage_controller(&table)?;
         }
         check_frame(&source, &schema)?;
@@ -164,14 +167,14 @@ impl Catalog {
         F: Fn(RecordRef<'_>) -> Result<Record, TableError> + Send + 'static,
     {
         let old = Schema::clone(&table.schema());
-        // Ends the commits under way; from here on only this transformation writes.
+        // Wait for running commits. From here on only this transformation can write.
         let sealed = table.next_schema_version();
         self.set_version(table, sealed, true).await?;
         let after = schema.alter().version(sealed + 1).build()?;
         let rewriting = Rewriting { table, sealed, job, undo: Vec::new() };
         let done = self.transform_locked(table.clone(), &after, rewriting, change).await;
         let after = if done.is_ok() { after } else { old.alter().version(sealed + 1).build()? };
-        // The disc knows it already, or keeps the old one.
+        // The outcome is already persisted: either the new schema or the old one.
         let enforced = self.enforce(table, after).await;
         table.end_shape();
         let count = done?;
@@ -193,8 +196,8 @@ impl Catalog {
         let source = table.clone();
         let reshaped = tokio::task::spawn_blocking(move || reshape(&source, &shape, change, &job)).await;
         let reshaped = reshaped.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))?;
-        // Half of a transformation must not be what a crash finds, nor what a full disc leaves: nothing of it is noted until all of
-        // it is done.
+        // A crash or a full disk must not leave a partial transformation, so nothing is logged until it is
+        // complete.
         self.store().begin_rewrite(table.id())?;
         let done = self.rewrite_and_decide(&mut rewriting, schema, reshaped).await;
         if done.is_err() {
@@ -220,7 +223,7 @@ impl Catalog {
         Ok(count)
     }
 
-    /// Writes back what was written over. Nothing of this is noted, so the disc cannot refuse it.
+    /// Restores the overwritten rows. This is not logged, so a disk error cannot make it fail.
     async fn take_back_rows(&self, rewriting: Rewriting<'_>, old: &Schema) -> Result<(), TableError> {
         let Rewriting { table, sealed, undo, .. } = rewriting;
         let before = undo.iter().map(Reshaped::as_it_was).collect();
@@ -230,7 +233,7 @@ impl Catalog {
         self.rewrite_whole(&mut back, old, before).await.map(drop)
     }
 
-    /// Writes records and makes the schema's indexes anew.
+    /// Writes the records and rebuilds the schema's indexes.
     async fn rewrite_whole(
         &self,
         rewriting: &mut Rewriting<'_>,
@@ -259,7 +262,7 @@ impl Catalog {
         let mut count = 0;
         let mut rest = reshaped.into_iter();
         loop {
-            // What was written is freed while the rows that it has replaced are kept for the way back.
+            // Free each batch after writing it, to offset the replaced rows that are kept for rollback.
             let batch: Vec<Reshaped> = rest.by_ref().take(BATCH_KEYS).collect();
             if batch.is_empty() {
                 return Ok(count);
@@ -330,7 +333,7 @@ impl TableVersion {
         if **self.schema() == *source { Ok(()) } else { Err(TableError::Transforming(self.name())) }
     }
 
-    /// All rows, to be asked of a sealed table.
+    /// Returns all rows. The table must be sealed.
     fn rows_now(&self) -> Result<Vec<Row>, TableError> {
         let mut rows: Vec<Row> = Vec::new();
         Present(self.store()).walk(self, &Span::all(), &mut |row| {
@@ -380,8 +383,8 @@ fn reshape_one(
     Ok(record.into_bytes())
 }
 
-/// Puts the new objects in the place of the old ones. The expiry is told and not kept: a row whose time has passed meanwhile
-/// would live forever.
+/// Replaces a key's records. The expiry is set explicitly, because keeping it would make a row that expired
+/// during the transformation permanent.
 fn rewrite_ops<'a>(
     table: &Table,
     key: &'a [u8],

@@ -1,4 +1,5 @@
-//! What a read sees: the present, a snapshot, or a transaction. Every query is written once, over this.
+//! The state that a read sees: the present, a snapshot or a transaction. Queries are implemented once against
+//! this abstraction.
 
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
@@ -24,7 +25,8 @@ impl Span {
 
     pub(crate) fn contains(&self, position: &[u8]) -> bool {
         let bounds = (self.from.as_ref().map(Vec::as_slice), self.to.as_ref().map(Vec::as_slice));
-        // Spelled out: with the crate `bytes` in a program, more types can be compared with `[u8]`.
+        // The type is explicit because the `bytes` crate adds comparisons with `[u8]`, which breaks
+        // inference.
         RangeBounds::<[u8]>::contains(&bounds, position)
     }
 
@@ -34,7 +36,7 @@ impl Span {
     }
 }
 
-/// Goes on with the walk, or has had enough.
+/// Whether to continue a walk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Walk {
     On,
@@ -55,7 +57,7 @@ pub(crate) trait View {
     ) -> Result<(), TableError>;
 }
 
-/// The present: each row as it is when it is met. What `dirty_*` operations see.
+/// The current state, with each row as it is when it is read. Used by the `dirty_*` operations.
 pub(crate) struct Present<'a>(pub(crate) &'a Store);
 
 /// The state at a snapshot.
@@ -106,7 +108,7 @@ impl View for AsOf<'_> {
     }
 }
 
-/// Visits the rows of a scan until the visitor has had enough.
+/// Visits the rows of a scan until the visitor stops it.
 pub(crate) fn walk_pages(
     store: &Store,
     table: &TableVersion,

@@ -1,4 +1,4 @@
-//! Changes of a table's schema that leave its records as they are: indexes, and who may write.
+//! Schema changes that do not rewrite records: indexes, time to live and access mode.
 //!
 //! Each change dereferences the handle once. All its steps then address the same rows, even if the table moves
 //! in between.
@@ -13,12 +13,13 @@ use crate::schema::AccessMode;
 use crate::table_version::TableVersion;
 
 impl Catalog {
-    /// Adds an index to a table that goes on being used. Returns when it serves; [`Catalog::changes`] tells how far it is, and
-    /// it can be cancelled. It goes on to its end when the caller is dropped. O(n log n), off this task's thread. Must be called
-    /// inside a tokio runtime.
+    /// Adds an index while the table stays in use, and returns when the index is ready. [`Catalog::changes`]
+    /// reports the progress, and the build can be cancelled. It continues if the future is dropped. O(n log
+    /// n), on a blocking thread. Must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// `NoTable`, `BadSchema` for an unknown attribute, `IndexExists`, `Cancelled`, `DiscFull`: there is no such index.
+    /// `NoTable`, `BadSchema` for an unknown attribute, `IndexExists`, `Cancelled`, `DiscFull`. No index is
+    /// added in these cases.
     pub async fn add_table_index(self: &Arc<Self>, name: &str, attribute: &str) -> Result<(), TableError> {
         let (catalog, name, attribute) = (self.clone(), name.to_owned(), attribute.to_owned());
         let adding = tokio::spawn(async move {
@@ -40,7 +41,7 @@ impl Catalog {
             return Ok(());
         };
         match self.build_index(table, place, job).await {
-            // A crash came between the index and the schema that names it.
+            // The node crashed after building the index but before recording it in the schema.
             Err(TableError::Store(StoreError::Exists(_))) => {}
             other => other?,
         }
@@ -51,7 +52,7 @@ impl Catalog {
         let is_refused =
             installed.as_ref().is_err_and(|cause| !matches!(cause, TableError::OutcomeUnknown(_)));
         if is_refused && !table.schema().indexes().contains(&place) {
-            // The refusal is what is told.
+            // Best effort: the original error is the one to return.
             drop(self.drop_index(table, place).await);
         }
         installed
@@ -73,7 +74,7 @@ impl Catalog {
             .map_err(|cause| cause.after_partial("the index was removed from the schema"))
     }
 
-    /// Changes how long records live that are written from now on; those that are there keep their time.
+    /// Changes the time to live for future writes. Existing records keep their expiry.
     ///
     /// # Errors
     /// `NoTable`; `BadSchema` for 0.
@@ -87,7 +88,7 @@ impl Catalog {
     /// Makes a table read-only, or writable again.
     ///
     /// # Errors
-    /// `NoTable`; `DiscFull`, `Store`: the mode is what it was.
+    /// `NoTable`; `DiscFull`, `Store`: the mode is unchanged.
     pub async fn change_table_access_mode(&self, name: &str, access: AccessMode) -> Result<(), TableError> {
         let _changing = self.changing.lock().await;
         let table: &TableVersion = &*self.user_table(name)?;

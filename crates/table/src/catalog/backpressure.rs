@@ -1,16 +1,16 @@
-//! Waiting for a busy disc, or for a long commit, without a thread that waits.
+//! Waits for a busy disk or a long commit without blocking a thread.
 
 use std::time::Duration;
 
 use super::Catalog;
 use crate::table_version::TableVersion;
 
-/// How often the condition is looked at.
+/// The polling interval.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
-/// How often at most: some ten seconds.
+/// Maximum number of polls, about ten seconds in total.
 const LOOKS: usize = 5_000;
 
-/// Ends when the condition is false, and after some ten seconds in any case. Must be awaited inside a tokio runtime.
+/// Polls until the condition is false, for at most about ten seconds. Must be awaited inside a tokio runtime.
 async fn while_so(is_so: impl Fn() -> bool) {
     for _ in 0..LOOKS {
         if !is_so() {
@@ -21,8 +21,8 @@ async fn while_so(is_so: impl Fn() -> bool) {
 }
 
 impl Catalog {
-    /// What a commit of so many bytes has to wait for before the log of this node has room for it; `None`: it has. A commit
-    /// that does not wait for this blocks its thread instead.
+    /// Returns a future that waits until the log has space for a commit of `bytes` bytes, or `None` if it
+    /// already has. A commit submitted without awaiting it blocks its thread instead.
     #[must_use]
     pub fn log_room(&self, bytes: usize) -> Option<impl Future<Output = ()> + Send + use<>> {
         if !self.store().is_log_crowded(bytes) {
@@ -32,7 +32,7 @@ impl Catalog {
         Some(while_so(move || replica.store().is_log_crowded(bytes)))
     }
 
-    /// Whether a commit of thousands of operations is under way. One read of memory.
+    /// Whether a commit of thousands of operations is running. Costs one memory load.
     #[must_use]
     pub fn has_long_commits(&self) -> bool {
         self.store().has_long_commits()
@@ -40,8 +40,8 @@ impl Catalog {
 }
 
 impl TableVersion {
-    /// The end of the commits of thousands of operations that hold the table; `None`: there are none. An
-    /// access to rows that does not wait for this blocks its thread instead.
+    /// Returns a future that waits for the long commits (thousands of operations) holding this table, or
+    /// `None` if there are none. Accessing rows without awaiting it blocks the thread instead.
     #[must_use]
     pub fn after_long_commits(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
         let copy = self.shared_copy();

@@ -1,10 +1,11 @@
-//! Giving a table the rows of a backup, as a whole.
+//! Bulk loading of a whole table, for example from a backup.
 //!
-//! Two ways. *Aside*: a table that nobody sees is filled, and takes its name, and the place of the table of that name, in one
-//! step that is one entry of the log; readers see all of the old rows or all of the new ones, and so does a restart after a
-//! crash. Handles of the old table end; those of one that is only moved go on. *In place*: writers are refused while the rows of the table are replaced or joined,
-//! readers may meet both; handles and subscriptions stay. A refill in place that is given up half way leaves the table
-//! refusing writes, because what it holds is neither the one nor the other.
+//! There are two modes. *Aside*: a hidden table is filled, then takes its name and replaces any table of that
+//! name in a single log entry. Readers and crash recovery see either all old rows or all new rows. Handles of
+//! the old table become invalid, unless the table is only being moved. *In place*: writes are rejected while
+//! rows are replaced or merged, and readers may see a mix of old and new rows. Handles and subscriptions stay
+//! valid. If an in-place load is abandoned halfway, the table keeps rejecting writes because its contents are
+//! inconsistent.
 
 use std::sync::Arc;
 
@@ -23,13 +24,13 @@ use crate::schema::{Consistency, Placement, Schema, partition_of};
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
-/// Rows that one commit brings.
+/// Maximum rows per commit.
 const BATCH_ROWS: usize = 256;
-/// Bytes that one commit brings, one row at least.
+/// Maximum bytes per commit. A commit always holds at least one row.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// A table that is being filled. No other schema changes meanwhile. Dropped before [`BulkLoad::finish`], it leaves nothing if
-/// it went on aside; in place see the module's head.
+/// A bulk load in progress, which blocks other schema changes. Dropping an aside load before
+/// [`BulkLoad::finish`] leaves no trace. For in-place loads, see the module documentation.
 #[must_use = "nothing is there before it is finished"]
 pub struct BulkLoad<'c> {
     catalog: &'c Catalog,
@@ -49,7 +50,7 @@ enum Way {
         sealed: u64,
         begun: bool,
     },
-    /// A table of several nodes that is reserved.
+    /// The target is a reserved replicated table.
     Reserved {
         sealed: u64,
         /// The fences on the table that this one replaces. Declared first, so that they are lifted before the
@@ -58,15 +59,16 @@ enum Way {
         /// Its placeholder, if it is in a data group.
         name: Option<ReservedName>,
     },
-    /// Its rows are on other nodes or in partitions, or other nodes write it by themselves. Writers go on.
+    /// The table is remote, partitioned or eventual. Writes are not blocked.
     Elsewhere,
 }
 
 impl Catalog {
-    /// Begins to fill a new table that will stand in the place of the one of its name, if there is one.
+    /// Starts loading a new table, which will replace any existing table of the same name.
     ///
     /// # Errors
-    /// `Unsupported` for a table on disc without a data directory and for `db0`…`db15`, `Loading`, `DiscFull`, `Store`.
+    /// `Unsupported` for a table on disk without a data directory and for `db0`…`db15`, `Loading`,
+    /// `DiscFull`, `Store`.
     pub async fn bulk_load_aside(&self, schema: Schema) -> Result<BulkLoad<'_>, TableError> {
         let changing = self.changing.lock().await;
         let there = self.tables.load().get(schema.name()).map(Table::newest_handle);
@@ -80,10 +82,11 @@ impl Catalog {
             self.create_anywhere(schema).await?;
             return self.bulk_load_in_place(&name).await;
         }
-        // From here on the table is of one node, or takes the place of one that is whole and strong.
+        // From here on the table is either local or replaces an unpartitioned strong table.
         let schema = schema.alter().version(schema.version()).consistency(Consistency::Strong).build()?;
         let schema = if schema.partitions().is_some() { schema.unpartitioned()? } else { schema };
-        // It stays where the one of its name is; a new one goes where it was, if this node is in a cluster.
+        // A replacement keeps the placement of the existing table. A new table keeps its original placement
+        // if this node is in a cluster.
         let is_shared =
             there.as_ref().map_or(*schema.placement() != Placement::Local, |there| there.is_shared());
         if is_shared && self.has_groups() {
@@ -93,7 +96,8 @@ impl Catalog {
         self.begin_aside(changing, schema, false).await
     }
 
-    /// The same for the rows of the table of this name: its handles mean the new one afterwards. Nobody writes to it meanwhile.
+    /// Starts an aside load that moves the rows of an existing table, whose handles then refer to the new
+    /// one. The old table must not be written during the load.
     pub(super) async fn begin_move<'c>(
         &'c self,
         changing: MutexGuard<'c, ()>,
@@ -102,7 +106,7 @@ impl Catalog {
         self.begin_aside(changing, schema, true).await
     }
 
-    /// Begins to fill a reserved table of several nodes, which is open to all of them when that is finished.
+    /// Starts loading a reserved replicated table, which opens on all its nodes when the load finishes.
     pub(super) fn bulk_load_reserved<'c>(
         &'c self,
         changing: MutexGuard<'c, ()>,
@@ -138,7 +142,7 @@ impl Catalog {
             let cause = "a table that the nodes of a cluster have is made first and filled then";
             return Err(TableError::Unsupported { table: name, cause });
         }
-        // Versions that transactions may have noted of the old table are none of this one.
+        // Do not reuse a schema version that transactions may have recorded for the old table.
         let version = replaces.as_ref().map_or(1, |old| old.next_schema_version());
         let schema = schema.alter().version(version).build()?;
         let mut made = self.make(&schema).await?;
@@ -148,11 +152,12 @@ impl Catalog {
             _ => Table::new(schema.clone(), copy, self.replica.clone(), self.shared()),
         };
         let way = Way::Aside { schema, replaces, moves };
-        // From here on the refill takes it back.
+        // From here on `BulkLoad` is responsible for removing the table on failure.
         made.defined();
         let bulk_load = BulkLoad { catalog: self, _changing: changing, table, way, finished: false };
         if bulk_load.table.copy().is_disc_only() {
-            // Kept up to date while it is filled: to read all of it once more would take as long.
+            // Maintain the indexes during the load, because a second pass over the disk would take as long
+            // again.
             for attribute in bulk_load.table.schema().indexes() {
                 self.build_index(&bulk_load.table, *attribute, &Arc::default()).await?;
             }
@@ -160,8 +165,8 @@ impl Catalog {
         Ok(bulk_load)
     }
 
-    /// Begins to fill a table that is there: rows that come join those it has, or take the place of those with the same
-    /// key. From here on writers are refused with `Transforming`, but for a table whose rows are on other nodes.
+    /// Starts loading into an existing table. Loaded rows are added, replacing rows with the same key. Until
+    /// the load finishes, writes fail with `Transforming`, unless the table is remote.
     ///
     /// # Errors
     /// `NoTable`, `Loading`, `DiscFull`, `Store`.
@@ -169,18 +174,18 @@ impl Catalog {
         let changing = self.changing.lock().await;
         let table = self.table_as_whole(name)?;
         if table.is_remote() {
-            // Other nodes may have given it another schema.
+            // Another node may have changed the schema.
             table.ask(Request::Schema).await?;
         }
         if table.is_remote() || table.schema().is_eventual() {
             let way = Way::Elsewhere;
             return Ok(BulkLoad { catalog: self, _changing: changing, table, way, finished: true });
         }
-        // A damaged one is to be cleared first.
+        // A damaged table must be cleared first.
         table.check_replaceable()?;
         let sealed = table.next_schema_version();
         let way = Way::InPlace { sealed, begun: false };
-        // Made before, so that writers are let in again if the caller does not wait.
+        // Create the guard first, so that writes are unblocked if this future is dropped.
         let bulk_load = BulkLoad { catalog: self, _changing: changing, table, way, finished: false };
         self.set_version(&bulk_load.table, sealed, true).await?;
         Ok(bulk_load)
@@ -194,20 +199,20 @@ impl BulkLoad<'_> {
         &self.table
     }
 
-    /// Whether the table may have got another schema since [`Catalog::schema_epoch`] said this. From here on it keeps the one that
-    /// it has.
+    /// Whether the table's schema may have changed since [`Catalog::schema_epoch`] returned `schema_epoch`.
+    /// It cannot change during the load.
     #[must_use]
     pub fn has_changed_since(&self, schema_epoch: u64) -> bool {
         !self.is_elsewhere() && self.table.copy().check_epoch(schema_epoch).is_err()
     }
 
-    /// Whether the rows go to other nodes, one commit after the other.
+    /// Whether the rows are sent to other nodes as ordinary commits.
     #[must_use]
     pub fn is_elsewhere(&self) -> bool {
         matches!(self.way, Way::Elsewhere)
     }
 
-    /// Opens this name on all nodes when the table is filled.
+    /// Attaches a reserved name, which is opened on all nodes when the load completes.
     pub(super) fn name_with(&mut self, reserved: ReservedName) {
         if let Way::Reserved { name, .. } = &mut self.way {
             *name = Some(reserved);
@@ -226,10 +231,10 @@ impl BulkLoad<'_> {
         Ok(fences.insert(self.catalog.fence(old, decider).await?).dependent())
     }
 
-    /// Takes out all rows.
+    /// Deletes all rows.
     ///
     /// # Errors
-    /// As [`BulkLoad::put`].
+    /// Same as [`BulkLoad::put`].
     pub async fn clear(&mut self) -> Result<(), TableError> {
         if self.is_elsewhere() {
             return self.table.clear().await.map(drop);
@@ -238,8 +243,8 @@ impl BulkLoad<'_> {
         self.submit(vec![op]).await
     }
 
-    /// Brings rows; those whose time has passed are left out, the versions they had are not kept. Records must fit the
-    /// table's schema: they are not looked at here.
+    /// Loads rows, skipping expired ones. Row versions are not preserved. Records are not validated, so the
+    /// caller must ensure that they match the schema.
     ///
     /// # Errors
     /// `DiscFull`, `Store`, `OutcomeUnknown`.
@@ -273,7 +278,8 @@ impl BulkLoad<'_> {
             *begun |= matches!(applied, Ok(_) | Err(StoreError::OutcomeUnknown(_)));
         }
         match applied {
-            // Nobody may write but who knows the version, so this is a table that was dropped.
+            // Only the holder of the sealed version can write, so a conflict means that the table was
+            // dropped.
             Err(StoreError::Conflict { .. } | StoreError::NoTable(_)) => {
                 Err(TableError::NoTable(self.table.name()))
             }
@@ -284,35 +290,37 @@ impl BulkLoad<'_> {
         }
     }
 
-    /// Lets the table be what was brought. O(n log n) when it was filled aside and has indexes.
+    /// Completes the load and makes the rows visible. O(n log n) for an aside load with indexes.
     ///
     /// # Errors
-    /// `DiscFull`, `Store`: what was filled aside is gone, what was filled in place still refuses writes.
+    /// `DiscFull`, `Store`: an aside load is discarded, and a table loaded in place keeps rejecting writes.
     /// `OutcomeUnknown`.
     pub async fn finish(mut self) -> Result<Arc<Table>, TableError> {
-        // Nobody cancels a part of a refill.
+        // This step of a bulk load cannot be cancelled.
         self.complete(&Arc::default()).await?;
         match self.way {
-            // The catalog has its own of it, as on all nodes.
+            // The catalog creates its own handle for a replicated table, as on every other node.
             Way::Reserved { .. } => self.catalog.table(&self.table.name()),
             _ => Ok(self.table.clone()),
         }
     }
 
-    /// The same for callers that have something to undo, while no other schema changes, when it fails. Decides the course.
+    /// Like `finish`, but keeps the schema lock so that the caller can undo its own steps on failure. After
+    /// the decision point, `job` can no longer be cancelled.
     pub(super) async fn complete(&mut self, job: &Arc<SchemaJob>) -> Result<(), TableError> {
         match &self.way {
             Way::InPlace { sealed, .. } => {
                 self.catalog.set_version(&self.table, sealed + 1, false).await?;
                 self.finished = true;
-                // A note that the refill is under way is removed next, so its rows are synced whatever the table's durability.
+                // The caller removes its load-in-progress marker next, so sync the rows regardless of the
+                // table's durability.
                 Ok(self.table.store().all_synced().await?)
             }
             Way::Reserved { .. } => {
                 job.decide()?;
                 self.open_reserved().await?;
                 self.finished = true;
-                // A client that hears of the table may ask another node for it.
+                // Once acknowledged, the client may access the table through another node.
                 self.catalog.tell_all().await;
                 Ok(())
             }
@@ -355,7 +363,7 @@ impl BulkLoad<'_> {
         Ok(())
     }
 
-    /// Defines the table that was filled, in the place of the one that it replaces.
+    /// Defines the loaded table, replacing the old one if there is one.
     async fn install(&mut self) -> Result<(), TableError> {
         let Self { catalog, table, way: Way::Aside { schema, replaces, moves }, finished, .. } = self else {
             return Ok(());
@@ -376,7 +384,7 @@ impl BulkLoad<'_> {
         let in_force = || {
             *finished = true;
             if *moves {
-                // The handles of the old table go on.
+                // Redirect the old table's handles to the new table.
                 catalog.lead_on(schema.name(), old, table);
             } else {
                 old.mark_dropped();
@@ -393,8 +401,8 @@ impl BulkLoad<'_> {
 }
 
 impl TableVersion {
-    /// Whether plain writes are refused because the records are being rewritten, or are but a part of what a refill in place was to
-    /// bring.
+    /// Whether ordinary writes are rejected because the records are being rewritten or an in-place load is
+    /// incomplete.
     #[must_use]
     pub fn is_write_locked(&self) -> bool {
         self.copy().is_write_locked()
@@ -407,7 +415,7 @@ impl Drop for BulkLoad<'_> {
             _ if self.finished => {}
             Way::Aside { .. } => self.catalog.take_back(self.table.id()),
             Way::InPlace { begun: true, .. } | Way::Elsewhere => {}
-            // This spares a table that has opened, in case the outcome of opening it was unknown.
+            // This has no effect if the table has opened, which is possible after an unknown outcome.
             Way::Reserved { .. } => {
                 drop(self.table.replica().change_guarded(GuardedChange::Release(self.table.id())))
             }
@@ -422,7 +430,7 @@ impl std::fmt::Debug for BulkLoad<'_> {
     }
 }
 
-/// The operations that make this row.
+/// Appends the operations that recreate `row`.
 pub(super) fn put_row<'a>(table: TableId, row: &'a Row, ops: &mut Vec<TableOp<'a>>) {
     let expiry = row.expires_at().map_or(Expiry::Never, Expiry::At);
     let put = |body: &'a [u8]| Op::Put {

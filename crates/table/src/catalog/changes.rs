@@ -1,7 +1,7 @@
-//! Changes of tables that take long: which are under way, how far they are, and calling them off.
+//! Tracking and cancellation of long-running table changes.
 //!
-//! What must stay true: a change is listed from the moment it is asked for to its end, also while it waits for another one;
-//! one that is cancelled leaves the table as it was, and one that can no longer be is told to be too late.
+//! Invariants: a change is listed from its request until it ends, including while it is queued. A cancelled
+//! change leaves the table unchanged. If it is too late to cancel, the caller is informed.
 
 use std::sync::Arc;
 
@@ -12,32 +12,32 @@ use tokio::sync::watch;
 use super::Catalog;
 use crate::error::TableError;
 
-/// What changes are in before it is their turn.
+/// The phase of a queued change.
 const WAITING: &str = "waiting for its turn";
 
-/// A change of a table that is under way.
+/// A running or queued table change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TableChange {
     /// The table.
     pub table: String,
-    /// What is asked for: `add index age`, `transform`, `storage disc`.
+    /// The requested change, such as `add index age`, `transform` or `storage disc`.
     pub what: String,
-    /// What of it is being done.
+    /// The current phase.
     pub phase: &'static str,
-    /// Rows of this phase that are done.
+    /// Rows processed in this phase.
     pub done: u64,
-    /// Of about so many; 0 where none are counted.
+    /// Approximate number of rows in this phase, or 0 if the phase does not count rows.
     pub total: u64,
-    /// When it was asked for, in milliseconds since the epoch.
+    /// When the change was requested, in milliseconds since the epoch.
     pub since_ms: u64,
-    /// How long ago that was.
+    /// Milliseconds since the change was requested.
     pub age_ms: u64,
-    /// Whether it was cancelled, and is being taken back.
+    /// Whether the change was cancelled and is being rolled back.
     pub is_cancelled: bool,
 }
 
-/// The changes that are under way.
+/// The running and queued changes.
 #[derive(Default)]
 pub(crate) struct Changes(Mutex<Vec<Arc<Change>>>);
 
@@ -45,49 +45,49 @@ pub(crate) struct Change {
     table: String,
     what: String,
     since_ms: u64,
-    /// The same by the clock that nobody sets.
+    /// The request time on the monotonic clock.
     began_ms: u64,
     job: Arc<SchemaJob>,
     ended: watch::Sender<bool>,
 }
 
-/// A change that is listed while this lives.
+/// A guard that keeps a change listed until it is dropped.
 pub(crate) struct Listed<'c> {
     changes: &'c Changes,
     change: Arc<Change>,
 }
 
 impl Catalog {
-    /// The changes of tables that are under way or wait for their turn, the oldest first: new indexes, new shapes, moves
-    /// between RAM and disc.
+    /// Returns the running and queued table changes, oldest first: index builds, transformations and storage
+    /// changes.
     #[must_use]
     pub fn changes(&self) -> Vec<TableChange> {
         let now_ms = self.store().monotonic_ms();
         self.under_way.0.lock().iter().map(|change| change.show(now_ms)).collect()
     }
 
-    /// Cancels the changes of a table, and waits until they have ended. Gives whether one of them was taken back: then it
-    /// is as if it had never been asked for, in RAM and on disc, and the caller that asked for it gets `Cancelled`. `false`: it was
-    /// too late, and the change takes effect.
+    /// Cancels a table's changes and waits for them to end. Returns `true` if one was rolled back: it leaves
+    /// no trace in RAM or on disk, and its caller receives `Cancelled`. Returns `false` if it was too late
+    /// and the change takes effect.
     ///
     /// # Errors
-    /// `NoChange` when none is under way.
+    /// `NoChange` if the table has no running or queued change.
     pub async fn cancel_change(&self, table: &str) -> Result<bool, TableError> {
         let of_table: Vec<Arc<Change>> =
             self.under_way.0.lock().iter().filter(|change| change.table == table).cloned().collect();
         if of_table.is_empty() {
             return Err(TableError::NoChange(table.to_owned()));
         }
-        // All are told first: one that waits must not begin because the one before it has ended.
+        // Cancel all before waiting, so that a queued change does not start when its predecessor ends.
         let cancelled: Vec<bool> = of_table.iter().map(|change| change.job.cancel()).collect();
         for change in &of_table {
-            // An error says that the sender has gone, which the change's end says too.
+            // An error means that the sender was dropped, so the change has ended in that case too.
             drop(change.ended.subscribe().wait_for(|ended| *ended).await);
         }
         Ok(cancelled.contains(&true))
     }
 
-    /// Lists a change until what is given is dropped.
+    /// Lists a change until the returned guard is dropped.
     pub(crate) fn list_change(&self, table: &str, what: String) -> Listed<'_> {
         let job = Arc::new(SchemaJob::default());
         job.enter(WAITING, 0);
@@ -126,7 +126,7 @@ impl Listed<'_> {
         self.job().check().map_err(|cancelled| self.explain(cancelled.into()))
     }
 
-    /// To be asked when its turn has come.
+    /// Called when the change leaves the queue and starts.
     ///
     /// # Errors
     /// `Cancelled`.
@@ -137,7 +137,7 @@ impl Listed<'_> {
         Ok(())
     }
 
-    /// Notes how it has ended, with the table's name in the error.
+    /// Logs the outcome and adds the table name to an error.
     pub(crate) fn end<T>(&self, outcome: Result<T, TableError>) -> Result<T, TableError> {
         let (table, what) = (&self.change.table, &self.change.what);
         match outcome {

@@ -108,7 +108,7 @@ async fn lift_if_aborted(
     if is_running() || main.store().copy(placeholder).is_err() {
         return Ok(());
     }
-    // The main log has the last word: this fails with `NoTable` if the switch was applied.
+    // The main group's log is authoritative: this fails with `NoTable` if the switch was applied.
     main.change_guarded(GuardedChange::Unfence { table: placeholder, fence: fence.id }).await?;
     group.change_guarded(GuardedChange::Unfence { table, fence: fence.id }).await
 }

@@ -1,4 +1,4 @@
-//! The commits of all tables: how many there were, and whether they are durable.
+//! Commit counts and durability across all tables.
 
 use std::time::Duration;
 
@@ -16,17 +16,17 @@ impl Catalog {
         commits
     }
 
-    /// What must be waited for before anything is told of the present state: `None` when all commits that have to be durable
-    /// before they are acknowledged are.
+    /// Returns the sync to await before reporting the current state, or `None` if every commit that must be
+    /// durable before acknowledgement already is.
     #[must_use]
     pub fn unsynced(&self) -> Option<Synced> {
         self.store().unsynced()
     }
 
-    /// Makes all commits up to now durable, also those whose tables do not ask for it. Blocks.
+    /// Makes all commits so far durable, regardless of their tables' durability setting. Blocking.
     ///
     /// # Errors
-    /// `Store`: what of them is there after a restart is not known.
+    /// `Store`: it is unknown which of the commits will survive a restart.
     pub fn sync(&self, within: Duration) -> Result<(), TableError> {
         Ok(self.store().sync_log(within)?)
     }

@@ -1,4 +1,4 @@
-//! Dropping tables that some nodes of a cluster have: the name first, on all nodes, then the rows.
+//! Dropping tables that are stored on a subset of the nodes: first the name, on all nodes, then the rows.
 //!
 //! The drop is complete once the main group has removed the name. Rows without a name are orphans, which
 //! `cleanup.rs` deletes.
@@ -43,7 +43,7 @@ impl Catalog {
         }
     }
 
-    /// Whether no node of the cluster has a copy of a table any more. Then only its name is left, to be dropped.
+    /// Whether all replicas of a table are lost, so that only its name remains to be dropped.
     #[must_use]
     pub fn is_lost(&self, name: &str) -> bool {
         let group = self.remote_group(name).filter(|group| *group != PARTITIONS && !is_partition(name));

@@ -1,7 +1,7 @@
-//! Tables that every node of a cluster writes by itself, whatever the network does.
+//! Eventually consistent tables, which every node can write independently, even during network failures.
 //!
-//! The group of all nodes has their names and schemas, as placeholders. Each node has a copy of the rows in a group of its own, which makes
-//! them equal to those of the others.
+//! The main group stores their names and schemas as placeholders. Each node keeps the rows in a separate
+//! group, which converges with the other nodes' replicas.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::error::TableError;
 use crate::schema::{Consistency, Placement, Schema, Storage};
 use crate::table::Table;
 
-/// The table of a placeholder, with a number that it has on all nodes.
+/// Describes the table for a placeholder, with a table number that is the same on all nodes.
 pub(super) fn numbered(placeholder: TableId, schema: &Schema) -> Result<NewTable, TableError> {
     let mut new = new_table(schema.name(), schema)?;
     new.number.get_or_insert(placeholder.number());
@@ -23,14 +23,15 @@ pub(super) fn numbered(placeholder: TableId, schema: &Schema) -> Result<NewTable
 }
 
 impl Catalog {
-    /// Takes in this node's copy of all such tables. To be called after the group of all nodes has been taken in, and before its engine begins.
+    /// Registers this node's replica of the eventual tables. Call it after adding the main group and before
+    /// starting its engine.
     pub fn add_eventual(&self, group: Arc<dyn Group>) {
-        // There is one.
+        // A node has only one such replica.
         let _ = self.eventual.set(group.clone());
         self.add_group(group);
     }
 
-    /// Makes a table that every node writes by itself.
+    /// Creates an eventual table.
     pub(super) async fn create_eventual(&self, schema: Schema) -> Result<Arc<Table>, TableError> {
         let changing = self.changing.lock().await;
         let name = schema.name().to_owned();
@@ -44,10 +45,11 @@ impl Catalog {
         self.table(&name)
     }
 
-    /// Lets every node write a numbered database by itself. It must have no keys on any node.
+    /// Makes a numbered database eventually consistent. It must be empty on every node.
     ///
     /// # Errors
-    /// `BadSchema` for other names; `Occupied`; `Unsupported` for a database that several nodes have already; `NoQuorum`.
+    /// `BadSchema` if `name` is not a numbered database; `Occupied`; `Unsupported` if it is already
+    /// replicated; `NoQuorum`.
     pub async fn share_database(&self, name: &str) -> Result<(), TableError> {
         let Some(database) = database_number(name) else {
             let cause = "only db0 to db15 are changed so; make other tables with CONSISTENCY eventual";
@@ -56,7 +58,7 @@ impl Catalog {
         self.open_database(database, EVENTUAL_GROUP, None).await
     }
 
-    /// Makes this node's copy of a table whose placeholder has opened, unless it is there.
+    /// Creates this node's replica of a table whose placeholder has opened, unless it already exists.
     pub(super) fn open_eventual(&self, placeholder: TableId, schema: &Schema) {
         let Some(group) = self.eventual.get() else { return };
         let made = match numbered(placeholder, schema) {
@@ -77,13 +79,13 @@ impl Catalog {
 }
 
 impl Schema {
-    /// Whether every node writes the table by itself.
+    /// Whether the table is eventually consistent.
     #[must_use]
     pub fn is_eventual(&self) -> bool {
         self.consistency() == Consistency::Eventual
     }
 
-    /// What such a table has to be like.
+    /// Returns this schema with the placement, storage and consistency of an eventual table.
     pub(super) fn eventual(&self) -> Result<Self, TableError> {
         let schema = self.alter().version(self.version()).placement(Placement::All).storage(Storage::Ram);
         schema.consistency(Consistency::Eventual).build()

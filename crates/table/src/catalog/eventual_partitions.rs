@@ -1,7 +1,8 @@
 //! Partitions of eventual tables: which nodes have a replica of each.
 //!
-//! A partition's placeholder lists its replicas, so moving one is a new definition of the placeholder. Each partition is a group of its own, whose
-//! number follows from that of the placeholder. Nodes make and end their replicas by that list.
+//! A partition's placeholder lists its replicas, so moving a replica redefines the placeholder. Each
+//! partition is a separate group, whose number is derived from the placeholder's. Nodes create and remove
+//! their replicas according to that list.
 
 use std::sync::Arc;
 
@@ -20,11 +21,11 @@ use crate::schema::{Placement, Schema};
 pub struct PartitionReplica {
     /// The name of its node.
     pub node: String,
-    /// A node that loses the partition and gets it again has another one: its earlier rows are out of date.
+    /// Changes when a node loses the partition and later regains it, because its earlier rows are stale.
     pub id: u64,
 }
 
-/// An eventual partition as all nodes have agreed on it.
+/// An eventual partition as recorded in the main group.
 #[derive(Debug)]
 pub struct EventualPartition {
     /// Its replicas, the oldest first.
@@ -33,12 +34,14 @@ pub struct EventualPartition {
     pub(super) placeholder: TableId,
 }
 
-/// The group of the partition that has this placeholder. No Raft group has such a number, and its table is numbered as other eventual ones are.
+/// The group number for the partition with this placeholder. It never collides with a Raft group, and the
+/// partition's table is numbered like other eventual tables.
 pub(super) fn group_of_placeholder(placeholder: TableId) -> u32 {
     placeholder.number() * GROUPS_MAX + EVENTUAL_GROUP
 }
 
-/// The placeholder's definition when these nodes have the partition. Those that have it already keep their replicas.
+/// The placeholder definition that places the partition on `nodes`. Nodes that already have a replica keep
+/// it.
 fn located<'s>(schema: &'s Schema, nodes: &[String], present: &[PartitionReplica]) -> Located<&'s Schema> {
     let replica = |node: &String| {
         let kept = present.iter().find(|replica| replica.node == *node).cloned();
@@ -48,34 +51,35 @@ fn located<'s>(schema: &'s Schema, nodes: &[String], present: &[PartitionReplica
 }
 
 impl Catalog {
-    /// The groups of all eventual partitions. [`watch_tables`](Self::watch_tables) tells when they or their replicas change.
+    /// The groups of all eventual partitions. [`watch_tables`](Self::watch_tables) signals changes to them or
+    /// their replicas.
     #[must_use]
     pub fn eventual_partitions(&self) -> Vec<u32> {
         self.places.lock().eventual.keys().copied().collect()
     }
 
-    /// The eventual partition that is this group.
+    /// Returns the eventual partition with this group number.
     #[must_use]
     pub fn eventual_partition(&self, group: u32) -> Option<Arc<EventualPartition>> {
         self.places.lock().eventual.get(&group).cloned()
     }
 
-    /// Makes an eventual partition on these nodes.
+    /// Creates an eventual partition on `nodes`.
     pub(super) async fn create_eventual_partition(
         &self,
         schema: &Schema,
         nodes: &[String],
     ) -> Result<(), TableError> {
-        // The schema stays when the nodes change.
+        // Store only the replica count, so that the schema does not change when replicas move.
         let copies = Placement::Count(u16::try_from(nodes.len()).unwrap_or(u16::MAX));
         let schema = schema.alter().version(schema.version()).placement(copies).build()?;
         self.reserve_place(schema.name(), &located(&schema, nodes, &[]), false).await?.open(None).await
     }
 
-    /// Lets these nodes have an eventual partition, and no others. Those that are new to it load its rows from the rest.
+    /// Places an eventual partition on exactly `nodes`. New replicas load their rows from the existing ones.
     ///
     /// # Errors
-    /// `NoQuorum`, `OutcomeUnknown`; `Store` when it was dropped; `BadSchema` without any node.
+    /// `NoQuorum`, `OutcomeUnknown`; `Store` if the partition was dropped; `BadSchema` if `nodes` is empty.
     pub async fn place_eventual_partition(
         &self,
         partition: &EventualPartition,
@@ -106,10 +110,10 @@ impl EventualPartition {
         self.schema.name()
     }
 
-    /// Makes its table in a new replica. No client sees it yet.
+    /// Creates the partition's table in a new replica. It is not yet visible to clients.
     ///
     /// # Errors
-    /// `Store` when the replica has it already.
+    /// `Store` if the replica already has the table.
     pub async fn create_in(&self, replica: &dyn Group) -> Result<(), TableError> {
         replica.reserve_table(super::eventual::numbered(self.placeholder, &self.schema)?).await?;
         Ok(())

@@ -1,7 +1,8 @@
-//! The groups whose tables several nodes have: which of them orders a commit, and how this catalog follows their schemas.
+//! Replication groups: routing a commit to its group, and applying the groups' schema changes to the catalog.
 //!
-//! What must stay true: a table of a group is here what this node's copy of the group has applied, no matter who has asked for it, on whichever
-//! node. So nobody but [`SchemaWatcher::table_changed`] puts such a table into the catalog or takes it out.
+//! Invariant: the catalog reflects exactly what this node's replica of a group has applied, regardless of
+//! which node requested the change. Only [`SchemaWatcher::table_changed`] therefore adds or removes a
+//! replicated table.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -20,7 +21,7 @@ use crate::schema::Schema;
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
-/// The groups that this node has copies of.
+/// The groups that this node has replicas of.
 pub(super) type Groups = ArcSwap<Vec<Arc<dyn Group>>>;
 
 /// Lets a catalog follow a group without keeping it alive.
@@ -54,27 +55,27 @@ impl SchemaWatcher for Follower {
 }
 
 impl Catalog {
-    /// How the store of a group is set up whose tables are to be in this catalog.
+    /// Returns the store configuration for a group whose tables belong to this catalog.
     #[must_use]
     pub fn group_store(&self, clock: Box<dyn Clock>) -> StoreConfig {
         let sink = Some(self.feed.clone() as Arc<dyn Sink>);
         StoreConfig { sink, ..StoreConfig::new(clock) }.beside(self.store())
     }
 
-    /// Who tells this catalog which tables a group has. For the group's engine.
+    /// Returns the watcher through which a group's engine reports table changes to this catalog.
     #[must_use]
     pub fn follower(self: &Arc<Self>) -> Arc<dyn SchemaWatcher> {
         Arc::new(Follower(Arc::downgrade(self)))
     }
 
-    /// Whether there may be tables that several nodes have. One read of memory.
+    /// Whether replicated tables may exist. Costs one memory load.
     #[must_use]
     #[inline]
     pub fn has_groups(&self) -> bool {
         self.has_groups.load(Ordering::Relaxed)
     }
 
-    /// Takes in a group. Its engine begins after that, and tells which tables there are.
+    /// Registers a group. Start its engine afterwards; the engine then reports the group's tables.
     pub fn add_group(&self, group: Arc<dyn Group>) {
         self.has_groups.store(true, Ordering::Relaxed);
         if self.groups.load().is_empty() {
@@ -83,24 +84,25 @@ impl Catalog {
         self.groups.rcu(|groups| groups.iter().cloned().chain([group.clone()]).collect::<Vec<_>>());
     }
 
-    /// Groups are about to come, and with them tables.
+    /// Records that groups and their tables are still to be added.
     pub fn expect_groups(&self) {
         self.are_groups_here.store(false, Ordering::Relaxed);
     }
 
-    /// Whether groups are still about to come.
+    /// Whether groups are still to be added.
     #[must_use]
     pub fn awaits_groups(&self) -> bool {
         !self.are_groups_here.load(Ordering::Relaxed)
     }
 
-    /// This node has what its groups had agreed on when it started. Before, a table that is not here may be about to come.
+    /// Records that this node has applied everything its groups had committed when it started. Until then, a
+    /// missing table may still appear.
     pub fn groups_are_here(&self) {
         self.open_awaited();
         self.are_groups_here.store(true, Ordering::Relaxed);
     }
 
-    /// Lets the groups go: their tables answer with errors from here on.
+    /// Detaches all groups. Their tables return errors from now on.
     pub fn remove_groups(&self) {
         self.groups.store(Arc::default());
     }
@@ -110,8 +112,9 @@ impl Catalog {
         self.groups.load().iter().find(|group| std::ptr::eq(group.store(), store)).cloned()
     }
 
-    /// Waits until `wanted` other nodes have on disc what was written before the call to tables of the same nodes as this one, or of all nodes
-    /// if only this node has it. Says how many have; `within` at most, without it until it is so. 0 outside of a cluster.
+    /// Waits until `wanted` other nodes have synced all earlier writes to the table's group, or to the main
+    /// group if the table is local. Waits at most `within`, or indefinitely if it is `None`. Returns the
+    /// number of nodes that have synced, which is 0 outside a cluster.
     pub fn wait_for_copies(
         &self,
         table: &Table,
@@ -127,19 +130,20 @@ impl Catalog {
         }
     }
 
-    /// The nodes that have copies of a table; `None`: only this one has it.
+    /// Returns the nodes with replicas of a table, or `None` for a local table.
     #[must_use]
     pub fn holders(&self, table: &Table) -> Option<Holders> {
         self.group_with(table.store()).map(|group| group.holders())
     }
 
-    /// The writes of other nodes to a table that were lost to later ones of this node; `None`: the nodes agree on each write.
+    /// Returns the writes from other nodes that were overridden by later writes on this node, or `None` for a
+    /// strong table.
     #[must_use]
     pub fn lost_writes(&self, table: &Table) -> Option<Conflicts> {
         self.group_with(table.store())?.conflicts(table.id())
     }
 
-    /// Waits until all nodes that can be reached have on disc all that was written before the call.
+    /// Waits until all reachable nodes have synced every earlier write.
     pub async fn wait_for_all_copies(&self) {
         let groups = self.groups.load_full();
         for group in groups.iter() {
@@ -147,13 +151,13 @@ impl Catalog {
         }
     }
 
-    /// The stores of all groups, that of this node's own tables first.
+    /// Visits the local store, then the store of each group.
     pub(crate) fn each_store(&self, mut visit: impl FnMut(&Store)) {
         visit(self.store());
         self.groups.load().iter().for_each(|group| visit(group.store()));
     }
 
-    /// The group of all tables of a commit; `None`: this node's own.
+    /// Returns the group that holds all tables of a commit, or `None` if they are local.
     ///
     /// # Errors
     /// `CrossGroup`, `NoTable`.
@@ -164,11 +168,11 @@ impl Catalog {
         let has = |group: &Arc<dyn Group>, table| group.store().copy(table).is_ok();
         let group = groups.iter().find(|group| has(group, shared)).ok_or(StoreError::NoTable(shared))?;
         match tables.find(|table| !has(group, *table)) {
-            // What was read of it was read before its rows went to the group.
+            // The table was read before its rows moved to the group.
             Some(other) if self.has_left_this_node(other) => {
                 Err(StoreError::Conflict { table: other, key: None })
             }
-            // One that was just dropped is refused by the group, one of another group here.
+            // Reject a table of another group here. The group itself rejects a table that was just dropped.
             Some(other) if !other.is_shared() || groups.iter().any(|group| has(group, other)) => {
                 Err(StoreError::CrossGroup(other))
             }
@@ -181,7 +185,7 @@ impl Catalog {
         !table.is_shared() && (is_database_of_all() || self.name_of_moved(table).is_some())
     }
 
-    /// Reads as one state what this node has now, without asking the other nodes. For operations that only read.
+    /// Runs read-only operations atomically on this node's current state, without contacting other nodes.
     ///
     /// # Errors
     /// `CrossGroup`, `Loading`, `Damaged`.
@@ -194,7 +198,7 @@ impl Catalog {
         read.map_err(|refused| self.explain(refused))
     }
 
-    /// Brings the catalog in line with a table in a group's store.
+    /// Updates the catalog to match a table in a group's store.
     pub(super) fn follow(&self, store: &Store, id: TableId) {
         let is_it = |table: &Arc<Table>| table.id() == id && std::ptr::eq(table.store(), store);
         let known = self.tables().into_iter().find(is_it);
@@ -214,7 +218,7 @@ impl Catalog {
         let is_named = self.is_of_all(store) || self.note_opened(schema.name(), id, placeholder);
         // A database that returns to a group has its old ID, and its handle may still hold the dropped rows.
         match known.filter(|table| table.is_in_store() && !table.is_dropped()) {
-            // A snapshot has replaced its rows with those of a later stay in this group.
+            // A snapshot has replaced its rows with those from a later move into this group.
             Some(table) if !is_named => self.hide(store, &table),
             Some(table) if **table.schema() == schema => {}
             Some(table) => table.set_schema(schema),
@@ -230,7 +234,8 @@ impl Catalog {
         } else {
             self.forget_opened(id);
         }
-        // Programs here may have used it on other nodes.
+        // Notify watchers even without a local replica, since local programs may have used the table
+        // remotely.
         self.changes.send_modify(|changes| *changes += 1);
         if let Some(dropped) = known {
             self.hide(store, &dropped);
@@ -241,7 +246,7 @@ impl Catalog {
     fn hide(&self, store: &Store, table: &Arc<Table>) {
         let name = table.name();
         if !self.is_of_all(store) && !table.is_numbered() && self.group_of(&name).is_some() {
-            // The main group lags here. It will say whether the table was moved or dropped.
+            // This node lags behind the main group, which will report whether the table was moved or dropped.
             return self.let_go(table);
         }
         table.mark_dropped();
@@ -256,11 +261,11 @@ impl TableVersion {
         self.store().copy(self.id()).is_ok_and(|copy| Arc::ptr_eq(&copy, self.shared_copy()))
     }
 
-    /// Waits until this node's copy has all that was answered to anybody, on any node, before the call. At once for a table that only
-    /// this node has, or of which it has no copy.
+    /// Read barrier: waits until this node's replica has every write acknowledged on any node before the
+    /// call. Returns immediately for a local or remote table.
     ///
     /// # Errors
-    /// `NoQuorum`; `Store` when this node's copy has closed.
+    /// `NoQuorum`; `Store` if this node's replica has closed.
     #[inline]
     pub async fn caught_up(&self) -> Result<(), TableError> {
         if self.id().is_shared() { self.ask_group().await } else { Ok(()) }
@@ -272,7 +277,7 @@ impl TableVersion {
             return Ok(());
         }
         if self.moves.has(&self.name()) {
-            // Others may write to it elsewhere already.
+            // Other nodes may already be writing to the new location.
             self.moves.agreed().await?;
         }
         self.replica().read().await.map_err(|refused| self.explain(refused))?;
@@ -282,17 +287,17 @@ impl TableVersion {
         Ok(())
     }
 
-    /// Whether the rows may have been copied to another group, and be written there. Only the group of all nodes knows: this one has no
-    /// more than the write lock that such a move begins with.
+    /// Whether the rows may have been copied to another group and be written there. Only the main group knows
+    /// for certain; the table's own group sees only the write lock that starts a move.
     #[must_use]
     pub fn may_have_moved(&self) -> bool {
         self.copy().is_write_locked() && self.id().group().is_some_and(|group| group != MAIN)
     }
 
-    /// As `caught_up`, for who goes on at once if nobody has to be asked.
+    /// Like `caught_up`, but completes synchronously if no other node has to be contacted.
     ///
     /// # Errors
-    /// As `caught_up`.
+    /// Same as `caught_up`.
     pub fn catch_up(&self) -> CommitResult<Result<(), TableError>> {
         if self.may_have_moved() {
             let current = self.kept();
@@ -313,18 +318,18 @@ impl TableVersion {
 }
 
 impl Table {
-    /// Whether one commit can be on both tables.
+    /// Whether one commit can span both tables.
     pub(crate) fn is_in_group_of(&self, other: &Self) -> bool {
         std::ptr::eq(self.store(), other.store())
     }
 
-    /// Whether several nodes have the table.
+    /// Whether the table is replicated.
     #[must_use]
     pub fn is_shared(&self) -> bool {
         self.id().is_shared()
     }
 
-    /// Refuses for a table that several nodes have what can be done to a node's own only.
+    /// Rejects an operation that only local tables support if the table is replicated.
     ///
     /// # Errors
     /// `Unsupported`.

@@ -1,7 +1,8 @@
-//! Making and dropping tables, and putting schemas in force.
+//! Creating and dropping tables, and installing schemas.
 //!
-//! What must stay true: the catalog follows the store. A change that the store refuses leaves no trace here; one that the store has
-//! made is in force here at the same moment, also when its caller no longer waits for the disc.
+//! Invariant: the catalog mirrors the store. A change that the store rejects leaves no trace here. A change
+//! that the store applies takes effect here at the same moment, even if the caller stops waiting for the
+//! sync.
 
 use std::sync::Arc;
 
@@ -13,7 +14,8 @@ use crate::schema::{Placement, Schema};
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
-/// A table in the store that has no definition yet. Dropped before it is [`defined`](Self::defined), it takes the table back.
+/// A table in the store that has no definition yet. Dropping this guard before [`defined`](Self::defined)
+/// removes the table.
 pub(super) struct Undefined<'c> {
     catalog: &'c Catalog,
     pub(super) id: TableId,
@@ -21,7 +23,7 @@ pub(super) struct Undefined<'c> {
 }
 
 impl Undefined<'_> {
-    /// From here on the table stays.
+    /// Disarms the guard, so that the table is kept.
     pub(super) fn defined(&mut self) {
         self.is_defined = true;
     }
@@ -36,11 +38,11 @@ impl Drop for Undefined<'_> {
 }
 
 impl Catalog {
-    /// Makes a table.
+    /// Creates a table.
     ///
     /// # Errors
-    /// `TableExists`, also for the names of the databases; `Unsupported` for a table on disc without a data directory; `DiscFull`,
-    /// `Store`: there is no such table. `NoCopy`: it was made, on other nodes.
+    /// `TableExists`, also for database names; `Unsupported` for a disk table without a data directory;
+    /// `DiscFull`, `Store`: the table was not created. `NoCopy`: the table was created, but on other nodes.
     pub async fn create(&self, schema: Schema) -> Result<Arc<Table>, TableError> {
         let name = schema.name().to_owned();
         match self.create_anywhere(schema).await? {
@@ -49,10 +51,10 @@ impl Catalog {
         }
     }
 
-    /// As [`create`](Self::create), for callers that do not want to use the table here. `None`: the nodes that have it are others.
+    /// Like [`create`](Self::create), but returns `None` instead of an error if this node gets no replica.
     ///
     /// # Errors
-    /// As `create`, without `NoCopy`.
+    /// Same as `create`, without `NoCopy`.
     pub async fn create_anywhere(&self, schema: Schema) -> Result<Option<Arc<Table>>, TableError> {
         let may_be_partition = *schema.placement() != Placement::Local && !schema.is_eventual();
         if partition_number(schema.name()).is_some() && !may_be_partition {
@@ -84,7 +86,7 @@ impl Catalog {
             return Err(TableError::TableExists(name));
         }
         if self.awaits_groups() {
-            // The other nodes may have a table of this name.
+            // Other nodes may already have a table with this name.
             return Err(TableError::Loading { table: name, percent: 0 });
         }
         if schema.storage().is_on_disc() && !self.has_place_for(schema.storage()) {
@@ -107,10 +109,11 @@ impl Catalog {
         Ok(new)
     }
 
-    /// Drops a table with all its records, a damaged one too; its subscriptions end.
+    /// Drops a table and all its records, even if it is damaged. Its subscriptions end.
     ///
     /// # Errors
-    /// `NoTable`; `Unsupported` for `db0`…`db15` and for a partition; `DiscFull`, `Store`: the table is as it was.
+    /// `NoTable`; `Unsupported` for `db0`…`db15` and for a partition; `DiscFull`, `Store`: the table is
+    /// unchanged.
     pub async fn drop_table(&self, name: &str) -> Result<(), TableError> {
         check_whole(name)?;
         if self.partitioned_table(name).is_some() {
@@ -135,7 +138,7 @@ impl Catalog {
         }
         let in_force = || {
             if table.is_shared() {
-                // The catalog follows the group, which may have another table of the name already.
+                // The group updates the catalog, and may already have a new table with this name.
                 return;
             }
             table.mark_dropped();
@@ -145,8 +148,8 @@ impl Catalog {
         self.change(&**table.replica(), &SchemaChange::Drop { table: table.id() }, in_force).await
     }
 
-    /// Makes a change in the store of the table's group. `in_force` runs as soon as the store has made it, before the disc has confirmed
-    /// it, and not at all when the store refuses.
+    /// Applies a schema change to the store of the table's group. `in_force` runs as soon as the store has
+    /// applied it, before the sync completes, and does not run if the store rejects it.
     pub(super) async fn change(
         &self,
         replica: &dyn Replica,
@@ -162,12 +165,12 @@ impl Catalog {
             CommitResult::Later(answer) => answer.await?,
         }
         in_force();
-        // A client that hears of the change may go to another node with it.
+        // Once acknowledged, the client may rely on the change on another node.
         self.tell_all().await;
         Ok(())
     }
 
-    /// Makes the store's part of a table, without indexes.
+    /// Creates a table in the store, without indexes.
     pub(super) async fn make(&self, schema: &Schema) -> Result<Undefined<'_>, TableError> {
         let id = TableId(self.next_id.fetch_add(1, Ordering::SeqCst));
         let made = Undefined { catalog: self, id, is_defined: false };
@@ -175,22 +178,23 @@ impl Catalog {
         Ok(made)
     }
 
-    /// Takes back a table that was never defined, also when the log has no room to say so: a start drops what has no definition.
+    /// Removes a table that was never defined, even if the log is full: recovery drops tables without a
+    /// definition.
     pub(super) fn take_back(&self, table: TableId) {
-        // Where the copies agree first it may be about to be made, and is dropped after that.
+        // With an asynchronous replica the creation may still be pending, and the drop is ordered after it.
         if self.store().copy(table).is_err() && self.replica.answers_at_once() {
             return;
         }
         if let CommitResult::Ready(Err(_)) = self.replica.change_schema(&SchemaChange::Drop { table }) {
-            // It is there: nobody else knows its number.
+            // The table still exists, because no other code knows its ID.
             let _ = self.store().drop_copy(table);
         }
     }
 
-    /// Puts a new schema in force, here and for the next start: transactions that read the old one are refused from here on.
+    /// Persists and activates a new schema. Transactions that read the old schema can no longer commit.
     ///
     /// # Errors
-    /// `DiscFull`, `Store`: the old one is in force. `OutcomeUnknown`: the new one may be.
+    /// `DiscFull`, `Store`: the old schema remains active. `OutcomeUnknown`: the new one may be active.
     pub(crate) async fn install(&self, table: &TableVersion, schema: Schema) -> Result<(), TableError> {
         let define = SchemaChange::Define { table: table.id(), definition: definition(&schema)? };
         let mut enforced = None;
@@ -208,7 +212,7 @@ impl Catalog {
         finished.await.map_err(|cause| cause.after_partial("the new schema was committed"))
     }
 
-    /// Notes a table's schema for the next start; here the old one stays in force.
+    /// Persists a table's schema for the next start, leaving the old one active.
     ///
     /// # Errors
     /// `DiscFull`, `Store`.
@@ -217,7 +221,7 @@ impl Catalog {
         self.change(&**table.replica(), &define, || ()).await
     }
 
-    /// Puts a schema in force that the disc knows already; see [`Catalog::set_version`].
+    /// Activates a schema that is already persisted. See [`Catalog::set_version`].
     pub(crate) fn enforce(
         &self,
         table: &TableVersion,
@@ -228,9 +232,9 @@ impl Catalog {
         self.set_version(table, version, false)
     }
 
-    /// Notes that a table's schema has changed, and whether only those may write who know this version. It is so for whatever is
-    /// submitted from here on; when the answer has come, also for what was submitted before. A local store answers at once, and cannot
-    /// refuse.
+    /// Sets a table's schema version. If `sealed`, only commits that carry this version may write. The change
+    /// applies to all later submissions and, once the result is available, to earlier ones too. A local store
+    /// completes immediately and cannot fail.
     pub(crate) fn set_version(
         &self,
         table: &TableVersion,
@@ -243,7 +247,7 @@ impl Catalog {
         table.replica().change_schema(&SchemaChange::Version { table: table.id(), version, sealed })
     }
 
-    /// Builds an index where that holds nobody up. Whether it counts is still to be decided.
+    /// Builds an index on a blocking thread. The index is not used until the schema lists it.
     pub(crate) async fn build_index(
         &self,
         table: &TableVersion,
@@ -262,7 +266,8 @@ impl Catalog {
         }
     }
 
-    /// Drops an index that no schema names. Where the log has no room to say so, the next start builds it once more, unseen.
+    /// Drops an index that the schema does not list. If the log is full, the next start rebuilds the index,
+    /// but it stays unused.
     pub(crate) async fn drop_index(&self, table: &TableVersion, attribute: u16) -> Result<(), TableError> {
         let del = SchemaChange::DelIndex { table: table.id(), attribute };
         match table.replica_here()?.change_schema(&del).await {

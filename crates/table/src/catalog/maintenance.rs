@@ -1,5 +1,5 @@
-//! The catalog's background work: expired rows are deleted and the time follows the system clock, forgotten subscriptions end,
-//! overdue snapshots are closed.
+//! Background maintenance: deletes expired rows, follows the system clock, removes dropped subscriptions and
+//! closes overdue snapshots.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,13 +9,13 @@ use mnemon_store::{ClockEvent, Store};
 use super::Catalog;
 use crate::table::Table;
 
-/// The tables are looked at so often at least: the times of groups may be set.
+/// Maximum interval between table scans, since a group's time may be adjusted.
 const LOOK_EVERY_MS: u64 = 1_000;
 
-/// When rows are to be removed next if nobody writes, so that idle tables are not looked at until then.
+/// When the next rows expire if there are no further writes. Idle tables are not scanned before then.
 #[derive(Default)]
 pub(super) struct NextRemoval {
-    /// In the time of this node's own tables.
+    /// On the local store's clock.
     due_ms: AtomicU64,
     /// In monotonic time.
     look_ms: AtomicU64,
@@ -33,8 +33,8 @@ impl NextRemoval {
 }
 
 impl Catalog {
-    /// Deletes expired rows, follows the system clock, ends forgotten subscriptions, closes overdue snapshots: all in one
-    /// place. To be called every 100 ms or so; gives the number of rows deleted.
+    /// Runs all maintenance tasks: expiry, clock tracking, and cleanup of subscriptions and snapshots. Call
+    /// it about every 100 ms. Returns the number of rows deleted.
     pub fn maintain(&self) -> usize {
         let expired = self.expire_rows();
         self.follow_clock(expired);
@@ -43,8 +43,8 @@ impl Catalog {
         expired
     }
 
-    /// Deletes expired rows and counts them: all of them, unless that takes longer than about 100 ms a table. Each goes in a commit of
-    /// its own, so that no writer waits for the others.
+    /// Deletes expired rows, spending at most about 100 ms per table, and returns their number. Each row is
+    /// deleted in a separate commit so that writers are not delayed.
     pub fn expire_rows(&self) -> usize {
         let (now_ms, monotonic_ms) = (self.store().now_ms(), self.store().monotonic_ms());
         if !self.store().take_written() && self.next_removal.is_later(now_ms, monotonic_ms) {
@@ -62,7 +62,7 @@ impl Catalog {
         expired
     }
 
-    /// Ends subscriptions that nobody holds any more.
+    /// Removes subscriptions whose receivers were dropped.
     pub fn end_subscriptions(&self) {
         if !self.store().has_subscribed() {
             return;
@@ -82,7 +82,7 @@ impl Catalog {
         bytes
     }
 
-    /// Rows that were deleted since the start because their time had passed, and to keep tables within their bounds. O(tables).
+    /// Returns the numbers of rows expired and evicted since startup. O(tables).
     #[must_use]
     pub fn removed_rows(&self) -> (u64, u64) {
         let mut sums = (0, 0);
@@ -93,7 +93,7 @@ impl Catalog {
         sums
     }
 
-    /// Looks at each table, in no order: where there are thousands, putting them in order would take longest.
+    /// Visits each table in arbitrary order. With thousands of tables, sorting would dominate the cost.
     fn each_table(&self, mut look: impl FnMut(&Table)) {
         self.databases().for_each(|(_, table)| look(table));
         let tables = self.tables.load_full();
@@ -108,14 +108,15 @@ impl Catalog {
         open
     }
 
-    /// Closes snapshots that are past their deadline, and frees what only they have seen.
+    /// Closes snapshots that are past their deadline, and frees the rows that only they referenced.
     pub fn close_snapshots(&self) {
         self.each_store(Store::maintain_snapshots);
         self.retire_moved();
     }
 
-    /// Looks at the system clock, and lets the time follow it once a difference has lasted. To be called right after
-    /// [`Catalog::expire_rows`], with what that gave: before the time goes back, all expired rows must have gone.
+    /// Steps the node's time to the system clock if the two have differed for long enough. Call it right
+    /// after [`Catalog::expire_rows`], with its result: all expired rows must be deleted before time moves
+    /// backwards.
     pub fn follow_clock(&self, expired: usize) {
         for group in self.groups.load().iter() {
             // The leader deletes expired rows. Whether any are left matters only when the time is about to go back.
@@ -144,7 +145,7 @@ impl Catalog {
 }
 
 impl Catalog {
-    /// How many shards of a store's tables have rows whose time has passed.
+    /// Counts the shards in a store's tables that have expired rows.
     fn count_due(&self, store: &Store) -> usize {
         let now_ms = store.now_ms();
         let tables = self.tables().into_iter().filter(|table| std::ptr::eq(table.store(), store));

@@ -1,8 +1,9 @@
-//! Moving the rows of a table: to the disc alone, back, and to a new shape there.
+//! Moves a table's rows to or from disk-only storage, or transforms a disk-only table.
 //!
-//! They lie differently there, and may be more than the memory holds, so they are copied, some at a time, into a table that
-//! nobody sees, which then takes the place of the old one in one entry of the log: a crash finds the one or the other. Writers are
-//! refused meanwhile, readers go on. Handles and subscriptions go over to the new one; the old rows are kept for the snapshots that see them.
+//! Disk-only rows have a different layout and may not fit in memory. They are therefore copied in batches
+//! into a hidden table, which replaces the old one in a single log entry, so recovery finds one or the other.
+//! Writes are rejected during the copy, and reads continue. Handles and subscriptions switch to the new
+//! table, and the old rows are kept for snapshots that reference them.
 
 use std::sync::Arc;
 
@@ -17,23 +18,24 @@ use crate::table::Table;
 
 /// A table whose rows have moved.
 pub(super) struct Moved {
-    /// The clock of the last commit before; `None` while they are about to move.
+    /// The clock of the last commit before the move, or `None` until the move completes.
     clock: Option<u64>,
-    /// The number that it had.
+    /// The table's previous ID.
     id: TableId,
     table: Arc<Table>,
 }
 
-/// What becomes of a row on its way.
+/// Transforms a row during a move.
 pub(crate) type RowMapping = Box<dyn Fn(&Row) -> Result<Row, TableError> + Send>;
 
-/// Whether a table's rows have to be copied to be stored so.
+/// Whether this storage change requires copying the rows.
 pub(super) fn copies_rows(from: Storage, to: Storage) -> bool {
     from != to && (from == Storage::DiscOnly || to == Storage::DiscOnly)
 }
 
 impl Catalog {
-    /// Copies the rows of a table into one of this schema, which takes its place. Gives how many records there were.
+    /// Copies a table's rows into a new table with `schema`, which replaces it. Returns the number of
+    /// records.
     pub(crate) async fn move_table(
         &self,
         changing: MutexGuard<'_, ()>,
@@ -45,7 +47,7 @@ impl Catalog {
         let is_reshaped = mapping.is_some();
         let mut bulk_load = self.begin_move(changing, schema).await?;
         listed.begin()?;
-        // Ends the commits under way; from here on nobody writes.
+        // Wait for running commits and block further writes.
         self.set_version(&old, old.next_schema_version(), true).await?;
         if is_reshaped {
             bulk_load.table().begin_shape(&bulk_load.table().schema());
@@ -56,27 +58,28 @@ impl Catalog {
             refused => refused,
         };
         if moved.is_err() {
-            // What has gone wrong is told already.
+            // Best effort: the original error is the one to return.
             drop(self.set_version(&old, old.next_schema_version(), false).await);
         }
         moved
     }
 
-    /// Notes that rows are about to move, so that the caller that asks for the old number meanwhile is told.
+    /// Records a pending move, so that requests for the old table ID get a specific error.
     pub(super) fn expect_move(&self, old: &Arc<Table>) {
         self.moved.lock().push(Moved { clock: None, id: old.id(), table: old.clone() });
     }
 
-    /// The rows have stayed.
+    /// Cancels the record of a move that did not happen.
     pub(super) fn forget_move(&self, old: &Arc<Table>) {
         self.moved.lock().retain(|moved| !Arc::ptr_eq(&moved.table, old));
     }
 
-    /// Lets the handles and subscriptions of a table go over to the one that has its rows. Nobody writes to either.
+    /// Redirects a table's handles and subscriptions to its successor. Neither table may be written during
+    /// the call.
     pub(super) fn lead_on(&self, name: &str, old: &Arc<Table>, new: &Arc<Table>) {
-        // Of the store that the rows are in from now on, which may be another one.
+        // Use the clock of the new store, which may differ from the old one.
         let clock = new.store().clock();
-        // What was removed from the old one is not known to the new one.
+        // The new table has no record of earlier removals.
         new.copy().note_removals(clock);
         new.begin_here(old, clock);
         old.hand_over_subscribers(new);
@@ -92,7 +95,7 @@ impl Catalog {
         }
     }
 
-    /// Frees the rows of moved tables that no snapshot sees any more.
+    /// Frees the old rows of moved tables once no snapshot references them.
     pub(super) fn retire_moved(&self) {
         let retired: Vec<Arc<Table>> = {
             let mut moved = self.moved.lock();
@@ -113,7 +116,7 @@ impl Catalog {
         }
     }
 
-    /// The name of a table that had this number a moment ago, and has another one now.
+    /// Returns the name of a recently moved table, given its previous ID.
     pub(super) fn name_of_moved(&self, id: TableId) -> Option<String> {
         self.moved.lock().iter().find(|moved| moved.id == id).map(|moved| moved.table.name())
     }
@@ -122,7 +125,7 @@ impl Catalog {
 /// Copies all rows of a table that is locked against writes.
 ///
 /// Reads the first version of `old`, which must be the version that was locked. If this node loses its
-/// replica during the copy, the handle leads on to an empty placeholder.
+/// replica during the copy, the handle is redirected to an empty placeholder.
 pub(super) async fn copy_rows(
     old: &Arc<Table>,
     bulk_load: &mut BulkLoad<'_>,
@@ -134,7 +137,7 @@ pub(super) async fn copy_rows(
     let (mut scan, mut count) = (Scan::all(), 0);
     loop {
         let (source, mut own) = (old.clone(), scan);
-        // The disc may have to be waited for, and what is done to a row may take its time.
+        // Use a blocking thread, since reading may wait for the disk and the mapping may be slow.
         let page = tokio::task::spawn_blocking(move || {
             let source = source.first_version();
             let page = own.next_page(source.store(), source.copy(), None);
@@ -153,7 +156,8 @@ pub(super) async fn copy_rows(
     }
 }
 
-/// The rows as they go on, and how many records there were: a transformation may make some of them equal.
+/// Returns the mapped rows and the number of records before mapping, since a transformation may merge
+/// records.
 fn map_all(rows: Vec<Row>, mapping: Option<&RowMapping>) -> Result<(Vec<Row>, u64), TableError> {
     let count = rows.iter().map(records).sum();
     let rows = match mapping {
@@ -163,7 +167,7 @@ fn map_all(rows: Vec<Row>, mapping: Option<&RowMapping>) -> Result<(Vec<Row>, u6
     Ok((rows, count))
 }
 
-/// How many records a row holds.
+/// The number of records in a row.
 fn records(row: &Row) -> u64 {
     row.as_collection().map_or(1, |collection| collection.len() as u64)
 }

@@ -1,7 +1,8 @@
-//! What a node has for itself makes way for the tables of its cluster.
+//! Resolves name conflicts between a node's local tables and replicated tables.
 //!
-//! What must stay true: rows of a node are neither hidden nor overwritten by those of another one. What a node has given up for a table
-//! of others says so in its definition, so that a start waits for that table and does not show the rows of before.
+//! Invariant: a node's rows are never hidden or overwritten by another node's. When a node gives up a local
+//! table for a replicated one, it records this in the definition, so that after a restart it waits for the
+//! replicated table instead of serving the old rows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,18 +16,19 @@ use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
-/// How often it is looked whether a reserved table still comes.
+/// Polling interval while waiting for a reserved table.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 impl Catalog {
-    /// Makes way for a table that another node has asked for, or says what is in the way. Called by the thread that applies the group's
-    /// commits.
+    /// Frees a name that another node has reserved, or reports the local data that occupies it. Called on the
+    /// group's apply thread.
     pub(super) fn make_way(&self, store: &Store, table: TableId, name: &str) {
         let Some(group) = self.group_with(store) else { return };
         if !self.is_of_all(store) {
             // A snapshot can turn an open database into a reserved one with the same ID.
             self.forget_opened(table);
-            // The name was given by the group of all nodes. Here it is only known that the table's records get another shape.
+            // Names are assigned by the main group. In a data group, a reservation only signals a
+            // transformation.
             if name.ends_with(ASIDE) {
                 self.reserved.lock().insert(name.to_owned());
             }
@@ -46,15 +48,16 @@ impl Catalog {
         group.answer_reservation(table, occupied);
     }
 
-    /// Whether a reserved table has partitions, or takes the place of one that has.
+    /// Whether a reserved table is partitioned or replaces a partitioned table.
     fn is_about_partitions(&self, store: &Store, table: TableId, of: &str) -> bool {
         let definition = store.copy(table).map(|copy| copy.definition()).unwrap_or_default();
         self.partitioned_table(of).is_some()
             || serde_json::from_slice(&definition).is_ok_and(|schema: Schema| schema.partitions().is_some())
     }
 
-    /// Gives up an empty database, or says what it has. One that cannot be read may have anything. From here on its clients wait: nobody can
-    /// tell from here when the others see rows in it.
+    /// Gives up an empty local database, or reports its contents. An unreadable database counts as occupied.
+    /// Its clients must wait from now on, because this node cannot know when other nodes start to see rows in
+    /// it.
     pub(super) fn give_up_database(&self, own: &Arc<Table>) -> Result<(), Occupied> {
         if own.is_shared() {
             return Ok(());
@@ -64,7 +67,7 @@ impl Catalog {
             return Ok(());
         }
         own.copy().check_open().map_err(|_| Occupied::Table)?;
-        // Local: done when the call returns.
+        // A local change completes before the call returns.
         drop(self.set_version(own, own.next_schema_version(), true));
         let keys = own.size() as u64;
         if keys > 0 || self.mark_given_up(own, true).is_err() {
@@ -75,7 +78,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// The reserved table does not come.
+    /// Undoes `make_way` after the reservation was released.
     pub(super) fn take_back_way(&self, store: &Store, name: &str) {
         if !self.is_of_all(store) && !name.ends_with(ASIDE) {
             return;
@@ -92,7 +95,7 @@ impl Catalog {
         }
     }
 
-    /// A table that was given up is this node's own again.
+    /// Restores a table that was given up as a local table.
     fn take_back_own(&self, own: &Arc<Table>) {
         if let Err(cause) = self.mark_given_up(own, false) {
             tracing::error!(table = own.name(), %cause, "the next start will wait for other nodes to have the table");
@@ -101,7 +104,7 @@ impl Catalog {
         drop(self.set_version(own, own.next_schema_version(), false));
     }
 
-    /// Notes for the next start whether the rows of this table are to be those of a group.
+    /// Persists whether this local table has been given up for a replicated one.
     pub(super) fn mark_given_up(&self, own: &Arc<Table>, given_up: bool) -> Result<(), TableError> {
         let placement = if given_up { Placement::All } else { Placement::Local };
         if *own.schema().placement() == placement {
@@ -117,7 +120,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Shows a table of a group that has opened, in the place of what this node has given up for it.
+    /// Publishes a newly opened replicated table, replacing the local table that was given up for it.
     pub(super) fn take_in(&self, store: &Store, copy: Arc<TableReplica>, schema: Schema) {
         let name = schema.name().to_owned();
         let Some(group) = self.group_with(store) else { return };
@@ -142,12 +145,12 @@ impl Catalog {
             );
             return;
         }
-        // It may have been there and gone before.
+        // The table may have been replicated to this node and removed again before.
         let own = own.newest_handle();
         self.replace_own(&own, &Table::after(&own, schema, copy, group.clone()));
     }
 
-    /// Lets all who use a table of this node go over to that of the group.
+    /// Redirects all users of a local table to the replicated one.
     fn replace_own(&self, own: &Arc<Table>, new: &Arc<Table>) {
         self.expect_move(own);
         self.lead_on(&new.name(), own, new);
@@ -162,7 +165,7 @@ impl Catalog {
         }
     }
 
-    /// Deletes the rows of a database that several nodes have now.
+    /// Deletes the local rows of a database that is now replicated.
     pub(super) fn clear_own(&self, own: &TableVersion) {
         if own.id().is_shared() || own.copy().is_loading() || own.size() == 0 {
             return;
@@ -175,8 +178,8 @@ impl Catalog {
         }
     }
 
-    /// Closes the databases of a node that is about to join a cluster, so that nothing is written to those that the cluster has. Gives what
-    /// of its own has rows, or a name.
+    /// Closes the databases of a node that is about to join a cluster, so that nothing is written to ones
+    /// that the cluster replicates. Returns the non-empty local databases and all local user tables.
     #[must_use]
     pub fn await_databases(&self) -> Vec<(String, Option<u64>)> {
         let mut kept = Vec::new();
@@ -192,7 +195,7 @@ impl Catalog {
         kept
     }
 
-    /// Opens what this node has waited for and no group has.
+    /// Reopens as local any tables that were given up but that no group has.
     pub(super) fn open_awaited(&self) {
         let reserved = self.reserved.lock().clone();
         for own in self.tables() {
@@ -205,16 +208,17 @@ impl Catalog {
         }
     }
 
-    /// Waits for a table that somebody on any node is making, until it is there or does not come. At once for all other names.
+    /// Waits until a table that some node is creating exists or its creation is abandoned. Returns
+    /// immediately if the name is not reserved.
     pub async fn wait_for_reserved(&self, name: &str) {
         let mut changes = self.watch_tables();
         while self.reserved.lock().contains(name) && self.table(name).is_err() {
-            // What does not come changes no table.
+            // Poll as well, because an abandoned reservation sends no notification.
             let _ = tokio::time::timeout(LOOK_EVERY, changes.changed()).await;
         }
     }
 
-    /// Names that the groups have, or are about to have.
+    /// The names of all replicated tables, including reserved names.
     #[must_use]
     pub fn shared_names(&self) -> Vec<String> {
         let shared = self.tables().into_iter().filter(|table| table.is_shared()).map(|table| table.name());

@@ -15,9 +15,9 @@ use crate::table::Table;
 #[derive(Clone, Copy)]
 pub(super) struct OpenedTable {
     pub(super) id: TableId,
-    /// The placeholder that it was created for. A table that returns to a group opens there before the switch,
-    /// and a node that still has the placeholder of its earlier stay must not serve it. `None` once the schema
-    /// has changed, which happens only after the switch.
+    /// The placeholder that it was created for. A table that moves back to a group opens there before the
+    /// switch, and a node that still has the placeholder from its earlier time in the group must not serve
+    /// it. `None` once the schema has changed, which happens only after the switch.
     placeholder: Option<TableId>,
 }
 

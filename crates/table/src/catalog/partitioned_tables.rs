@@ -1,10 +1,12 @@
-//! Tables that are divided among the nodes of a cluster: made and dropped as a whole.
+//! Creating and dropping partitioned tables.
 //!
-//! The group of all nodes has a placeholder for the table, whose schema says how it is divided; each partition is an ordinary table on some
-//! nodes, named after it. What is asked of the whole goes through `crate::partitioned`.
+//! The main group has a placeholder for the table, whose schema describes the partitioning. Each partition is
+//! an ordinary replicated table, named after its parent. Requests for the whole table go through
+//! `crate::partitioned`.
 //!
-//! What must stay true: the name is reserved before the first partition is made and opened after the last one, and dropped before them. So
-//! partitions of a table that is not there are remains, which the next one of that name drops.
+//! Invariant: the name is reserved before the first partition is created, opened after the last one, and
+//! dropped before the partitions. Partitions without a table are therefore leftovers, which are dropped when
+//! the name is reused.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,19 +25,20 @@ pub fn is_partition(name: &str) -> bool {
     partition_of(name).is_some() || partition_number(name).is_some()
 }
 
-/// The table that this is the name of a partition of.
+/// Returns the parent table's name, given the name of a partition.
 #[must_use]
 pub fn table_of_partition(name: &str) -> Option<&str> {
     partition_of(name).map(|(table, _)| table)
 }
 
-/// Why a partition is not written or changed by itself.
+/// The error cause for writing or altering a partition directly.
 const PART: &str = "it is a partition; use the table or database that it is a part of";
 
-/// Refuses a partition of a table where only whole tables may be written or changed: records would come into the wrong partition, or be lost.
+/// Rejects a partition name where a whole table is required. Writing or altering a partition directly could
+/// misplace or lose records.
 ///
 /// # Errors
-/// `Unsupported` for the name of such a partition.
+/// `Unsupported` if `name` is a partition of a table.
 pub fn check_whole(name: &str) -> Result<(), TableError> {
     match partition_of(name) {
         Some(_) => Err(TableError::Unsupported { table: name.to_owned(), cause: PART }),
@@ -44,19 +47,19 @@ pub fn check_whole(name: &str) -> Result<(), TableError> {
 }
 
 impl Catalog {
-    /// How a table is divided, if it is.
+    /// Returns a table's partitioning, if it is partitioned.
     #[must_use]
     pub fn partitioned_table(&self, name: &str) -> Option<Arc<Partitioned>> {
         self.partitioned_tables.load().get(name).cloned()
     }
 
-    /// The names of all tables that are divided.
+    /// The names of all partitioned tables.
     #[must_use]
     pub fn partitioned_tables(&self) -> Vec<String> {
         self.partitioned_tables.load().keys().cloned().collect()
     }
 
-    /// All tables and databases that are divided, by name.
+    /// All partitioned tables and databases, with their names.
     #[must_use]
     pub fn everything_partitioned(&self) -> Vec<(String, Arc<Partitioned>)> {
         let databases = self.all_partitioned();
@@ -65,7 +68,8 @@ impl Catalog {
         databases.chain(tables.iter().map(|(name, of)| (name.clone(), of.clone()))).collect()
     }
 
-    /// What the failure of one node does to a partitioned table or database; `None`: it goes on.
+    /// Describes the effect of one node failure on a partitioned table or database. `None` if it stays
+    /// available.
     #[must_use]
     pub fn risk_of(&self, of: &Partitioned) -> Option<&'static str> {
         let layout = of.partition_layout;
@@ -80,7 +84,8 @@ impl Catalog {
         }
     }
 
-    /// The same for partitions of databases as well, whose names tables of earlier versions may have.
+    /// Like `check_whole`, but also rejects database partitions. Tables created by earlier versions may have
+    /// such names, and are accepted.
     pub(super) fn check_placeable(&self, name: &str) -> Result<(), TableError> {
         check_whole(name)?;
         if partition_number(name).is_some() && self.table(name)?.is_database() {
@@ -99,7 +104,7 @@ impl Catalog {
         }
     }
 
-    /// Makes a table that is divided.
+    /// Creates a partitioned table.
     ///
     /// # Errors
     /// `TableExists`, `Occupied`, `NoQuorum`; `BadSchema` for more copies than nodes.
@@ -118,7 +123,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// The first nodes of each partition.
+    /// Chooses the initial nodes of each partition.
     ///
     /// # Errors
     /// `BadSchema` for more copies than nodes.
@@ -132,13 +137,14 @@ impl Catalog {
             let cause = format!("table {name:?}: {copies} copies, and the cluster has {has} nodes: {nodes}");
             return Err(TableError::BadSchema(cause));
         }
-        // Those that are away get their share when they are back.
+        // Prefer nodes that are up. The others receive their share when they rejoin.
         let up = placer.nodes_up();
         let nodes = if usize::from(copies) <= up.len() { up } else { nodes };
         Ok(spread(count, copies, &nodes))
     }
 
-    /// Makes all partitions of a table whose name is reserved. Those that are there already are remains.
+    /// Creates all partitions of a table whose name is reserved. Existing partitions are leftovers and are
+    /// dropped first.
     pub(super) async fn create_partitions(
         &self,
         schema: &Schema,
@@ -154,7 +160,7 @@ impl Catalog {
     pub(super) async fn create_partition(&self, schema: Schema) -> Result<(), TableError> {
         match self.create_placed(schema.clone()).await {
             Err(TableError::TableExists(name)) => {
-                // A maker has ended before it was done, or who has dropped the table.
+                // Left over from an interrupted create or drop.
                 self.drop_name(&name).await?;
                 self.create_placed(schema).await.map(drop)
             }
@@ -162,7 +168,7 @@ impl Catalog {
         }
     }
 
-    /// Drops a table that is divided, with all partitions.
+    /// Drops a partitioned table and all its partitions.
     pub(super) async fn drop_partitioned(&self, name: &str) -> Result<(), TableError> {
         let partitions = self.partition_placeholders(name);
         self.drop_name(name).await?;
@@ -206,7 +212,8 @@ impl Catalog {
         self.tell_all().await;
     }
 
-    /// The partitions whose table is not partitioned: it is about to be, or the node that made or dropped them has ended half-way.
+    /// Returns the partitions whose table is not partitioned, either because partitioning is in progress or
+    /// because the node creating or dropping them stopped halfway.
     fn partitions_left(&self) -> Vec<String> {
         let tables = self.partitioned_tables.load();
         let is_left =
@@ -214,7 +221,7 @@ impl Catalog {
         self.places.lock().placeholders.keys().filter(is_left).cloned().collect()
     }
 
-    /// The tables of which partitions are left that nobody is about to use.
+    /// Returns the tables with leftover partitions that no running change will use.
     #[must_use]
     pub fn tables_with_remains(&self) -> BTreeSet<String> {
         let reserved = self.reserved.lock().clone();
@@ -226,7 +233,7 @@ impl Catalog {
         tables.filter(|table| !is_under_way(table)).map(str::to_owned).collect()
     }
 
-    /// Drops such partitions.
+    /// Drops a table's leftover partitions.
     pub async fn drop_remains(&self, table: &str) {
         tracing::warn!(
             table,
@@ -235,7 +242,7 @@ impl Catalog {
         self.drop_partitions(table).await;
     }
 
-    /// The schema with which a partition begins anew.
+    /// Returns the schema for recreating a partition.
     pub(super) fn schema_of_partition(&self, name: &str, placement: Placement) -> Result<Schema, TableError> {
         let (table, number) = partition_of(name).ok_or_else(|| TableError::NoTable(name.to_owned()))?;
         self.table_anywhere(table)?.schema().partition(number, placement)

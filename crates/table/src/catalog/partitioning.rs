@@ -1,11 +1,13 @@
-//! Partitioning a table that has records, while it is read and written.
+//! Online partitioning of an existing table.
 //!
-//! The partitions are made and filled from a consistent snapshot; what is written meanwhile is brought behind it, until little is left. Then
-//! writers wait for the rest, which takes milliseconds, and one entry of the group of all nodes puts the partitions in the place of the old
-//! rows. Operations that meet the old place are tried again at the new one: see `crate::moves`.
+//! The partitions are created and filled from a consistent snapshot. Concurrent writes are then copied in
+//! catch-up rounds until few remain. Writers wait for the last round, which takes milliseconds, and one entry
+//! in the main group's log switches the table to the partitions. Operations that reach the old location are
+//! retried at the new one: see `crate::moves`.
 //!
-//! What must stay true: the old rows are dropped after the partitions have opened, and nobody has written to them since the last change was
-//! copied. Until then the table is what it was, and partitions without their table are remains.
+//! Invariant: the old rows are dropped only after the partitions have opened, and are not written after the
+//! last change was copied. Until the switch the table is unchanged, and partitions without a table are
+//! leftovers.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -25,25 +27,27 @@ use crate::remote::Request;
 use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
 
-/// Bytes of rows, and their number, that are brought to the partitions at once.
+/// Maximum bytes and rows per batch sent to the partitions.
 const BATCH_BYTES: usize = 1 << 20;
 const BATCH_ROWS: usize = 2_048;
-/// Changed keys that writers may wait for.
+/// Writers are blocked for the final round once no more than this number of changed keys remain.
 const FEW_KEYS: usize = 256;
-/// How often changes are brought before writers have to wait for whatever is left.
+/// Maximum number of catch-up rounds before writers are blocked regardless.
 const ROUNDS: usize = 100;
-/// Commits that may wait to be noted while a batch is on its way.
+/// Capacity of the queue that buffers commits while a batch is being sent.
 const QUEUE: usize = 1 << 17;
 /// How long the copying may take, in milliseconds.
 const SNAPSHOT_TTL_MS: u64 = 4 * 3_600_000;
 
 impl Catalog {
-    /// Divides a table with its records into `count` partitions, each on `copies` nodes, while it is read and written. `storage`: how they are
-    /// kept, else as the table is. It goes on to its end when the caller is dropped. Must be called inside a tokio runtime.
+    /// Splits a table into `count` partitions with `copies` replicas each, while it stays readable and
+    /// writable. `storage` defaults to the table's current storage. The change continues if the future is
+    /// dropped. Must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// `BadSchema` for numbers that cannot be; `Unsupported` for an eventual or partitioned table, a partition, and without a cluster;
-    /// `Transforming` when the table is being changed in another way; `NoQuorum`, `Cancelled`: the table is as it was.
+    /// `BadSchema` for an invalid `count` or `copies`; `Unsupported` for an eventual or partitioned table,
+    /// for a partition, or outside a cluster; `Transforming` if another change is running; `NoQuorum`,
+    /// `Cancelled`: the table is unchanged.
     pub async fn partition_table(
         self: &Arc<Self>,
         name: &str,
@@ -133,7 +137,7 @@ impl Catalog {
         }
         changed.gather();
         if changed.is_incomplete {
-            // Too much was written, or all of it deleted.
+            // The change queue overflowed or the table was cleared, so start over.
             filling.clear().await?;
             filling.copy_all(&mut changed, listed).await?;
         } else {
@@ -146,7 +150,8 @@ impl Catalog {
         check_current(table)?;
         listed.job().decide()?;
         if let Some(lock) = &mut lock {
-            // On disc before the partitions open: after a crash in between they are the table, if they are there.
+            // Sync the marker before the partitions open. After a crash, the partitions are authoritative if
+            // they opened.
             self.mark_given_up(table, true)?;
             lock.is_given_up = true;
             self.store().all_synced().await?;
@@ -160,20 +165,20 @@ impl Catalog {
         Ok(())
     }
 
-    /// Notes that a table is moving, until what is given is dropped.
+    /// Marks a table as moving until the returned guard is dropped.
     pub(super) fn moving(&self, name: &str) -> Moving<'_> {
         self.moves.begin(name);
         Moving { catalog: self, name: name.to_owned() }
     }
 
-    /// Whether operations on a table may have to be tried again, because its records are going elsewhere.
+    /// Whether the table is moving, so that operations on it may need a retry.
     #[must_use]
     #[inline]
     pub fn is_moving(&self, name: &str) -> bool {
         self.moves.has(name)
     }
 
-    /// Waits until all that was written to this node's own tables is on disc, as far as it is kept there.
+    /// Waits until all writes to this node's local disk tables are synced.
     ///
     /// # Errors
     /// `DiscFull`, `Store`.
@@ -181,7 +186,7 @@ impl Catalog {
         Ok(self.store().all_synced().await?)
     }
 
-    /// Waits until this node knows where the tables are by all that was agreed on before.
+    /// Waits until this node has applied all table locations committed before the call.
     ///
     /// # Errors
     /// `NoQuorum`.
@@ -189,7 +194,7 @@ impl Catalog {
         self.moves.agreed().await
     }
 
-    /// Lets all who use this node's own table go over to its partitions, which have its rows.
+    /// Redirects all users of a local table to the partitions that now hold its rows.
     pub(super) fn give_way_to_partitions(&self, name: &str) {
         let own = self.tables.load().get(name).cloned();
         let Some(own) = own.filter(|own| !own.is_shared() && *own.schema().placement() != Placement::Local)
@@ -204,7 +209,7 @@ impl Catalog {
     }
 }
 
-/// A table that is moving while this lives.
+/// A guard that marks a table as moving.
 pub(super) struct Moving<'c> {
     catalog: &'c Catalog,
     name: String,
@@ -216,7 +221,7 @@ impl Drop for Moving<'_> {
     }
 }
 
-/// Keeps writers out of a local table. They are let in again when this is dropped, unless the table is over.
+/// Blocks writes to a local table. Dropping it unblocks them, unless the table has been replaced.
 struct WriteLock<'c> {
     catalog: &'c Catalog,
     table: Arc<Table>,
@@ -229,7 +234,7 @@ impl<'c> WriteLock<'c> {
     async fn take(catalog: &'c Catalog, table: &Arc<Table>) -> Result<Self, TableError> {
         let version = table.next_schema_version();
         let lock = Self { catalog, table: table.clone(), version, is_given_up: false, is_over: false };
-        // Ends the commits under way.
+        // This waits for running commits.
         catalog.set_version(table, version, true).await?;
         Ok(lock)
     }
@@ -249,11 +254,11 @@ impl Drop for WriteLock<'_> {
     }
 }
 
-/// The keys of a table that have been written since.
+/// Tracks the keys written since the copy began.
 struct ChangedKeys {
     events: Subscription,
     keys: BTreeSet<Vec<u8>>,
-    /// More was written than could be noted, or all rows were deleted at once.
+    /// Set if the event queue overflowed or the table was cleared.
     is_incomplete: bool,
 }
 
@@ -262,7 +267,7 @@ impl ChangedKeys {
         Self { events: table.watch_commits(QUEUE), keys: BTreeSet::new(), is_incomplete: false }
     }
 
-    /// Takes note of what has been written up to now. Gives how many keys wait.
+    /// Drains the queued events and returns the number of keys to copy.
     fn gather(&mut self) -> usize {
         while let Some(event) = self.events.try_recv() {
             match event {
@@ -297,7 +302,7 @@ impl<'t> Filling<'t> {
         Ok(Self { table, of, placer })
     }
 
-    /// Copies all rows as of now.
+    /// Copies all rows from a new snapshot.
     async fn copy_all(&self, changed: &mut ChangedKeys, listed: &Listed<'_>) -> Result<(), TableError> {
         let snapshot = self.table.store().snapshot(SNAPSHOT_TTL_MS);
         let (mut scan, mut rows, mut bytes) = (Scan::all(), Vec::new(), 0);
@@ -323,7 +328,7 @@ impl<'t> Filling<'t> {
         }
     }
 
-    /// Brings what is under these keys now.
+    /// Copies the current rows of these keys.
     async fn bring_changed(&self, keys: BTreeSet<Vec<u8>>) -> Result<(), TableError> {
         let keys: Vec<Vec<u8>> = keys.into_iter().collect();
         for batch in keys.chunks(BATCH_ROWS) {

@@ -1,9 +1,11 @@
-//! Databases that are divided among the nodes of a cluster: each partition is a table of its own, on nodes of its own.
+//! Partitioned databases. Each partition is a separate table with its own set of nodes.
 //!
-//! The group of all nodes has a placeholder for the database, which says how it is divided. A key belongs to a *slot*, as in Redis Cluster,
-//! and slots to partitions in their order. So a partition's rows are found without asking, and move by themselves.
+//! The main group has a placeholder for the database, which describes the partitioning. As in Redis Cluster,
+//! each key maps to a hash *slot*, and each partition owns a contiguous range of slots. Any node can
+//! therefore locate a key without a request, and partitions move independently.
 //!
-//! What must stay true: all partitions are there before the database is one that is divided. What it had before is empty.
+//! Invariant: all partitions exist before the database becomes partitioned, and the database is empty at that
+//! point.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,35 +25,36 @@ use crate::error::TableError;
 use crate::schema::{AttributeType, Consistency, PARTITION, Placement, Schema, SchemaBuilder, Storage};
 use crate::table::Table;
 
-/// What a partitioned table answers to all that cannot be done with it.
+/// The error cause for operations that partitioned tables do not support.
 pub(crate) const NOT_IN_PARTITIONS: &str = "it is partitioned; snapshots, searches in transactions, fetch, `dirty_` operations and changes of its \
                                             schema, storage or copies need a table that is not. T.PLACE NAME COPIES N makes it whole";
 
-/// Slots that keys are divided into, as in Redis Cluster.
+/// The number of hash slots, as in Redis Cluster.
 pub const SLOTS: u16 = 16_384;
-/// Partitions that all databases together can have: each is a table with a number below those of ordinary ones.
+/// Maximum number of partitions across all databases. Each uses a table number below those of ordinary
+/// tables.
 pub const PARTITIONS_MAX: u32 = FIRST_UNNUMBERED - DATABASES as u32;
 
-/// How long a database waits while another one is divided.
+/// How long to wait while another database is being partitioned.
 const TURN_WITHIN: Duration = Duration::from_secs(30);
-/// Between two looks whether that is done.
+/// Polling interval for that wait.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// How the key bytes of a text begin; they end with a zero.
+/// The first byte of an encoded text key. The last byte is zero.
 const TEXT_KEY: u8 = 0xD8;
 
-/// How a database or table is divided.
+/// The partitioning of a database or table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionLayout {
     /// The number of the first partition's table.
     first: u32,
     /// How many partitions there are.
     pub count: u32,
-    /// How many nodes are to have each.
+    /// The target number of replicas per partition.
     pub copies: u16,
     /// Whether the rows are in RAM only.
     pub in_ram: bool,
-    /// Whether the copies of a partition agree on each write.
+    /// The consistency of each partition's replicas.
     #[serde(default)]
     pub consistency: Consistency,
 }
@@ -71,19 +74,19 @@ fn keys_and_values(name: &str) -> SchemaBuilder {
         .kind(Kind::Set)
 }
 
-/// A database or table that is divided.
+/// A partitioned database or table.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Partitioned {
-    /// How.
+    /// The partition count, replica count and storage.
     pub partition_layout: PartitionLayout,
     /// The names of the partitions' tables.
     names: Vec<String>,
-    /// Whether it is a database, whose keys are found by their bytes.
+    /// Whether this is a database, whose keys are raw bytes.
     is_database: bool,
 }
 
 impl Partitioned {
-    /// Of a table; `None`: it is not divided.
+    /// Returns the partitioning of a table, or `None` if it is not partitioned.
     pub(super) fn of_table(schema: &Schema) -> Option<Self> {
         let Placement::Count(copies) = schema.placement() else { return None };
         let count = schema.partitions()?;
@@ -117,21 +120,20 @@ impl Partitioned {
         usize::from(slot) * self.names.len() / usize::from(SLOTS)
     }
 
-    /// The hash slot of a key of a partitioned table, by the bytes that its row is found by. Texts are kept together by their tags, like the keys
-    /// of databases.
+    /// The hash slot of an encoded table key. Text keys honour hash tags, like database keys.
     #[must_use]
     pub fn slot_of_key_bytes(key: &[u8]) -> u16 {
         let text = key.strip_prefix(&[TEXT_KEY]).and_then(|text| text.strip_suffix(&[0]));
         text.map_or_else(|| crc16(key) % SLOTS, slot)
     }
 
-    /// The partition of such a key.
+    /// The partition of an encoded table key.
     #[must_use]
     pub fn of_key_bytes(&self, key: &[u8]) -> usize {
         self.of_slot(Self::slot_of_key_bytes(key))
     }
 
-    /// The same for the key of a row of either.
+    /// The partition of a row key, in either a database or a table.
     pub(crate) fn of_row(&self, key: &[u8]) -> usize {
         if self.is_database { self.of_key(key) } else { self.of_key_bytes(key) }
     }
@@ -141,7 +143,7 @@ fn partition_name(database: usize, number: u32) -> String {
     format!("db{database}:{number}")
 }
 
-/// The database and the table's number that the name of a partition says.
+/// Parses a partition name into its database number and table number.
 #[must_use]
 pub fn partition_number(name: &str) -> Option<(usize, u32)> {
     let (database, number) = name.split_once(':')?;
@@ -151,7 +153,8 @@ pub fn partition_number(name: &str) -> Option<(usize, u32)> {
     (is_one && partition_name(database, number) == name).then_some((database, number))
 }
 
-/// The slot of a key: that of what stands between its first braces, if anything does, so that keys can be kept together.
+/// The hash slot of a key. If the first pair of braces encloses a non-empty hash tag, only the tag is hashed,
+/// so that related keys share a slot.
 #[must_use]
 pub fn slot(key: &[u8]) -> u16 {
     let tag = || {
@@ -162,7 +165,7 @@ pub fn slot(key: &[u8]) -> u16 {
     crc16(tag().unwrap_or(key)) % SLOTS
 }
 
-/// CRC-16/XMODEM: the polynomial 0x1021, from 0.
+/// CRC-16/XMODEM: polynomial 0x1021, initial value 0.
 fn crc16(bytes: &[u8]) -> u16 {
     const TABLE: [u16; 256] = {
         let mut table = [0; 256];
@@ -181,7 +184,8 @@ fn crc16(bytes: &[u8]) -> u16 {
     bytes.iter().fold(0, |crc, byte| crc << 8 ^ TABLE[usize::from((crc >> 8) as u8 ^ byte)])
 }
 
-/// The first nodes that partitions get: each the next one's neighbour, so that few sets of nodes have them all.
+/// The initial placement of partitions. Each uses consecutive nodes of a ring, which keeps the number of
+/// distinct node sets small.
 pub(super) fn spread(count: u32, copies: u16, nodes: &[String]) -> Vec<Placement> {
     let of = |partition: usize| {
         let copies = (0..usize::from(copies)).map(|copy| nodes[(partition + copy) % nodes.len()].clone());
@@ -191,7 +195,7 @@ pub(super) fn spread(count: u32, copies: u16, nodes: &[String]) -> Vec<Placement
 }
 
 impl Catalog {
-    /// How a numbered database is divided, if it is.
+    /// Returns a numbered database's partitioning, if it is partitioned.
     #[must_use]
     #[inline]
     pub fn partitioned(&self, database: usize) -> Option<Arc<Partitioned>> {
@@ -201,13 +205,13 @@ impl Catalog {
         self.partitioned.load().get(&database).cloned()
     }
 
-    /// All databases that are divided.
+    /// All partitioned databases.
     #[must_use]
     pub fn all_partitioned(&self) -> Arc<BTreeMap<usize, Arc<Partitioned>>> {
         self.partitioned.load_full()
     }
 
-    /// Notes how a table or database is divided whose place has just been told.
+    /// Records the partitioning of a table or database whose placeholder was just applied.
     pub(super) fn note_partitions(
         &self,
         schema: &Schema,
@@ -226,7 +230,7 @@ impl Catalog {
         }
     }
 
-    /// Notes that a database is divided in this way, or is not any more.
+    /// Records a database's partition layout, or that it is no longer partitioned.
     fn note_partition_layout(&self, database: usize, partition_layout: Option<PartitionLayout>) {
         let mut all = BTreeMap::clone(&self.partitioned.load());
         match partition_layout {
@@ -243,11 +247,11 @@ impl Catalog {
     #[must_use]
     pub fn partition_here(&self, name: &str) -> Option<Arc<Table>> {
         let table = self.tables.load().get(name).cloned()?;
-        // Its copy may be about to go.
+        // The local replica may be about to be removed.
         (!self.is_any_leaving() || self.remote_group(name).is_none()).then_some(table)
     }
 
-    /// The partition whose table has this number, with the table, if this node has a copy of it.
+    /// Returns the name and table of the partition with this table number, if this node has a replica.
     #[must_use]
     pub fn partition_of_number(&self, number: usize) -> Option<(String, Arc<Table>)> {
         let all = self.partitioned.load();
@@ -258,10 +262,11 @@ impl Catalog {
         Some((found.clone(), self.partition_here(found)?))
     }
 
-    /// Divides a numbered database, which has no keys on any node, into partitions on the nodes of the cluster.
+    /// Partitions a numbered database across the cluster. It must be empty on every node.
     ///
     /// # Errors
-    /// `BadSchema` for numbers that cannot be; `Occupied`; `Unsupported` for one that several nodes have; `NoQuorum`.
+    /// `BadSchema` for an invalid `count` or `copies`; `Occupied`; `Unsupported` if the database is already
+    /// replicated; `NoQuorum`.
     pub async fn divide_database(
         self: &Arc<Self>,
         name: &str,
@@ -309,7 +314,7 @@ impl Catalog {
         self.open_database(database, PARTITIONS, Some(partition_layout)).await
     }
 
-    /// Lets one node at a time give numbers to partitions: by a name that is reserved on all nodes, and never opened.
+    /// Takes the cluster-wide lock for assigning partition numbers, by reserving a name that is never opened.
     async fn lock_numbers(&self, database: &str) -> Result<ReservedName, TableError> {
         let schema = keys_and_values(database).placement(Placement::All).build()?;
         let located = Located::new(&schema, PARTITIONS);
@@ -326,7 +331,7 @@ impl Catalog {
         }
     }
 
-    /// Begins a partition anew on these nodes, without rows: those that had it have lost them.
+    /// Recreates a partition, empty, on the given nodes after all its replicas have lost their rows.
     ///
     /// # Errors
     /// `NoTable`, `NoQuorum`.
@@ -337,15 +342,15 @@ impl Catalog {
             None => self.schema_of_partition(name, placement)?,
         };
         match self.drop_name(name).await {
-            // Begun before.
+            // `NoTable` means that an earlier attempt already dropped it.
             Ok(()) | Err(TableError::NoTable(_)) => {}
             Err(cause) => return Err(cause),
         }
         self.create_placed(schema).await.map(drop)
     }
 
-    /// The first of so many free numbers that follow one another. Those of a division that was begun and not ended are free for
-    /// the same database only.
+    /// Returns the start of the first run of `count` free table numbers. Numbers left by an unfinished
+    /// partitioning can be reused only by the same database.
     fn free_numbers(&self, database: usize, count: u32) -> Option<u32> {
         let all = self.partitioned.load();
         let mut taken: BTreeSet<u32> =
@@ -357,7 +362,7 @@ impl Catalog {
         (DATABASES as u32..=last).find(|first| taken.range(*first..first + count).next().is_none())
     }
 
-    /// Why a divided database cannot be used as a whole.
+    /// Returns the error for using a partitioned table or database as a single table.
     pub(super) fn is_divided(&self, name: &str, group: u32) -> Option<TableError> {
         let cause = match database_number(name) {
             Some(_) => {
@@ -375,7 +380,7 @@ mod tests {
 
     #[test]
     fn keys_have_the_slots_that_redis_cluster_gives_them() {
-        // As a Redis server answers CLUSTER KEYSLOT.
+        // The expected values are a Redis server's replies to CLUSTER KEYSLOT.
         for (key, expected) in [("123456789", 12_739), ("foo", 12_182), ("somekey", 11_058), ("", 0)] {
             assert_eq!(slot(key.as_bytes()), expected, "{key}");
         }

@@ -1,10 +1,11 @@
-//! Tables that some nodes of a cluster have, and not all: where they are, and how they are made.
+//! Locating and creating tables that are stored on a subset of the nodes.
 //!
-//! Their rows are in a group of those nodes. The group of all nodes has a *placeholder* for each: an empty table that holds the name and says
-//! which group has the rows. It is reserved before the table is made and opened after it, so a name means the same on every node.
+//! Their rows are in a data group of those nodes. The main group has a *placeholder* for each: an empty table
+//! that holds the name and identifies the data group. The placeholder is reserved before the table is created
+//! and opened afterwards, so a name refers to the same table on every node.
 //!
-//! What must stay true: a table of such a group is seen where its placeholder is open and nowhere else; a node without a copy says who has
-//! one, and never shows an empty table.
+//! Invariant: a table in a data group is visible only on nodes where its placeholder is open. A node without
+//! a replica reports which nodes have one, and never presents an empty table.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::Ordering;
@@ -23,38 +24,39 @@ use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
-/// The group of all nodes.
+/// The main group, which includes all nodes.
 pub(super) const MAIN: u32 = 0;
 
-/// Stands in the place of a group for a database whose partitions have groups of their own.
+/// The pseudo-group of a partitioned table or database. Its partitions have their own groups.
 pub(super) const PARTITIONS: u32 = u32::MAX;
 
-/// What this node knows of a table that a group of some nodes has.
+/// This node's record of a table in a data group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Placeholder {
     pub(super) group: u32,
-    /// The number of the placeholder, not that of the table.
+    /// The ID of the placeholder, not of the table.
     pub(super) id: TableId,
 }
 
-/// What a placeholder's definition says beside the schema with which the table was made.
+/// A placeholder's definition: the schema that the table was created with, plus its location.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Located<S> {
     #[serde(flatten)]
     pub(super) schema: S,
-    /// The group that has the rows; 0: this is no placeholder.
+    /// The group that holds the rows, or 0 if this is not a placeholder.
     #[serde(default)]
     pub(super) group: u32,
-    /// Of a database that is divided: how. Data directories have it by its first name.
+    /// The layout of a partitioned database. Serialized under its original name for compatibility with
+    /// existing data directories.
     #[serde(rename = "division", default, skip_serializing_if = "Option::is_none")]
     pub(super) partition_layout: Option<PartitionLayout>,
     /// The node that moves the table. Another node may take over if that one has stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) by: Option<String>,
-    /// Of an eventual partition: who has it.
+    /// The replicas of an eventual partition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) replicas: Vec<PartitionReplica>,
-    /// Of a table in a data group: the placeholder that it was created for.
+    /// For a table in a data group, the placeholder that it was created for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) placeholder: Option<TableId>,
 }
@@ -70,7 +72,7 @@ impl<S: Serialize> Located<S> {
 }
 
 impl Catalog {
-    /// Who finds the nodes for tables that some nodes are to have. Counts once.
+    /// Sets the `Placer`, which assigns tables to nodes. Only the first call has an effect.
     pub fn set_placer(&self, placer: Weak<dyn Placer>) {
         let _ = self.placer.set(placer);
     }
@@ -83,20 +85,20 @@ impl Catalog {
         })
     }
 
-    /// Whether there may be tables of which this node has no copy. One read of memory.
+    /// Whether there may be tables without a replica on this node. Costs one memory load.
     #[must_use]
     #[inline]
     pub fn has_remote_tables(&self) -> bool {
         self.has_placeholders.load(Ordering::Relaxed)
     }
 
-    /// The group of some nodes that has a table, whether this node has a copy or not.
+    /// Returns a table's data group, whether or not this node has a replica.
     #[must_use]
     pub fn group_of(&self, name: &str) -> Option<u32> {
         Some(self.places.lock().placeholders.get(name)?.group)
     }
 
-    /// The group that has a table of which this node has no copy.
+    /// Returns a table's data group if this node has no replica.
     #[must_use]
     pub fn remote_group(&self, name: &str) -> Option<u32> {
         if !self.has_remote_tables() {
@@ -106,14 +108,14 @@ impl Catalog {
         (!self.has_copy(name, group)).then_some(group)
     }
 
-    /// The group of some nodes that has a table of which this node has a copy.
+    /// Returns a table's data group if this node has a replica.
     #[must_use]
     pub fn placed_here(&self, name: &str) -> Option<u32> {
         let group = self.group_of(name)?;
         self.has_copy(name, group).then_some(group)
     }
 
-    /// The tables of which this node has no copy, by name.
+    /// The sorted names of the tables that have no replica on this node.
     #[must_use]
     pub fn remote_tables(&self) -> Vec<String> {
         let mut names: Vec<String> = self.places.lock().placeholders.keys().cloned().collect();
@@ -122,7 +124,7 @@ impl Catalog {
         names
     }
 
-    /// The handle of a table or database in this catalog, whatever its placeholder says.
+    /// Returns this catalog's handle for a table or database, ignoring its placeholder.
     pub(super) fn handle_here(&self, name: &str) -> Option<Arc<Table>> {
         match database_number(name) {
             Some(number) => self.databases[number].get().cloned(),
@@ -130,7 +132,7 @@ impl Catalog {
         }
     }
 
-    /// Whether this node has a copy of a table that this group has.
+    /// Whether this node has a replica of the named table in `group`.
     fn has_copy(&self, name: &str, group: u32) -> bool {
         let table = self.handle_here(name);
         let groups = self.groups.load();
@@ -142,7 +144,7 @@ impl Catalog {
         })
     }
 
-    /// Why a table cannot be used here of which this node has no copy.
+    /// Returns the error for a table that has no replica on this node.
     pub(super) fn no_copy(&self, name: &str, group: u32) -> TableError {
         if let Some(divided) = self.is_divided(name, group) {
             return divided;
@@ -155,7 +157,8 @@ impl Catalog {
         }
     }
 
-    /// Makes a table that some nodes have, here or on one of them. `None`: this node has no copy of it.
+    /// Creates a table in a data group, either here or through one of the group's nodes. Returns `None` if
+    /// this node has no replica.
     pub(super) async fn create_placed(&self, schema: Schema) -> Result<Option<Arc<Table>>, TableError> {
         if schema.is_eventual()
             && let Placement::Nodes(nodes) = schema.placement()
@@ -175,7 +178,7 @@ impl Catalog {
         self.table(&name).map(Some)
     }
 
-    /// Lets a database, which must be empty on all nodes, be that of a group, or one that is divided into partitions.
+    /// Assigns a database to a group, or partitions it. It must be empty on every node.
     pub(super) async fn open_database(
         &self,
         database: usize,
@@ -201,7 +204,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Notes the schema of a table in RAM where it outlives all copies.
+    /// Stores a RAM table's schema in its placeholder, so that it survives the loss of all replicas.
     pub(super) async fn remember_schema(&self, table: &TableVersion) -> Result<(), TableError> {
         let schema = table.schema().clone();
         let placeholder = self.placeholder_of(table).filter(|_| schema.storage() == Storage::Ram);
@@ -212,7 +215,7 @@ impl Catalog {
         defined.map_err(|refused| table.explain(refused))
     }
 
-    /// Makes the tables of a group in RAM again of which all copies have ended. They are empty.
+    /// Recreates the tables of a RAM group, empty, after all its replicas have stopped.
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`.
@@ -231,7 +234,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Takes note of a table of all nodes that has opened, if it is a placeholder; `false`: it is none.
+    /// Records a newly opened table of the main group if it is a placeholder. Returns whether it is one.
     pub(super) fn note_placeholder(&self, id: TableId, definition: &[u8]) -> bool {
         let Some((schema, Some(group))) = self.take_place(id, id, definition) else { return false };
         let name = schema.name().to_owned();
@@ -252,14 +255,15 @@ impl Catalog {
             self.give_way_to_partitions(&name);
         }
         if !self.take_in_opened(&name, group) {
-            // Those who wait for the table hear that it is there.
+            // Wake tasks that are waiting for the table.
             self.show(|_| None);
         }
         true
     }
 
-    /// Notes where a table is from now on, which had the first number among all nodes and has the second one now. Gives the group, if that is
-    /// not the one of all nodes; `None` for a table that is and was there.
+    /// Records the new location of a table whose ID in the main group changed from `old` to `new`. Returns
+    /// its schema and its group, unless that is the main group. Returns `None` if the table was and remains
+    /// in the main group.
     pub(super) fn take_place(
         &self,
         old: TableId,
@@ -299,7 +303,7 @@ impl Catalog {
         Some((schema, Some(group)))
     }
 
-    /// The tables that a group of some nodes has, by name.
+    /// The sorted names of the tables in a data group.
     #[must_use]
     pub fn tables_of_group(&self, group: u32) -> Vec<String> {
         let places = self.places.lock();
@@ -321,18 +325,18 @@ impl Catalog {
         (Some(placeholder.group) == table.id().group()).then_some(placeholder.id)
     }
 
-    /// Whether this node is about to give up the copy of any group.
+    /// Whether this node is about to remove its replica of any group.
     pub(super) fn is_any_leaving(&self) -> bool {
         !self.places.lock().leaving.is_empty()
     }
 
-    /// Whether a store is that of the group of all nodes.
+    /// Whether a store belongs to the main group.
     pub(super) fn is_of_all(&self, store: &Store) -> bool {
         self.groups.load().first().is_some_and(|main| std::ptr::eq(main.store(), store))
     }
 }
 
-/// The tables that groups of some nodes have, by name.
+/// The locations of tables in data groups.
 #[derive(Default)]
 pub(super) struct Places {
     pub(super) placeholders: HashMap<String, Placeholder>,
@@ -342,10 +346,10 @@ pub(super) struct Places {
     pub(super) opened: HashMap<(u32, String), OpenedTable>,
     /// Groups and names whose placeholder was dropped and whose rows may still exist.
     pub(super) dropped: BTreeSet<(u32, String)>,
-    /// Groups of which this node's copy is about to go, with their tables.
+    /// Groups whose local replica is about to be removed, with their tables.
     pub(super) leaving: BTreeMap<u32, Vec<Arc<Table>>>,
-    /// Those that programs of this node use, which has no copy of them.
+    /// Handles of remote tables that are in use on this node.
     pub(super) remote: HashMap<String, Arc<Table>>,
-    /// Tables of all nodes that are to take the place of those of these names.
+    /// Reserved tables in the main group, keyed by the name of the table that each will replace.
     pub(super) beside: HashMap<String, TableId>,
 }

@@ -1,4 +1,4 @@
-//! What a catalog needs of its cluster to make, move and reach tables that some nodes have.
+//! The cluster services that a catalog needs to create, move and reach tables in data groups.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -10,31 +10,33 @@ use crate::error::TableError;
 use crate::schema::{Placement, Schema};
 use crate::table::Table;
 
-/// An answer that comes later.
+/// The future returned by a `Placer`.
 pub type Placing<T> = Pin<Box<dyn Future<Output = Result<T, TableError>> + Send>>;
 
-/// Finds and makes the groups of some of a cluster's nodes.
+/// Finds and creates data groups.
 pub trait Placer: Send + Sync {
-    /// The group of the nodes that a table of this placement has, in RAM only or not, which is made if there is none. It serves when this
-    /// has come.
+    /// Returns the group for this placement and storage, creating it if necessary. The group is ready when
+    /// the future completes.
     fn group(&self, table: &str, placement: &Placement, in_ram: bool) -> Placing<GroupPlace>;
 
-    /// Has a node of the group make the table.
+    /// Asks a member of the group to create the table.
     fn create(&self, group: u32, schema: Schema) -> Placing<()>;
 
-    /// Gives a group, with the one table that it has, to the nodes of another placement. `false`: those have a group of their own.
+    /// Moves a single-table group to the nodes of another placement. Returns `false` if those nodes already
+    /// have a group.
     fn move_group(&self, group: u32, table: &str, placement: &Placement) -> Placing<bool>;
 
-    /// Has a node that is in both groups give the table from the second to the first.
+    /// Asks a member of both groups to move the table from group `from` to group `to`.
     fn place(&self, to: u32, from: u32, table: &str, placement: &Placement) -> Placing<()>;
 
-    /// Has a node of the group answer a question of [`answer_program`](crate::Catalog::answer_program) about this table.
+    /// Sends a request about this table to a member of the group, which handles it with
+    /// [`answer_program`](crate::Catalog::answer_program).
     fn ask(&self, group: u32, table: &str, question: Vec<u8>) -> Placing<Vec<u8>>;
 
     /// A table of this node's catalog, wherever its rows are.
     ///
     /// # Errors
-    /// As of [`table_anywhere`](crate::Catalog::table_anywhere).
+    /// Same as [`table_anywhere`](crate::Catalog::table_anywhere).
     fn table(&self, name: &str) -> Result<Arc<Table>, TableError>;
 
     /// The names of all nodes of the cluster.
@@ -43,7 +45,7 @@ pub trait Placer: Send + Sync {
     /// The name of this node.
     fn own_name(&self) -> String;
 
-    /// The names of those that can be reached, this one included.
+    /// The names of all reachable nodes, including this one.
     fn nodes_up(&self) -> Vec<String>;
 
     /// Whether the named node is known not to be running. A node that is only silent may still be working.
@@ -52,14 +54,14 @@ pub trait Placer: Send + Sync {
     /// The names of the nodes that have the group.
     fn nodes(&self, group: u32) -> Vec<String>;
 
-    /// Whether this node is to have a copy of the group.
+    /// Whether this node is assigned a replica of the group.
     fn is_to_be_here(&self, group: u32) -> bool;
 }
 
-/// Where a group is.
+/// A group's number and local replica.
 pub struct GroupPlace {
     /// Its number.
     pub number: u32,
-    /// This node's copy, if it has one.
+    /// This node's replica, if it has one.
     pub here: Option<Arc<dyn Group>>,
 }

@@ -1,9 +1,10 @@
-//! Tables that go to several nodes of a cluster: new ones, and those that one node had for itself.
+//! Creating replicated tables, and replicating local ones.
 //!
-//! The name is reserved on all nodes first. Each says what it has of its own under that name, and lets nothing come to be there
-//! meanwhile. Then the rows are brought into the reserved table, and one entry of the group's log opens it everywhere.
+//! First the name is reserved on all nodes. Each node reports any local data under that name and prevents new
+//! data from being added. The rows are then loaded into the reserved table, and one entry in the group's log
+//! opens it on all nodes.
 //!
-//! How the rows of the nodes make way for it is said in `name_conflicts.rs`.
+//! `name_conflicts.rs` describes how nodes give up their local tables.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,21 +21,21 @@ use crate::error::TableError;
 use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
 
-/// The end of such a name.
+/// The suffix of a replacement table's temporary name.
 pub(super) const ASIDE: char = '~';
 
-/// The name under which a table is filled that takes the place of this one. No table can be called so.
+/// The temporary name under which the replacement of a table is loaded. It is not a valid table name.
 pub(super) fn aside(name: &str) -> String {
     format!("{name}{ASIDE}")
 }
 
-/// The number that a table has in every group, if its name says one.
+/// The fixed table number that a database or database partition has in every group.
 fn number_of(name: &str) -> Option<u32> {
     let of_partition = || partition_number(name).map(|(_, number)| number);
     database_number(name).map(|number| number as u32).or_else(of_partition)
 }
 
-/// What a group is told of a table that it is to have under this name.
+/// Describes a table for a group to create under `name`.
 pub(super) fn new_table(name: &str, schema: &Schema) -> Result<NewTable, TableError> {
     Ok(NewTable {
         name: name.to_owned(),
@@ -46,10 +47,10 @@ pub(super) fn new_table(name: &str, schema: &Schema) -> Result<NewTable, TableEr
     })
 }
 
-/// How long other nodes are waited for that can be reached, until they have a new table.
+/// How long to wait for reachable nodes to apply a table change.
 const TELL_WITHIN: Duration = Duration::from_secs(5);
 
-/// Why a name could not be reserved.
+/// Converts the store's error for a failed name reservation.
 pub(super) fn reservation_refused(name: &str, refused: StoreError) -> TableError {
     let table = name.to_owned();
     match refused {
@@ -63,23 +64,24 @@ pub(super) fn reservation_refused(name: &str, refused: StoreError) -> TableError
 }
 
 impl Catalog {
-    /// Gives a table or numbered database of this node, with all its rows, to the nodes that `placement` says: Mnesia's
-    /// `add_table_copy` for all of them. Writers are refused with `Transforming` while the rows are copied, readers go on; handles and
-    /// subscriptions stay. It goes on to its end when the caller is dropped. Must be called inside a tokio runtime.
+    /// Replicates a local table or numbered database, with all its rows, to the nodes of `placement`, like
+    /// Mnesia's `add_table_copy` for each of them. While the rows are copied, reads continue and writes fail
+    /// with `Transforming`. Handles and subscriptions stay valid. The change continues if the future is
+    /// dropped. Must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// `Occupied` when another node has something of its own under the name; `NoQuorum` when one does not answer; `Unsupported` without a
-    /// cluster, for a table that is kept as `disc_only`, for one that several nodes have and one is to have, and for a partition; `NoTable`,
-    /// `Loading`, `Cancelled`: nothing was changed.
+    /// `Occupied` if another node has local data under the name; `NoQuorum` if a node does not respond;
+    /// `Unsupported` outside a cluster, for a `disc_only` table, for making a replicated table local, and for
+    /// a partition; `NoTable`, `Loading`, `Cancelled`: nothing was changed.
     pub async fn place_table(self: &Arc<Self>, name: &str, placement: Placement) -> Result<(), TableError> {
         self.check_placeable(name)?;
         self.place_any(name, placement).await
     }
 
-    /// The same for the nodes' own work, which places partitions too.
+    /// Like `place_table`, but also accepts partitions. For internal use by the cluster.
     ///
     /// # Errors
-    /// As [`place_table`](Self::place_table).
+    /// Same as [`place_table`](Self::place_table).
     pub async fn place_any(self: &Arc<Self>, name: &str, placement: Placement) -> Result<(), TableError> {
         if self.partitioned_table(name).is_some() {
             return self.unite_table(name, placement).await;
@@ -88,7 +90,7 @@ impl Catalog {
         self.table(name)?.caught_up().await?;
         let table = self.table(name)?;
         table.check_exists()?;
-        // Nodes that were named may have left since.
+        // An unchanged list of nodes must still be applied, since some may have left the cluster.
         let is_named = matches!(placement, Placement::Nodes(_));
         if !table.is_shared() && placement == Placement::Local
             || *table.schema().placement() == placement && !is_named
@@ -131,13 +133,14 @@ impl Catalog {
         let schema = own.schema().alter().placement(placement).storage(storage);
         let schema = schema.version(own.next_schema_version()).build()?;
         let mut bulk_load = self.reserve(changing, schema, None, true).await?;
-        // Ends the commits under way; from here on nobody writes.
+        // Wait for running commits and block further writes.
         let sealed = own.next_schema_version();
         self.set_version(own, sealed, true).await?;
         let placed = self.bring(own, &mut bulk_load, listed.job()).await;
-        // When the outcome is not known, the rows here wait for those of the group, or for the next start.
+        // If the outcome is unknown, the local table stays locked until the replicated one opens or the node
+        // restarts.
         if placed.as_ref().is_err_and(|refused| !matches!(refused, TableError::OutcomeUnknown(_))) {
-            // What has gone wrong is told already.
+            // Best effort: the original error is the one to return.
             drop(self.mark_given_up(own, false));
             drop(self.set_version(own, sealed + 1, false).await);
         }
@@ -151,26 +154,28 @@ impl Catalog {
         job: &Arc<SchemaJob>,
     ) -> Result<(), TableError> {
         copy_rows(own, bulk_load, None, job).await?;
-        // On disc before the table opens: after a crash in between its rows are those of the group, if that has it.
+        // Sync the marker before the table opens. After a crash, the group's table is authoritative if it
+        // opened.
         self.mark_given_up(own, true)?;
         self.store().all_synced().await?;
         bulk_load.complete(job).await
     }
 
-    /// Makes a table that several nodes have.
+    /// Creates a replicated table.
     pub(super) async fn create_shared(
         &self,
         changing: MutexGuard<'_, ()>,
         schema: Schema,
     ) -> Result<Arc<Table>, TableError> {
         let name = schema.name().to_owned();
-        // A node that is away has nothing of the kind, or keeps it and says so when it is back.
+        // Do not wait for nodes that are down. If one has a conflicting local table, it keeps it and reports
+        // it on rejoining.
         let mut bulk_load = self.reserve(changing, schema, None, false).await?;
         bulk_load.complete(&Arc::default()).await?;
         self.table(&name)
     }
 
-    /// Waits until all nodes that can be reached know which tables there are.
+    /// Waits until all reachable nodes have applied the current set of tables.
     pub(super) async fn tell_all(&self) {
         let main = self.groups.load().first().cloned();
         if let Some(main) = main {
@@ -178,8 +183,8 @@ impl Catalog {
         }
     }
 
-    /// Gives the records of a table that all nodes have another shape: they are brought into a table that nobody sees, which then takes the
-    /// place of the old one on all nodes. Readers go on meanwhile, and writers are refused. Gives how many there were.
+    /// Transforms a replicated table. The records are converted into a hidden table, which then replaces the
+    /// old one on all nodes. Reads continue, and writes are rejected. Returns the number of records.
     pub(crate) async fn transform_shared(
         &self,
         changing: MutexGuard<'_, ()>,
@@ -199,8 +204,8 @@ impl Catalog {
         Ok(count)
     }
 
-    /// Begins to fill a table of all nodes, in the place of that one if there is one; nobody writes to that from here on.
-    /// Fails with `Transforming` if `source` is given and is no longer the schema of the old table.
+    /// Starts loading a replicated table. If it replaces `old`, that table is fenced against writes. Fails
+    /// with `Transforming` if `source` is given and is no longer the schema of the old table.
     pub(super) async fn begin_shared<'c>(
         &'c self,
         changing: MutexGuard<'c, ()>,
@@ -222,7 +227,7 @@ impl Catalog {
         let schema = schema.alter().storage(storage).placement(placement).version(version).build()?;
         match self.reserve(changing, schema, old.as_deref(), false).await {
             Err(TableError::TableExists(_)) => {
-                // Another node is at it.
+                // Another node is already replacing the table.
                 self.wait_for_reserved(&aside(&name)).await;
                 Err(TableError::Transforming(name))
             }
@@ -238,7 +243,7 @@ impl Catalog {
         }
     }
 
-    /// Lets all who use a table of all nodes go over to the one that has its records now.
+    /// Redirects all users of a replicated table to its replacement.
     pub(super) fn follow_replacement(&self, store: &Store, old: TableId, new: TableId) {
         if self.is_of_all(store) && self.follow_to_group(store, old, new) {
             return;
@@ -267,14 +272,14 @@ impl Catalog {
         }
     }
 
-    /// What was filled under this name's other one has its place now.
+    /// Releases the temporary name after the replacement table has taken over.
     pub(super) fn end_aside(&self, name: &str) {
         self.reserved.lock().remove(&aside(name));
         self.places.lock().beside.remove(name);
         self.moves.end(name);
     }
 
-    /// The group of all nodes.
+    /// Returns the main group.
     pub(super) fn main_group(&self, table: &str) -> Result<Arc<dyn Group>, TableError> {
         self.groups.load().first().cloned().ok_or_else(|| {
             let cause =
@@ -283,7 +288,7 @@ impl Catalog {
         })
     }
 
-    /// Reserves the name and waits until all nodes have made way.
+    /// Reserves the name and waits until all nodes have freed it.
     async fn reserve<'c>(
         &'c self,
         changing: MutexGuard<'c, ()>,
@@ -305,7 +310,7 @@ impl Catalog {
         self.reserve_of(changing, group, new_table(&name, &schema)?, schema, by_all).await
     }
 
-    /// The same for a table that a group of some nodes is to have.
+    /// Like `reserve`, for a table in a data group.
     pub(super) async fn reserve_in<'c>(
         &'c self,
         changing: MutexGuard<'c, ()>,
@@ -372,7 +377,7 @@ impl Catalog {
         let name = &new.name.clone();
         let table = group.reserve_table(new).await.map_err(|refused| reservation_refused(name, refused))?;
         let filled = Table::new(schema, group.store().copy(table)?, group.clone(), self.shared());
-        // Given up from here on when it is dropped.
+        // From here on, dropping `bulk_load` releases the reservation.
         let bulk_load = self.bulk_load_reserved(changing, filled);
         if self.is_of_all(group.store()) {
             group.vacated(table, by_all).await.map_err(|refused| reservation_refused(name, refused))?;

@@ -1,7 +1,8 @@
-//! Giving a table that several nodes have to other ones, while it is in use.
+//! Moves a replicated table to other nodes while it is in use.
 //!
-//! If no other table is in its group, the group gets other members, and nobody notices. Else its rows are copied into the group of the new
-//! nodes; writers are refused meanwhile, readers go on. Then one entry of the group of all nodes lets the name stand for the new rows.
+//! If the table is alone in its group, the group's membership changes, which is transparent to clients.
+//! Otherwise the rows are copied to the group of the new nodes, while reads continue and writes are rejected.
+//! One entry in the main group's log then switches the name to the new rows.
 
 use std::sync::Arc;
 
@@ -17,27 +18,27 @@ use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
 use crate::table_version::TableVersion;
 
-/// A change of which nodes have a table.
+/// A change to the set of nodes that store a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CopyChange {
-    /// One node more.
+    /// Adds a replica on this node.
     Add(String),
-    /// One node less.
+    /// Removes the replica on this node.
     Drop(String),
-    /// One node in the place of another.
+    /// Moves a replica between nodes.
     Move {
-        /// Who has it.
+        /// The node that has the replica.
         from: String,
-        /// Who is to have it.
+        /// The node that receives it.
         to: String,
     },
 }
 
 impl CopyChange {
-    /// The nodes that have the table after it.
+    /// Returns the table's nodes after the change.
     ///
     /// # Errors
-    /// Why that cannot be.
+    /// A message explaining why the change is invalid.
     fn apply(self, mut nodes: Vec<String>) -> Result<Vec<String>, String> {
         let place = |nodes: &[String], name: &str| {
             let place = nodes.iter().position(|node| node == name);
@@ -67,10 +68,11 @@ impl CopyChange {
 }
 
 impl Catalog {
-    /// Changes which nodes have a table, as Mnesia's `add_table_copy`, `del_table_copy` and `move_table_copy` do. As `place_table`.
+    /// Changes which nodes store a table, like Mnesia's `add_table_copy`, `del_table_copy` and
+    /// `move_table_copy`. Otherwise behaves like `place_table`.
     ///
     /// # Errors
-    /// `BadSchema` when that cannot be; those of [`place_table`](Self::place_table).
+    /// `BadSchema` for an invalid change, and the errors of [`place_table`](Self::place_table).
     pub async fn change_copies(self: &Arc<Self>, name: &str, change: CopyChange) -> Result<(), TableError> {
         check_whole(name)?;
         // Another node may have changed it just before.
@@ -82,7 +84,7 @@ impl Catalog {
             let cause = "only this node has it; give it to others with T.PLACE table COPIES first";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         };
-        // What was agreed counts, and not who has a copy still or already.
+        // Use the committed placement, since the actual replicas may be ahead of it or behind it.
         let agreed = self.placer(name)?.nodes(table.id().group().unwrap_or(MAIN));
         let nodes = match agreed.is_empty() {
             true => holders.voters.into_iter().chain(holders.followers).collect(),
@@ -91,7 +93,7 @@ impl Catalog {
         if let CopyChange::Move { from, to } = &change
             && nodes.len() == 1
         {
-            // Somebody has to have the rows whom the new node can get them from.
+            // Add before dropping, so that the new node has a replica to copy from.
             Box::pin(self.change_copies(name, CopyChange::Add(to.clone()))).await?;
             let dropped = Box::pin(self.change_copies(name, CopyChange::Drop(from.clone()))).await;
             return dropped.map_err(|cause| cause.after_partial(&format!("node {to:?} has received a copy")));
@@ -101,7 +103,7 @@ impl Catalog {
         self.place_table(name, Placement::Nodes(nodes)).await
     }
 
-    /// Gives a table that several nodes have to those of another placement, or has them keep it in another way.
+    /// Changes the placement or storage of a replicated table.
     pub(super) async fn relocate(
         self: &Arc<Self>,
         table: Arc<Table>,
@@ -143,7 +145,7 @@ impl Catalog {
             return Err(TableError::Unsupported { table: name, cause });
         }
         if place.here.is_none() {
-            // One that has the rows and is to have them can copy them.
+            // Delegate the copy to a node that is in both the old and the new group.
             return placer.place(place.number, own_group, &name, &placement).await;
         }
         let catalog = self.clone();
@@ -185,7 +187,7 @@ impl Catalog {
         bulk_load.complete(listed.job()).await
     }
 
-    /// Follows a table to the nodes that have it from now on. `false`: only its records have another shape.
+    /// Applies a table's move to another group. Returns `false` if the replacement was only a transformation.
     pub(super) fn follow_to_group(&self, main: &Store, old: TableId, new: TableId) -> bool {
         let Ok(copy) = main.copy(new) else { return false };
         let Some((schema, place)) = self.take_place(old, new, &copy.definition()) else { return false };
@@ -194,7 +196,7 @@ impl Catalog {
             None => self.take_in(main, copy, schema),
             Some(group) if self.take_in_opened(&name, group) => {}
             Some(_) => {
-                // The others have it from now on.
+                // The table is now stored only on other nodes.
                 let known = self.tables.load().get(&name).cloned();
                 if let Some(known) = known.filter(|known| known.is_shared()) {
                     self.let_go(&known);

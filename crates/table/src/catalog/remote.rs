@@ -1,4 +1,5 @@
-//! Handles of remote tables, of which this node has no copy, and how all go on when a copy comes or goes.
+//! Handles of remote tables, which have no replica on this node, and their redirection when a replica is
+//! added or removed.
 
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use crate::schema::Schema;
 use crate::table::Table;
 
 impl Catalog {
-    /// All tables but remote ones: a node keeps the handles of its numbered databases when others have them.
+    /// All tables except remote ones. Filtering is needed because a node keeps the handles of numbered
+    /// databases that are stored elsewhere.
     #[must_use]
     pub fn tables_here(&self) -> Vec<Arc<Table>> {
         let mut tables = self.tables();
@@ -21,10 +23,11 @@ impl Catalog {
         tables
     }
 
-    /// A table or database wherever its rows are, partitioned databases included: to take and bring all its rows, and to count them.
+    /// Returns a handle for reading, loading or counting all rows of a table or database, wherever they are
+    /// stored. Supports partitioned databases.
     ///
     /// # Errors
-    /// As `table_anywhere`.
+    /// Same as `table_anywhere`.
     pub fn table_as_whole(&self, name: &str) -> Result<Arc<Table>, TableError> {
         let partitioned = database_number(name).and_then(|number| Some((number, self.partitioned(number)?)));
         let Some((number, of)) = partitioned else { return self.table_anywhere(name) };
@@ -35,7 +38,8 @@ impl Catalog {
         Ok(Table::remote(remote, Schema::clone(&own.schema()), (copy, replica), self.shared(), None))
     }
 
-    /// The tables of which this node has copies, and all partitioned ones: the databases by their numbers, then the others by name.
+    /// The tables with a local replica, plus all partitioned tables: databases by number, then the rest by
+    /// name.
     pub(super) fn tables_as_wholes(&self) -> Vec<Arc<Table>> {
         let mut tables = self.tables_here();
         tables.retain(|table| !table.is_shared() || !is_partition(&table.name()));
@@ -48,7 +52,7 @@ impl Catalog {
         tables
     }
 
-    /// The partitioned tables and databases of which a partition cannot be reached now.
+    /// The partitioned tables and databases that currently have an unreachable partition.
     pub async fn partitioned_out_of_reach(&self) -> Vec<String> {
         let mut missing = Vec::new();
         for (name, _) in self.everything_partitioned() {
@@ -63,7 +67,8 @@ impl Catalog {
         missing
     }
 
-    /// A table wherever its rows are, for programs: single operations reach them from every node.
+    /// Returns a handle for embedding programs, whose single operations work whether the table is local or
+    /// remote.
     ///
     /// # Errors
     /// `NoTable`, `Loading`.
@@ -75,10 +80,10 @@ impl Catalog {
         }
     }
 
-    /// As `table_anywhere`, with the schema that the table has now.
+    /// Like `table_anywhere`, but also fetches the current schema of a remote table.
     ///
     /// # Errors
-    /// As `table_anywhere`; `NoQuorum` when no node that has the table can be reached.
+    /// Same as `table_anywhere`; `NoQuorum` when no node that has the table can be reached.
     pub async fn open_anywhere(&self, name: &str) -> Result<Arc<Table>, TableError> {
         let table = self.table_anywhere(name)?;
         if table.is_remote() {
@@ -87,7 +92,8 @@ impl Catalog {
         Ok(table)
     }
 
-    /// What stands here for a table that others have. `before`: this node's copy, which goes.
+    /// Returns the proxy handle of a remote table. `before` is the local replica that is being removed, if
+    /// any.
     fn remote_table(&self, name: &str, before: Option<&Arc<Table>>) -> Result<Arc<Table>, TableError> {
         let (placer, main) = (self.placer(name)?, self.main_group(name)?);
         let mut places = self.places.lock();
@@ -110,7 +116,7 @@ impl Catalog {
         Ok(table)
     }
 
-    /// Lets the handle of a remote table go on that has got partitions, or has none any more.
+    /// Redirects the handle of a remote table that has become partitioned or unpartitioned.
     pub(super) fn renew_remote(&self, name: &str, before: Option<&Arc<Table>>) {
         let Some(before) = before else { return };
         if let Ok(next) = self.remote_table(name, Some(before)) {
@@ -118,7 +124,7 @@ impl Catalog {
         }
     }
 
-    /// Shows this node's copy of a table of a group, which programs here may have used on other nodes until now.
+    /// Publishes this node's replica of a table, redirecting any existing remote handle to it.
     pub(super) fn show_copy(&self, copy: Arc<TableReplica>, replica: Arc<dyn Replica>, schema: Schema) {
         let name = schema.name().to_owned();
         let remote = self.places.lock().remote.remove(&name);
@@ -133,7 +139,8 @@ impl Catalog {
         self.show(|tables| tables.insert(name, table));
     }
 
-    /// Whether this node's copy of a group is about to go. From then on its tables are asked of the others.
+    /// Sets whether this node's replica of a group is about to be removed. If so, requests for its tables go
+    /// to other nodes.
     pub fn leave_group(&self, group: u32, leaving: bool) {
         if !leaving {
             let back = self.places.lock().leaving.remove(&group);
@@ -157,7 +164,7 @@ impl Catalog {
         tables.iter().for_each(|table| self.let_go(table));
     }
 
-    /// Lets a group of some nodes go that this node has no copy of any more.
+    /// Detaches a data group that no longer has a replica on this node.
     pub fn remove_group(&self, group: &Arc<dyn Group>) {
         let is_it = |other: &Arc<dyn Group>| std::ptr::eq(other.store(), group.store());
         let _following = self.following.lock();
@@ -170,12 +177,12 @@ impl Catalog {
         self.user_tables().iter().filter(|table| gone(table)).for_each(|table| self.let_go(table));
     }
 
-    /// Takes a table out of this catalog whose copy goes; who has a handle of it goes on with the other nodes.
+    /// Removes a table's local replica from the catalog. Existing handles continue as remote handles.
     pub(super) fn let_go(&self, table: &Arc<Table>) {
         let name = table.name();
         self.show(|tables| tables.remove(&name));
         self.feed.close(table.id());
-        // Without a placeholder it was dropped.
+        // If there is no placeholder, the table was dropped.
         if let Ok(remote) = self.remote_table(&name, Some(table)) {
             table.newest_handle().go_on_as(remote);
         }

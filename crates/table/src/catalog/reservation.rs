@@ -43,15 +43,16 @@ impl ReservedName {
 impl Drop for ReservedName {
     fn drop(&mut self) {
         if !self.is_open {
-            // If the outcome of `open` is unknown, this is ordered after it and spares an open placeholder.
+            // If the outcome of `open` is unknown, this is ordered after it and has no effect on an open
+            // placeholder.
             drop(self.main.change_guarded(GuardedChange::Release(self.id)));
         }
     }
 }
 
 impl Catalog {
-    /// Reserves a name and waits until the other nodes have made way. With `by_all`, unreachable nodes must
-    /// answer as well.
+    /// Reserves a name and waits until the other nodes have freed it. With `by_all`, unreachable nodes must
+    /// respond as well.
     pub(super) async fn reserve_place(
         &self,
         name: &str,
@@ -97,7 +98,7 @@ impl Catalog {
 
     /// Reserves the name of a partitioned table that does not replace a replicated one.
     ///
-    /// Partitions are addressed by name. So this is refused while a node is still partitioning or uniting a
+    /// Partitions are addressed by name, so this fails while a node is still partitioning or merging a
     /// dropped table of the same name.
     pub(super) async fn reserve_partitioned(
         &self,

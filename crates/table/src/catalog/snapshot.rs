@@ -1,7 +1,8 @@
-//! One moment of all tables: what a backup holds. Tables that several nodes have are of one moment of their group, which is a little
-//! later than that of this node's own.
+//! A snapshot of all tables, used for backups. Each group's tables are captured at one point in time,
+//! slightly after the local tables.
 //!
-//! What must stay true: the schemas are those of the snapshot's rows, because no schema changes while it is opened.
+//! Invariant: the schemas match the snapshot's rows, because schema changes are blocked while it is being
+//! opened.
 
 use std::sync::Arc;
 
@@ -13,12 +14,12 @@ use crate::row_transfer::PartitionPages;
 use crate::schema::Schema;
 use crate::table::Table;
 
-/// The tables as they were at one commit clock. Writers go on; what they replace is kept until this is dropped.
+/// The tables at one commit clock. Writes continue, and overwritten rows are retained until this is dropped.
 #[derive(Debug)]
 pub struct CatalogSnapshot {
-    /// Of this node's own tables.
+    /// The snapshot of the local tables.
     snapshot: Snapshot,
-    /// Of each group's, with a table of it.
+    /// The snapshot of each group, with one of its tables to identify it.
     groups: Vec<(Arc<Table>, Snapshot)>,
     time_ms: u64,
     tables: Vec<TableSnapshot>,
@@ -33,14 +34,14 @@ pub struct TableSnapshot {
     pub schema: Arc<Schema>,
 }
 
-/// Rows of a table, some at a time.
+/// An iterator over a table's rows in pages.
 pub type Pages<'m> = Box<dyn Iterator<Item = Result<Vec<Row>, TableError>> + 'm>;
 
 impl Catalog {
-    /// Opens one moment of all tables: the databases in use, then the users', by name. Waits for a change of a schema that
-    /// is under way, not for writers. It can be read for `ttl_ms`, and until what writers replaced exceeds the store's
-    /// bound. Of tables that several nodes have it holds all that was answered to anybody before the call; while there is no majority to ask,
-    /// what this node has.
+    /// Opens a snapshot of all tables: the databases in use, then the user tables by name. Waits for a
+    /// running schema change, but not for writers. The snapshot expires after `ttl_ms`, or when the retained
+    /// rows exceed the store's limit. For replicated tables it includes every write acknowledged before the
+    /// call or, without a quorum, whatever this node has.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), mnemon_table::TableError> {
@@ -61,7 +62,7 @@ impl Catalog {
     /// ```
     pub async fn moment(&self, ttl_ms: u64) -> CatalogSnapshot {
         let groups = self.groups.load_full();
-        // All are asked at once.
+        // Start all read barriers concurrently.
         let asked: Vec<_> = groups.iter().map(|group| group.read()).collect();
         for answer in asked {
             if let Err(cause) = answer.await {
@@ -104,11 +105,11 @@ impl CatalogSnapshot {
         &self.tables
     }
 
-    /// The rows of a table, some hundreds at a time; no lock outlives a page. Ends after an error, which is
-    /// `SnapshotExpired`.
+    /// Iterates over a table's rows in pages of a few hundred, holding no lock between pages. Ends after an
+    /// error (`SnapshotExpired`).
     ///
-    /// Those of a partitioned table are fetched from the nodes that have them, each partition as of the moment at which this is called. Then it
-    /// blocks, and must be called on a thread of a tokio runtime for blocking work.
+    /// The rows of a partitioned table are fetched from their nodes, each partition as of the time of this
+    /// call. In that case the call blocks, and must run on a tokio blocking thread.
     pub fn pages<'m>(&'m self, of: &'m TableSnapshot) -> Pages<'m> {
         if let Some(remote) = of.table.remote.as_ref()
             && let Some(partitions) = &remote.partitions

@@ -1,6 +1,7 @@
-//! Where a table is kept, changed while it is used: Mnesia's `change_table_copy_type`.
+//! Online changes to a table's storage, like Mnesia's `change_table_copy_type`.
 //!
-//! The catalog knows no directory. Its owner, the node, is the [`StorageController`] that the catalog asks.
+//! The catalog has no access to the data directory. It calls the node, which implements
+//! [`StorageController`].
 
 use std::sync::{Arc, Weak};
 
@@ -12,30 +13,30 @@ use crate::error::TableError;
 use crate::schema::{Schema, Storage, durability_text};
 use crate::table::Table;
 
-/// Owns the data directory. Its calls block for as long as the disc takes.
+/// The owner of the data directory. Its methods block on disk I/O.
 pub trait StorageController: Send + Sync {
-    /// As [`mnemon_store::Store::change_storage`].
+    /// Same as [`mnemon_store::Store::change_storage`].
     ///
     /// # Errors
-    /// Its errors.
+    /// The errors of that method.
     fn change_storage(&self, change: StorageChange, job: &SchemaJob) -> Result<(), StoreError>;
 
-    /// As [`mnemon_store::Store::publish_rewrite`].
+    /// Same as [`mnemon_store::Store::publish_rewrite`].
     ///
     /// # Errors
-    /// Its errors.
+    /// The errors of that method.
     fn publish_rewrite(&self, table: TableId, definition: Vec<u8>, job: &SchemaJob)
     -> Result<(), StoreError>;
 }
 
 impl Catalog {
-    /// Names who owns the data directory. The first call counts.
+    /// Registers the owner of the data directory. Only the first call has an effect.
     pub fn set_storage_controller(&self, controller: Weak<dyn StorageController>) {
-        // There is one directory, and its owner names itself once.
+        // There is one directory, and its owner registers once.
         let _ = self.controller.set(controller);
     }
 
-    /// Whether this node can store tables like this.
+    /// Whether this node supports the given storage.
     #[must_use]
     pub fn has_place_for(&self, storage: Storage) -> bool {
         match storage {
@@ -45,23 +46,25 @@ impl Catalog {
         }
     }
 
-    /// Whether commits on tables of this node that are kept on disc get there.
+    /// Whether commits on local disk tables are being written to the log successfully.
     #[must_use]
     pub fn is_log_well(&self) -> bool {
         self.store().is_log_well()
     }
 
-    /// Keeps a table's rows in RAM alone, or on disc too, from now on, and says how safely. Readers and writers go on
-    /// meanwhile. What a crash finds is the table as it was kept before or as it is to be kept; a table that is in RAM alone
-    /// comes back without rows. Returns when that is so; [`Catalog::changes`] tells how far it is. O(rows) of disc when it moves there. It goes on to its end when the
-    /// caller is dropped. Must be called inside a tokio runtime.
+    /// Changes a table's storage and durability, and returns when the change is complete. Between RAM and
+    /// RAM-and-disk, reads and writes continue. After a crash the table has either its old or its new
+    /// storage; a RAM table restarts empty. [`Catalog::changes`] reports the progress. Moving to disk writes
+    /// O(rows) data. The change continues if the future is dropped. Must be called inside a tokio runtime.
     ///
-    /// To the disc alone, and from there, the rows are copied: writers are refused with `Transforming` until they are. Handles and
-    /// subscriptions go on. The old rows stay in memory until no snapshot sees them. O(rows) of log.
+    /// Changing to or from disk-only storage copies the rows, and writes fail with `Transforming` during the
+    /// copy. Handles and subscriptions stay valid. The old rows stay in memory until no snapshot references
+    /// them. Writes O(rows) data to the log.
     ///
     /// # Errors
-    /// `Unsupported` without a data directory and for `db0`…`db15`; `BadSchema` for bounds that do not go with it; `NoTable`,
-    /// `Loading`, `DiscFull`, `Store`, `Cancelled`: nothing was changed.
+    /// `Unsupported` without a data directory and for `db0`…`db15`; `BadSchema` if the new storage does not
+    /// support the table's size limits; `NoTable`, `Loading`, `DiscFull`, `Store`, `Cancelled`: nothing was
+    /// changed.
     pub async fn change_table_storage(
         self: &Arc<Self>,
         name: &str,
@@ -132,7 +135,7 @@ impl Catalog {
         controller.ok_or_else(|| TableError::Unsupported { table: table.name(), cause })
     }
 
-    /// Makes what a table was rewritten to its state on disc.
+    /// Persists the rewritten rows as the table's state on disk.
     pub(crate) async fn publish_rewrite(
         &self,
         table: &Table,

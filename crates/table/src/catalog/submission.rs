@@ -1,4 +1,5 @@
-//! Commits on several tables: what they bring makes room, and what the store refuses is said with the table's name.
+//! Submits multi-table commits: triggers eviction in the tables they write, and adds table names to store
+//! errors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use super::{Catalog, Tables};
 use crate::error::TableError;
 use crate::table::Table;
 
-/// The tables that a commit may concern, as they were when it was submitted.
+/// The tables that a commit may touch, captured when it was submitted.
 struct Concerned {
     databases: Vec<Arc<Table>>,
     users: Arc<Tables>,
@@ -22,7 +23,7 @@ impl Concerned {
         self.databases.iter().chain(self.users.values()).find(|table| table.began_as(id))
     }
 
-    /// The store's refusal as this crate's.
+    /// Converts a store error to a `TableError`.
     fn explain(&self, error: StoreError) -> TableError {
         let (StoreError::Loading(id)
         | StoreError::WriteLocked(id)
@@ -46,7 +47,7 @@ fn clears_tables(commit: &Commit<'_>) -> bool {
 }
 
 impl Catalog {
-    /// Has the group of its tables order the commit.
+    /// Submits the commit to the group that holds its tables.
     pub(crate) fn submit_commit(&self, commit: &Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
         match self.replica_for(commit) {
             Ok(None) => self.submit_to(&*self.replica, commit),
@@ -56,7 +57,7 @@ impl Catalog {
         }
     }
 
-    /// Clears tables of several groups, in one commit a group.
+    /// Clears tables in several groups, with one commit per group.
     fn clear_by_groups(&self, commit: &Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
         let mut parts: BTreeMap<Option<u32>, Vec<TableOp<'_>>> = BTreeMap::new();
         for op in &commit.ops {
@@ -113,7 +114,7 @@ impl Catalog {
         }))
     }
 
-    /// The store's refusals of this commit as this crate's.
+    /// Converts the store errors in a commit's result to `TableError`s.
     pub(crate) fn explained(
         &self,
         commit: &Commit<'_>,
@@ -144,7 +145,7 @@ impl Catalog {
         Concerned { databases, users: self.tables.load_full() }
     }
 
-    /// With the table's name where the error is about one that loads, is damaged, takes no writes or has just moved.
+    /// Converts a store error, naming the table if it is loading, damaged, write-locked or has just moved.
     pub(crate) fn explain(&self, error: StoreError) -> TableError {
         if let StoreError::NoTable(id) = error
             && let Some(name) = self.name_of_moved(id)
@@ -173,7 +174,7 @@ impl Catalog {
         }
     }
 
-    /// The keys that a commit writes in tables with bounds.
+    /// Returns the keys that a commit writes in size-limited tables.
     fn written_in_bounds(&self, store: &Store, commit: &Commit<'_>) -> Vec<(Arc<Table>, Option<Vec<u8>>)> {
         let concerned = self.concerned(commit);
         let written = |table: TableId, key: Option<&[u8]>| {

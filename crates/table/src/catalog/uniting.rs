@@ -1,7 +1,7 @@
-//! Making a partitioned table whole again, on all nodes or some of them.
+//! Merges the partitions of a table into one replicated table.
 //!
-//! Writers wait while the records are copied; readers go on. What must stay true: the partitions are dropped after the whole table has opened,
-//! and nobody has written to them since their rows were copied.
+//! Writers wait while the records are copied, and reads continue. Invariant: the partitions are dropped only
+//! after the merged table has opened, and are not written after their rows were copied.
 
 use std::sync::{Arc, Weak};
 
@@ -18,7 +18,7 @@ use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
 
 impl Catalog {
-    /// Brings the records of all partitions together on the nodes of a placement.
+    /// Merges all partitions into one table on the nodes of `placement`.
     pub(super) async fn unite_table(
         self: &Arc<Self>,
         name: &str,
@@ -42,7 +42,7 @@ impl Catalog {
             placer.group(name, &placement, schema.storage() == Storage::Ram).await?
         };
         if place.here.is_none() {
-            // One of those that are to have it copies the records.
+            // Delegate the copy to one of the target nodes.
             return placer.place(place.number, MAIN, name, &placement).await;
         }
         let catalog = self.clone();
@@ -83,7 +83,7 @@ impl Catalog {
     }
 }
 
-/// The partitions of a table that is being made whole.
+/// The partitions of a table that is being merged.
 struct FencedPartitions {
     placer: Weak<dyn Placer>,
     of: Arc<Partitioned>,

@@ -1,4 +1,4 @@
-//! The `dirty_*` operations: at once, from this node's copy.
+//! The `dirty_*` operations, which run synchronously on this node's replica.
 
 use mnemon_store::{Row, When};
 use mnemon_term::{RecordRef, Term};
@@ -12,12 +12,12 @@ use crate::reading::{self, KeyRange, Step};
 use crate::table_version::TableVersion;
 use crate::view::{Present, View};
 
-/// The same without waiting, also for transactions that do not get through, and without one state for several rows.
+/// Synchronous variants. They do not yield to contended transactions, and multi-row reads use no snapshot.
 impl TableVersion {
     /// See [`TableVersion::write`].
     ///
     /// # Errors
-    /// As `write`; `Unsupported` when the table's copies must agree first.
+    /// Same as `write`; `Unsupported` if the write needs agreement between replicas.
     pub fn dirty_write<'r>(&self, record: impl Into<Prepared<RecordRef<'r>>>) -> Result<(), TableError> {
         self.put(Self::perform_now, record.into(), self.default_expiry(), When::Always)?.map(drop)
     }
@@ -25,7 +25,7 @@ impl TableVersion {
     /// See [`TableVersion::insert_new`].
     ///
     /// # Errors
-    /// As `dirty_write`.
+    /// Same as `dirty_write`.
     pub fn dirty_insert_new<'r>(
         &self,
         record: impl Into<Prepared<RecordRef<'r>>>,
@@ -36,7 +36,7 @@ impl TableVersion {
     /// See [`TableVersion::delete`].
     ///
     /// # Errors
-    /// As `dirty_write`.
+    /// Same as `dirty_write`.
     pub fn dirty_delete(&self, key: &Term) -> Result<bool, TableError> {
         removed(self.perform_now(self.schema_epoch(), &delete_op(&self.key(key))))
     }
@@ -44,7 +44,7 @@ impl TableVersion {
     /// See [`TableVersion::delete_object`].
     ///
     /// # Errors
-    /// As `dirty_write`.
+    /// Same as `dirty_write`.
     pub fn dirty_delete_object<'r>(
         &self,
         record: impl Into<Prepared<RecordRef<'r>>>,
@@ -55,7 +55,7 @@ impl TableVersion {
     /// See [`TableVersion::update_counter`].
     ///
     /// # Errors
-    /// As `update_counter` and `dirty_write`.
+    /// Same as `update_counter` and `dirty_write`.
     pub fn dirty_update_counter(
         &self,
         key: &Term,
@@ -65,11 +65,12 @@ impl TableVersion {
         counted(self.count(Self::perform_now, key, attribute.into(), by)?)
     }
 
-    /// The row under a key's bytes (of this table's [`Kind::keying`](mnemon_store::Kind::keying)), from this node's copy. One short lock; a row on disc is
-    /// read without.
+    /// Reads a row from this node's replica by its key, encoded with the table's
+    /// [`Kind::keying`](mnemon_store::Kind::keying). Takes one short lock, which is not held while reading
+    /// from disk.
     ///
     /// # Errors
-    /// `NoTable`, `Loading`, `Damaged`, `Transforming`; `Disc` for rows on disc.
+    /// `NoTable`, `Loading`, `Damaged`, `Transforming`; `Disc` for rows on disk.
     pub fn row(&self, key: &[u8]) -> Result<Option<Row>, TableError> {
         self.check_exists()?;
         Present(self.store()).row(self, key)
@@ -93,7 +94,7 @@ impl TableVersion {
         reading::lookup(&mut Present(self.store()), self, key)
     }
 
-    /// The first key: the least in an `ordered_set`, any in others.
+    /// The first key: the smallest in an `ordered_set`, and an arbitrary one otherwise.
     ///
     /// # Errors
     /// `NoTable`.
@@ -130,38 +131,38 @@ impl TableVersion {
         reading::step(&mut Present(self.store()), self, step, key)
     }
 
-    /// See [`TableVersion::range`]; each row as it is when it is met.
+    /// Like [`TableVersion::range`], without a snapshot.
     ///
     /// # Errors
-    /// As `range`.
+    /// Same as `range`.
     pub fn dirty_range(&self, range: &KeyRange) -> Result<Vec<Object>, TableError> {
         self.check_exists()?;
         reading::range(&mut Present(self.store()), self, range)
     }
 
-    /// See [`TableVersion::index_read`]; each row as it is when it is met.
+    /// Like [`TableVersion::index_read`], without a snapshot.
     ///
     /// # Errors
-    /// As `index_read`.
+    /// Same as `index_read`.
     pub fn dirty_index_read(&self, attribute: &str, value: &Term) -> Result<Vec<Object>, TableError> {
         self.check_exists()?;
         let attribute = self.indexed_place(attribute)?;
         reading::index_read(&mut Present(self.store()), self, attribute, value)
     }
 
-    /// See [`TableVersion::match_object`]; each row as it is when it is met.
+    /// Like [`TableVersion::match_object`], without a snapshot.
     ///
     /// # Errors
-    /// As `match_object`.
+    /// Same as `match_object`.
     pub fn dirty_match_object(&self, pattern: &Pattern) -> Result<Vec<Object>, TableError> {
         self.check_exists()?;
         reading::match_object(&mut Present(self.store()), self, pattern)
     }
 
-    /// See [`TableVersion::select`]; each row as it is when it is met.
+    /// Like [`TableVersion::select`], without a snapshot.
     ///
     /// # Errors
-    /// As `select`.
+    /// Same as `select`.
     pub fn dirty_select(&self, query: &Query) -> Result<Vec<Object>, TableError> {
         self.check_exists()?;
         reading::select(&mut Present(self.store()), self, query)

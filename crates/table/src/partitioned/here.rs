@@ -1,4 +1,5 @@
-//! Reads of a partitioned table whose partition has a replica on this node. They go to its rows at once; a request would copy them.
+//! Fast path for reading a partition that has a replica on this node. It avoids the copy that a request would
+//! make.
 
 use std::sync::Arc;
 
@@ -10,13 +11,13 @@ use crate::table::Table;
 use crate::table_version::TableVersion;
 
 impl TableVersion {
-    /// What [`lookup`](Self::lookup) finds, if the partition of the key is here. `None`: it has to be asked wherever it is, and waited for
-    /// while it moves.
+    /// Runs [`lookup`](Self::lookup) locally if the key's partition is on this node. `None` means that the
+    /// caller must send a request, which also waits for a moving partition.
     pub(crate) async fn lookup_here(&self, key: &Term) -> Option<Result<Vec<Object>, TableError>> {
         let partition = self.partition_here(key)?;
         let found = match partition.caught_up().await {
             Ok(()) => partition.dirty_lookup(key),
-            // It has been waited for.
+            // The quorum wait has already elapsed, so do not wait again in a request.
             Err(refused @ TableError::NoQuorum(_)) => return Some(Err(refused)),
             Err(refused) => Err(refused),
         };
@@ -24,7 +25,8 @@ impl TableVersion {
     }
 
     fn partition_here(&self, key: &Term) -> Option<Arc<Table>> {
-        // While the table is made whole, others may write to its records elsewhere already. A request makes certain.
+        // While partitions are being merged, other nodes may already write to the new location. A request
+        // checks for that.
         let is_settled = !self.is_dropped() && !self.moves.has(&self.name());
         let remote = self.remote.as_ref().filter(|_| is_settled)?;
         let of = remote.partitions.as_ref()?;

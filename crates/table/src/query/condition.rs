@@ -6,21 +6,21 @@ use serde::{Deserialize, Serialize};
 use crate::TableError;
 use crate::query::equality::equal;
 
-/// Most levels of conditions: a lone test is one level, and each `And`, `Or` and `Not` around it is another.
+/// Maximum nesting depth. A single test is one level, and each enclosing `And`, `Or` or `Not` adds one.
 pub const MAX_NESTING: usize = 32;
-/// Most nodes of a condition: tests, `And`s, `Or`s, `Not`s and the values of `In`.
+/// Maximum number of nodes in a condition, counting tests, `And`, `Or`, `Not` and the values of `In`.
 pub const MAX_NODES: usize = 1_024;
 
-/// What a record must fulfil.
+/// A predicate on records.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Condition {
-    /// The attribute at this place passes the test. A record without the place passes no test.
+    /// The attribute at this position passes the test. False if the record has no such position.
     On(u16, Test),
-    /// All hold; of none, so does this.
+    /// All conditions hold. True if the list is empty.
     And(Vec<Condition>),
-    /// At least one holds; of none, this does not.
+    /// At least one condition holds. False if the list is empty.
     Or(Vec<Condition>),
-    /// This does not hold.
+    /// The condition does not hold.
     Not(Box<Condition>),
 }
 
@@ -29,9 +29,10 @@ pub enum Condition {
 /// Values compare in Erlang's standard order, in which 1 and 1.0 are equal and number < atom < tuple < map < list <
 /// binary: `nil` is an atom, hence greater than every number.
 ///
-/// Equality knows one thing more: an atom other than `nil`, `true` and `false` is equal to the text of its characters, also inside
-/// tuples, lists and the values of maps. So a unit variant that a Rust program has written is found by the string that
-/// other clients write, and the other way round. Order tells the two apart: every text is `Ge` the empty text, and no atom is.
+/// Equality has one extension: an atom other than `nil`, `true` and `false` equals the string with the same
+/// characters, including inside tuples, lists and map values. A unit variant written by a Rust program
+/// therefore matches the string written by other clients, and vice versa. Ordering still distinguishes them:
+/// every string is `Ge` the empty string, and no atom is.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Test {
     /// Equal (`==`).
@@ -46,7 +47,7 @@ pub enum Test {
     Gt(Term),
     /// Greater or equal.
     Ge(Term),
-    /// Equal (`=:=`) where 1 and 1.0 differ.
+    /// Exactly equal (`=:=`), so 1 and 1.0 differ.
     Exact(Term),
     /// Equal (`==`) to one of these.
     In(Vec<Term>),
@@ -57,7 +58,7 @@ pub enum Test {
 }
 
 impl Test {
-    /// Whether a value passes. O(size of the smaller of the two); allocates nothing.
+    /// Whether a value passes the test. O(size of the smaller operand); allocates nothing.
     #[must_use]
     pub fn passes(&self, value: TermRef<'_>) -> bool {
         match self {
@@ -76,14 +77,15 @@ impl Test {
 }
 
 impl Condition {
-    /// The condition that every record fulfils.
+    /// The condition that every record satisfies.
     #[must_use]
     pub fn all() -> Self {
         Self::And(Vec::new())
     }
 
-    /// Whether a record fulfils the condition. O(nodes × bytes); allocates nothing. Recursion is as deep as the condition,
-    /// which a [`Query`](crate::query::Query) bounds; check conditions that come from outside.
+    /// Whether a record satisfies the condition. O(nodes × bytes); allocates nothing. Recursion is as deep as
+    /// the condition. A [`Query`](crate::query::Query) limits that depth; other conditions from untrusted
+    /// input must be checked first.
     #[must_use]
     pub fn matches(&self, record: RecordRef<'_>) -> bool {
         match self {
@@ -97,7 +99,7 @@ impl Condition {
     /// Checks the condition against [`MAX_NESTING`] and [`MAX_NODES`]. O([`MAX_NODES`]).
     ///
     /// # Errors
-    /// `BadQuery` that says which limit is passed.
+    /// `BadQuery`, naming the limit that was exceeded.
     pub fn check(&self) -> Result<(), TableError> {
         self.count(1, &mut MAX_NODES.clone())
     }

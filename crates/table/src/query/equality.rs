@@ -1,18 +1,19 @@
-//! When two values are equal to a query.
+//! Equality of values in queries.
 //!
-//! It is Erlang's equality with one thing more: an atom is equal to a text of the same characters. A Rust program writes the
-//! variant `Kind::Book` as an atom, a client in another language writes the string `"Book"`, and both mean the same. `nil`, `true`
-//! and `false` are values and no names, so they equal no text. Order stays Erlang's, in which every atom comes before every text.
+//! This is Erlang's equality with one extension: an atom equals a string with the same characters. A Rust
+//! program writes the variant `Kind::Book` as an atom, while a client in another language writes the string
+//! `"Book"`, and both mean the same. `nil`, `true` and `false` are values rather than names, so they equal no
+//! string. Ordering is Erlang's, in which every atom sorts before every string.
 
 use mnemon_term::{Keying, TermRef};
 
-/// Whether the atom of this name is equal to the text of its characters.
+/// Whether this atom equals the string with the same characters.
 pub(super) fn is_name(atom: &str) -> bool {
     !matches!(atom, "nil" | "true" | "false")
 }
 
-/// Whether two values are equal, also inside tuples, lists and the values of maps; the keys of maps must be the same terms.
-/// `numbers` says whether 1 equals 1.0. O(size of the smaller of the two); allocates nothing.
+/// Whether two values are equal, recursing into tuples, lists and map values. Map keys must match exactly.
+/// `numbers` selects whether 1 equals 1.0. O(size of the smaller value); allocates nothing.
 pub(crate) fn equal(one: TermRef<'_>, other: TermRef<'_>, numbers: Keying) -> bool {
     match (one, other) {
         (TermRef::Atom(name), TermRef::Binary(text)) | (TermRef::Binary(text), TermRef::Atom(name)) => {

@@ -1,4 +1,4 @@
-//! How far a condition reaches: which keys, and which spans of values of an attribute, its records can have at all.
+//! Derives from a condition the keys and attribute ranges that matching records can have.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use crate::query::Test;
 use crate::query::span::Spans;
 use crate::query::variants::variants;
 
-/// Most keys that are read one by one.
+/// Maximum number of keys to read individually.
 const MAX_KEYS: usize = 4_096;
 
 pub(crate) fn encode(term: TermRef<'_>, keying: Keying) -> Vec<u8> {
@@ -17,25 +17,26 @@ pub(crate) fn encode(term: TermRef<'_>, keying: Keying) -> Vec<u8> {
     bytes
 }
 
-/// What is known of the records that fulfil a condition. Where nothing is known it is as wide as the table; a condition
-/// that no record fulfils has none.
+/// Constraints on the records that satisfy a condition. Without constraints, this covers the whole table. An
+/// unsatisfiable condition has no `KeyBounds`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyBounds {
-    /// The keys they can have.
+    /// The possible keys.
     pub(crate) keys: Option<BTreeSet<Vec<u8>>>,
-    /// By place, the values they can have.
+    /// The possible values, by attribute position.
     pub(crate) spans: BTreeMap<u16, Spans>,
 }
 
 impl KeyBounds {
-    /// The reach of a test of the attribute at a place whose order is known, or else of the key.
+    /// The bounds implied by a test. It yields spans if the attribute is `ordered`, and keys if it is the
+    /// key.
     pub(crate) fn of(place: u16, test: &Test, keying: Keying, ordered: bool) -> Option<Self> {
         let keys = if place == 0 { keys(test, keying) } else { None };
         let spans = if ordered { BTreeMap::from([(place, Spans::of(test))]) } else { BTreeMap::new() };
         Self { keys, spans }.unless_nothing()
     }
 
-    /// Where both are.
+    /// The intersection of two bounds.
     pub(crate) fn meet(self, other: Self) -> Option<Self> {
         let keys = match (self.keys, other.keys) {
             (Some(a), Some(b)) => Some(a.intersection(&b).cloned().collect()),
@@ -52,7 +53,7 @@ impl KeyBounds {
         Self { keys, spans }.unless_nothing()
     }
 
-    /// Where either is.
+    /// The union of two bounds.
     pub(crate) fn join(self, mut other: Self) -> Self {
         let keys = self.keys.zip(other.keys).map(|(mut a, b)| {
             a.extend(b);
@@ -72,9 +73,9 @@ impl KeyBounds {
     }
 }
 
-/// The key bytes that pass a test, if they can be listed.
+/// The encoded keys that pass a test, if they can be enumerated.
 fn keys(test: &Test, keying: Keying) -> Option<BTreeSet<Vec<u8>>> {
-    // Where 1 and 1.0 have the same key bytes, one of them stands for both.
+    // If 1 and 1.0 have the same encoding, only one of them needs to be listed.
     let numbers = if keying == Keying::Exact { Keying::Numeric } else { Keying::Exact };
     match test {
         Test::Eq(term) => equal_keys(std::slice::from_ref(term), numbers, keying),
@@ -85,7 +86,7 @@ fn keys(test: &Test, keying: Keying) -> Option<BTreeSet<Vec<u8>>> {
     }
 }
 
-/// The key bytes of all terms that are equal to one of these.
+/// The encoded keys of all terms that equal one of `terms`.
 fn equal_keys(terms: &[Term], numbers: Keying, keying: Keying) -> Option<BTreeSet<Vec<u8>>> {
     let mut keys = BTreeSet::new();
     for term in terms {

@@ -1,7 +1,7 @@
-//! The match language: conditions as JSON. `docs/match.md` describes it for its users.
+//! Parser for the match language, which expresses conditions as JSON. See `docs/match.md`.
 //!
-//! Objects of conditions are taken apart here, member by member as raw text; what stands for a value is read by
-//! [`mnemon_term::json`], so that values mean here what they mean in records.
+//! Condition objects are split into raw members here. Values are parsed by [`mnemon_term::json`], so they
+//! mean the same as in records.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ use crate::schema::{Schema, shortened};
 const OPERATORS: [&str; 10] = ["==", "=:=", "!=", "<", "<=", ">", ">=", "in", "prefix", "exists"];
 const JOINTS: &str = "$and, $or, $not";
 
-/// Reads a condition. Its nesting is bounded here, the number of its nodes is not.
+/// Parses a condition. Limits its nesting depth, but not its number of nodes.
 pub(crate) fn parse(input: &[u8], schema: &Schema) -> Result<Condition, TableError> {
     let raw: &RawValue =
         serde_json::from_slice(input).map_err(|error| bad(format!("invalid JSON: {error}")))?;
@@ -28,7 +28,7 @@ fn bad(cause: String) -> TableError {
     TableError::BadQuery(cause)
 }
 
-/// The members of an object in the order of the text.
+/// The members of an object, in source order.
 struct Members<'j>(Vec<(String, &'j RawValue)>);
 
 impl<'j> Deserialize<'j> for Members<'j> {
@@ -53,7 +53,7 @@ impl<'j> Deserialize<'j> for Members<'j> {
     }
 }
 
-/// The members of an object, none given twice. `what` names the object in errors.
+/// Parses the members of an object, rejecting duplicates. `what` names the object in errors.
 fn members<'j>(raw: &'j RawValue, what: &str) -> Result<Vec<(String, &'j RawValue)>, TableError> {
     let Members(members) =
         serde_json::from_str(raw.get()).map_err(|error| bad(format!("{what} must be an object: {error}")))?;
@@ -65,7 +65,7 @@ fn members<'j>(raw: &'j RawValue, what: &str) -> Result<Vec<(String, &'j RawValu
     }
 }
 
-/// An object of conditions, of which all must hold.
+/// Parses an object of conditions that must all hold.
 fn conditions(raw: &RawValue, schema: &Schema, level: usize) -> Result<Condition, TableError> {
     if level > MAX_NESTING {
         return Err(too_deep());

@@ -1,4 +1,4 @@
-//! Patterns: what Mnesia's `match_object` takes, records with holes.
+//! Patterns for Mnesia's `match_object`: records with wildcards and variables.
 
 mod slot;
 
@@ -12,7 +12,8 @@ use crate::query::{Condition, MAX_NODES, Test};
 use crate::schema::shortened;
 use slot::{Bindings, all_match};
 
-/// A record with holes; a record matches when it has as many attributes and each is as its slot wants it.
+/// A record with wildcards and variables. A record matches if it has the same number of attributes and each
+/// matches its slot.
 ///
 /// ```
 /// use mnemon_table::query::Pattern;
@@ -30,10 +31,11 @@ use slot::{Bindings, all_match};
 pub struct Pattern(Vec<Slot>);
 
 impl Pattern {
-    /// A pattern of one slot an attribute.
+    /// Creates a pattern with one slot per attribute.
     ///
     /// # Errors
-    /// `BadQuery` without slots, and for more than [`MAX_NODES`] slots or [`MAX_DEPTH`](mnemon_term::MAX_DEPTH) levels of them.
+    /// `BadQuery` if there are no slots, more than [`MAX_NODES`] slots, or more than
+    /// [`MAX_DEPTH`](mnemon_term::MAX_DEPTH) levels.
     pub fn new(slots: Vec<Slot>) -> Result<Self, TableError> {
         if slots.is_empty() {
             return Err(TableError::BadQuery(
@@ -45,12 +47,12 @@ impl Pattern {
         Ok(Self(slots))
     }
 
-    /// A pattern of a tuple or list of one term an attribute, in which the atom `_` is any and the atoms `$0`, `$1`, … are
-    /// variables, at the top and inside tuples and lists.
+    /// Creates a pattern from a tuple or list with one term per attribute. The atom `_` is a wildcard and the
+    /// atoms `$0`, `$1`, … are variables, both at the top level and inside tuples and lists.
     ///
     /// # Errors
-    /// `BadQuery` for another term, for `_` or a variable inside a map, for a variable above `$65535`, and those of
-    /// [`Pattern::new`].
+    /// `BadQuery` for any other term, for `_` or a variable inside a map, for a variable above `$65535`, and
+    /// the errors of [`Pattern::new`].
     pub fn from_term(term: &Term) -> Result<Self, TableError> {
         let (Term::Tuple(elements) | Term::List(elements)) = term else {
             let found = shortened(term.view());
@@ -59,7 +61,7 @@ impl Pattern {
         Self::new(elements.iter().map(|term| Slot::of(term, 0)).collect::<Result<_, _>>()?)
     }
 
-    /// The slots, one an attribute.
+    /// The slots, one per attribute.
     #[must_use]
     pub fn slots(&self) -> &[Slot] {
         &self.0
@@ -71,8 +73,8 @@ impl Pattern {
         self.bound(record).is_some()
     }
 
-    /// What the variables stand for, by ascending number; `None` when the record does not match. Values of malformed
-    /// trusted bytes do not match.
+    /// Returns the variable bindings in ascending order, or `None` if the record does not match. Malformed
+    /// values in trusted bytes never match.
     #[must_use]
     pub fn bindings(&self, record: RecordRef<'_>) -> Option<Vec<(u16, Term)>> {
         let mut bound = self.bound(record)?;
@@ -80,7 +82,7 @@ impl Pattern {
         bound.into_iter().map(|(variable, value)| Some((variable, value.to_term().ok()?))).collect()
     }
 
-    /// A condition that every matching record fulfils, to choose a [`Plan`](crate::query::Plan) by.
+    /// Returns a condition that every matching record satisfies, for choosing a [`Plan`](crate::query::Plan).
     #[must_use]
     pub fn to_condition(&self) -> Condition {
         let fixed = self.0.iter().zip(0..).filter_map(|(slot, place)| match slot {

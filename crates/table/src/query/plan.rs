@@ -1,4 +1,4 @@
-//! Access plans: the least part of a table in which all records that fulfil a condition are.
+//! Access plans: the smallest part of a table that contains all records satisfying a condition.
 
 use std::ops::Bound;
 
@@ -8,27 +8,27 @@ use crate::query::key_bounds::KeyBounds;
 use crate::query::span::Spans;
 use crate::query::{Condition, MAX_NESTING};
 
-/// Where records are to be looked for. It holds all that fulfil the condition and may hold others: the caller that reads by
-/// it checks each record again.
+/// The part of a table to search. It contains all matching records and possibly others, so the caller must
+/// test each record.
 ///
-/// Bounds are never inverted: a condition that nothing can fulfil has the plan `Keys` of no keys.
+/// Bounds are never inverted. An unsatisfiable condition gets an empty `Keys` plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Plan {
-    /// The row of these key bytes.
+    /// The row with this encoded key.
     Key(Vec<u8>),
-    /// The rows of these key bytes, ascending and each once.
+    /// The rows with these encoded keys, which are sorted and unique.
     Keys(Vec<Vec<u8>>),
-    /// The rows of an `ordered_set` between two key bytes.
+    /// The rows of an `ordered_set` between two encoded keys.
     KeyRange {
         /// The lower bound.
         from: Bound<Vec<u8>>,
         /// The upper bound.
         to: Bound<Vec<u8>>,
     },
-    /// The entries of an index between two positions. A row of a `bag` is met once for each different value that its
-    /// objects have between them.
+    /// The entries of an index between two positions. A `bag` row is visited once for each distinct value
+    /// that its records have in that range.
     Index {
-        /// The place of the indexed attribute.
+        /// The position of the indexed attribute.
         attribute: u16,
         /// The lower bound.
         from: Bound<Vec<u8>>,
@@ -40,11 +40,12 @@ pub enum Plan {
 }
 
 impl Plan {
-    /// The plan for a condition on a table of this kind with these complete indexes; its key is at place 0.
+    /// Chooses the plan for a condition on a table of this kind whose usable indexes are `indexed`. The key
+    /// is at position 0.
     ///
-    /// Equality of the key is preferred, then a key range with two bounds (of an `ordered_set`), an index with one
-    /// value, a key range with one bound, an index range with two bounds or with one, and at last a scan.
-    /// O(size of the condition × log keys).
+    /// In order of preference: key equality, a key range with two bounds (in an `ordered_set`), an index
+    /// lookup of one value, a key range with one bound, an index range with two bounds or one, and a full
+    /// scan. O(size of the condition × log keys).
     ///
     /// ```
     /// use mnemon_store::Kind;
@@ -80,12 +81,14 @@ impl Plan {
     }
 }
 
-/// What a [`Plan`] says with one range, as several: an atom and the text that equals it are far from each other.
+/// Like a [`Plan`], but with several ranges instead of one, because an atom and the equal string sort far
+/// apart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
-    /// The rows of these key bytes, ascending and each once.
+    /// The rows with these encoded keys, which are sorted and unique.
     Keys(Vec<Vec<u8>>),
-    /// The positions by the attribute at this place: keys of an `ordered_set` for the key, else entries of its index.
+    /// Spans of the attribute at this position: key ranges of an `ordered_set` for position 0, and index
+    /// ranges otherwise.
     Spans(u16, Spans),
     /// All rows.
     Scan,
@@ -97,7 +100,7 @@ impl Route {
             return Self::Keys(Vec::new());
         };
         if let Some(mut keys) = key_bounds.keys {
-            // The key has spans only where its order is that of the key bytes.
+            // The key has spans only if the table is ordered by encoded key.
             if let Some(spans) = key_bounds.spans.get(&0) {
                 keys.retain(|key| spans.contains(key));
             }
@@ -114,13 +117,13 @@ impl Route {
     }
 }
 
-/// The lower, the better; none for spans without bounds.
+/// Ranks a candidate route; lower is better. `None` for unbounded spans.
 fn rank(place: u16, spans: &Spans) -> Option<(u8, usize)> {
     let values = spans.points().filter(|_| place != 0);
     Some(match (place, spans.bounded(), values) {
         (_, (false, false), _) => return None,
         (0, (true, true), _) => (0, 0),
-        // A name is one value at two places.
+        // A name is one value at two positions, as an atom and as a string.
         (_, (true, true), Some(values)) => (1, values.div_ceil(2)),
         (0, ..) => (2, 0),
         (_, (true, true), None) => (3, 0),
@@ -134,7 +137,7 @@ struct Planner<'p> {
 }
 
 impl Planner<'_> {
-    /// How far a condition reaches; `None` when no record can fulfil it.
+    /// The bounds of a condition, or `None` if it is unsatisfiable.
     fn key_bounds(&self, condition: &Condition, level: usize) -> Option<KeyBounds> {
         if level > MAX_NESTING {
             return Some(KeyBounds::default());

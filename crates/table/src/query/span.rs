@@ -1,7 +1,7 @@
-//! Parts of an order: the positions that the values of a test can have, as a few spans.
+//! Spans: the ranges of sort positions that the values passing a test can occupy.
 //!
-//! Positions are [`Keying::Numeric`] key bytes. Since no encoding is a prefix of another, one span serves for the keys of an
-//! `ordered_set` and for index entries, in which the primary key follows the attribute's bytes.
+//! Positions are keys encoded with [`Keying::Numeric`]. No encoding is a prefix of another, so the same span
+//! works for `ordered_set` keys and for index entries, where the primary key follows the attribute's bytes.
 
 use std::ops::Bound;
 
@@ -12,12 +12,14 @@ use crate::query::Test;
 use crate::query::key_bounds::encode;
 use crate::query::variants::{twins, with_twins};
 
-/// Most spans that are walked one after another; more are joined to one a first byte, which is about one a type.
+/// Maximum number of spans to walk. Above it, spans with the same first byte are merged, leaving about one
+/// per type.
 const MAX_SPANS: usize = 16;
-/// Names inside a value whose two forms get spans of their own; the others are between the ends of these.
+/// Maximum number of names in a value whose atom and string forms get separate spans. For further names, one
+/// span covers both forms.
 const MAX_SPLIT: usize = 3;
 
-/// The positions from `from` up to but without `to`; without `to`, up to the end.
+/// The half-open range `from..to`. Unbounded above if `to` is `None`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Span {
     from: Vec<u8>,
@@ -37,19 +39,19 @@ impl Span {
         *self.from <= *position && self.to.as_ref().is_none_or(|to| *position < **to)
     }
 
-    /// Whether the span is of one value.
+    /// Whether the span covers a single value.
     fn is_point(&self) -> bool {
         let one = key::split_first(&self.from, Keying::Numeric).is_some_and(|(_, rest)| rest.is_empty());
         one && self.to == key::successor_of_prefix(&self.from)
     }
 }
 
-/// Spans in ascending order, none of them empty and no two touching.
+/// Sorted, non-empty spans that neither overlap nor touch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Spans(SmallVec<[Span; 2]>);
 
 impl Spans {
-    /// Where the values that pass a test are.
+    /// The spans of the values that pass a test.
     pub(crate) fn of(test: &Test) -> Self {
         let bytes = |term: &Term| encode(term.view(), Keying::Numeric);
         let one = |from, to| Self::new([Span { from, to }]);
@@ -62,7 +64,7 @@ impl Spans {
             Test::In(terms) => Self::new(terms.iter().flat_map(|term| Self::equal_to(term).0)),
             Test::Prefix(prefix) => {
                 let mut bytes = encode(TermRef::Binary(prefix), Keying::Numeric);
-                // What remains without the end mark is what longer binaries begin with too.
+                // Without its terminator, the encoding is a prefix of all longer binaries.
                 bytes.pop();
                 Self::new([Span::beginning_with(bytes)])
             }
@@ -71,7 +73,7 @@ impl Spans {
         }
     }
 
-    /// Where the values that are equal to a term are: a number at one place, an atom or text at two.
+    /// The spans of the values equal to a term: one for a number, and two for an atom or string.
     pub(crate) fn equal_to(term: &Term) -> Self {
         // Numbers that are equal have the same bytes.
         let names = twins(term, Keying::Exact);
@@ -79,7 +81,8 @@ impl Spans {
             return Self(smallvec![Span::beginning_with(encode(term.view(), Keying::Numeric))]);
         }
         let split = names.min(MAX_SPLIT);
-        // Of the names that are not split, the atoms are at the lower end and the texts at the upper one.
+        // For names that are not split, the atom forms give the lower bound and the string forms the upper
+        // bound.
         let end = |texts: usize, is_upper: bool| {
             let mut place = 0;
             let value = with_twins(term, Keying::Exact, &mut |own, twin| {
@@ -108,12 +111,12 @@ impl Spans {
         Self(sorted)
     }
 
-    /// What is in either.
+    /// The union of both sets of spans.
     pub(crate) fn union(self, other: Self) -> Self {
         Self::new(self.0.into_iter().chain(other.0))
     }
 
-    /// What is in both.
+    /// The intersection of both sets of spans.
     pub(crate) fn intersection(&self, other: &Self) -> Self {
         let both = |one: &Span, other: &Span| Span {
             from: one.from.clone().max(other.from.clone()),
@@ -133,24 +136,24 @@ impl Spans {
         self.0.iter().any(|span| span.contains(position))
     }
 
-    /// Whether there is a bound at the lower and at the upper end.
+    /// Whether there is a lower bound and an upper bound.
     pub(crate) fn bounded(&self) -> (bool, bool) {
         let (first, last) = (self.0.first(), self.0.last());
         (first.is_none_or(|span| !span.from.is_empty()), last.is_none_or(|span| span.to.is_some()))
     }
 
-    /// How many single values they are; none if they are more than that.
+    /// The number of spans if each covers a single value, otherwise `None`.
     pub(crate) fn points(&self) -> Option<usize> {
         self.0.iter().all(Span::is_point).then_some(self.0.len())
     }
 
-    /// One span around all.
+    /// The smallest single span that covers all spans.
     pub(crate) fn hull(mut self) -> Self {
         join(&mut self.0, |_, _| true);
         self
     }
 
-    /// The bounds of each.
+    /// The bounds of each span.
     pub(crate) fn into_bounds(self) -> impl Iterator<Item = (Bound<Vec<u8>>, Bound<Vec<u8>>)> {
         self.0.into_iter().map(|Span { from, to }| {
             let from = if from.is_empty() { Bound::Unbounded } else { Bound::Included(from) };
@@ -159,7 +162,7 @@ impl Spans {
     }
 }
 
-/// Makes one span of neighbours that belong together. They are in the order of their beginnings.
+/// Merges adjacent spans for which `belong` holds. The spans must be sorted by their start.
 fn join(spans: &mut SmallVec<[Span; 2]>, belong: impl Fn(&Span, &Span) -> bool) {
     spans.dedup_by(|after, before| {
         let joined = belong(before, after);

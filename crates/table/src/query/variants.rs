@@ -1,20 +1,20 @@
-//! The terms that are equal to a term but stand elsewhere: 1 and 1.0 are two keys of a `set`, and an atom and the text of its
-//! characters are two keys of every table and two places of every index.
+//! Enumerates terms that are equal but encode differently. 1 and 1.0 are distinct keys in a `set`. An atom
+//! and the equal string are distinct in every table and index.
 
 use mnemon_term::{Keying, MAX_DEPTH, Term, TermRef};
 
 use crate::query::equality::is_name;
 use crate::query::key_bounds::encode;
 
-/// Variants that are listed of any term.
+/// This number of variants is always listed, regardless of their size.
 const FEW_VARIANTS: usize = 1 << 4;
-/// Most variants that are listed of one term.
+/// Maximum number of variants listed per term.
 const MAX_VARIANTS: usize = 1 << 10;
-/// Most bytes of all variants if they are more than a few.
+/// Maximum total size of the variants if there are more than `FEW_VARIANTS`.
 const MAX_BYTES: usize = 1 << 20;
 
-/// All terms that are [`equal`](crate::query::equality::equal) to this one, itself first. `None` when they are more than are worth
-/// listing, or the term is deeper than any that is stored.
+/// Returns all terms that are [`equal`](crate::query::equality::equal) to `term`, starting with itself.
+/// Returns `None` if there are too many, or if the term is too deep to be stored.
 pub(crate) fn variants(term: &Term, numbers: Keying) -> Option<Vec<Term>> {
     let twins = twins(term, numbers);
     let count = u32::try_from(twins).ok().and_then(|twins| 1_usize.checked_shl(twins))?;
@@ -30,7 +30,7 @@ pub(crate) fn variants(term: &Term, numbers: Keying) -> Option<Vec<Term>> {
     is_worth.then(|| (0..count).map(variant).collect())
 }
 
-/// How many places of a term have a [`twin`]; more than any list of variants is made for when the term is too deep.
+/// Counts the parts of a term that have a [`twin`]. Returns `usize::MAX` if the term is too deep.
 pub(crate) fn twins(term: &Term, numbers: Keying) -> usize {
     fn within(term: &Term, numbers: Keying, depth: usize) -> usize {
         if depth > MAX_DEPTH {
@@ -46,7 +46,7 @@ pub(crate) fn twins(term: &Term, numbers: Keying) -> usize {
     within(term, numbers, 0)
 }
 
-/// The term with what `choose` makes of each part that has a twin, given both.
+/// Rebuilds the term, replacing each part that has a twin with `choose(part, twin)`.
 pub(crate) fn with_twins(term: &Term, numbers: Keying, choose: &mut dyn FnMut(&Term, Term) -> Term) -> Term {
     match term {
         Term::Tuple(elements) => {
@@ -66,7 +66,7 @@ pub(crate) fn with_twins(term: &Term, numbers: Keying, choose: &mut dyn FnMut(&T
     }
 }
 
-/// The other term that a number, an atom or a binary is equal to, where there is one.
+/// The other term that equals a number, atom or binary, if there is one.
 fn twin(term: &Term, numbers: Keying) -> Option<Term> {
     let number = match term.view() {
         TermRef::Atom(name) => return is_name(name).then(|| name.into()),

@@ -1,4 +1,4 @@
-//! Errors on their way between nodes: what the asking program is told is as if the rows were here.
+//! The wire form of errors, so that a remote table fails with the same errors as a local one.
 
 use mnemon_store::{OpError, StoreError};
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ impl TableError {
     }
 }
 
-/// The errors that programs tell apart; the others are told by their text.
+/// The errors that callers distinguish by variant. All others are sent as text.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum RemoteError {
     NoTable,

@@ -1,4 +1,4 @@
-//! Attributes and their types, and the short text in which people write them.
+//! Attributes, their types, and their text syntax.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::TableError;
 
-/// Which terms an attribute takes.
+/// The terms that an attribute accepts.
 ///
-/// Every type also takes `nil` (JSON `null`), which says that there is no value. Only the key must be of its type: a key is
-/// `nil` only where the type is `any` or `atom`, whose terms include `nil`.
+/// Every type also accepts `nil` (JSON `null`) for a missing value, except in the key. A key can be `nil`
+/// only if its type is `any` or `atom`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -21,7 +21,7 @@ pub enum AttributeType {
     Any,
     /// Integers.
     Int,
-    /// Floats; an integer is none.
+    /// Floats, but not integers.
     Float,
     /// Integers and floats.
     Number,
@@ -29,7 +29,7 @@ pub enum AttributeType {
     Binary,
     /// Binaries that are UTF-8.
     String,
-    /// Atoms, `true`, `false` and `nil` among them.
+    /// Atoms, including `true`, `false` and `nil`.
     Atom,
     /// `true` and `false`.
     Bool,
@@ -57,8 +57,8 @@ impl AttributeType {
         (Self::Tuple, "tuple"),
     ];
 
-    /// Whether the term is of this type; that a non-key attribute may be `nil` besides is not counted. O(1), for
-    /// `string` O(length).
+    /// Whether the term has this type, ignoring that non-key attributes may also be `nil`. O(1), or O(length)
+    /// for `string`.
     #[inline]
     #[must_use]
     pub fn admits(self, term: TermRef<'_>) -> bool {
@@ -99,7 +99,7 @@ impl FromStr for AttributeType {
     }
 }
 
-/// A named place in a table's records.
+/// A named position in a table's records.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Attribute {
     name: String,
@@ -118,7 +118,7 @@ impl Attribute {
         &self.name
     }
 
-    /// Which terms it takes.
+    /// The terms that it accepts.
     pub fn attribute_type(&self) -> AttributeType {
         self.takes
     }
@@ -134,7 +134,7 @@ impl fmt::Display for Attribute {
     }
 }
 
-/// Reads attributes as people write them: `name` or `name:type`, separated by commas, the key first.
+/// Parses a comma-separated list of `name` or `name:type` entries, key first.
 ///
 /// The names are checked when a schema is built with them.
 ///

@@ -1,4 +1,4 @@
-//! Builds schemas: a new one from defaults, or a changed one from another.
+//! Builds a schema from the defaults or from an existing schema.
 
 use mnemon_store::{Durability, Kind};
 
@@ -13,11 +13,11 @@ use crate::schema::{AccessMode, Attribute, AttributeType, Consistency, Placement
 pub struct SchemaBuilder {
     definition: Definition,
     indexes: Vec<String>,
-    /// Whether somebody has said where rows are stored.
+    /// Whether the storage was set explicitly.
     has_storage: bool,
-    /// Which nodes have tables that are kept in RAM and on disc, unless somebody says otherwise.
+    /// The placement of a RAM-and-disk table, unless one is set explicitly.
     default_placement: Option<Placement>,
-    /// The name was checked when its table was made.
+    /// Whether the table already exists, so that its name needs no validation.
     is_known: bool,
 }
 
@@ -53,19 +53,19 @@ impl SchemaBuilder {
         Self { definition, indexes, has_storage: true, default_placement: None, is_known: true }
     }
 
-    /// How rows are kept; a `set` by default.
+    /// Sets the table kind. Default: `set`.
     pub fn kind(mut self, kind: Kind) -> Self {
         self.definition.kind = kind;
         self
     }
 
-    /// Adds an attribute. The first one is the key; without any they are `key` and `val`.
+    /// Adds an attribute. The first one is the key. If none are added, they are `key` and `val`.
     pub fn attribute(mut self, name: impl Into<String>, takes: AttributeType) -> Self {
         self.definition.attributes.push(Attribute::new(name, takes));
         self
     }
 
-    /// Puts these attributes in the place of all that were given; indexes follow their attributes' names.
+    /// Replaces all attributes. Indexes are kept by attribute name.
     pub fn attributes(mut self, attributes: impl IntoIterator<Item = Attribute>) -> Self {
         self.definition.attributes = attributes.into_iter().collect();
         self.definition.fields.clear();
@@ -73,7 +73,7 @@ impl SchemaBuilder {
         self
     }
 
-    /// What the fields are called of the Rust type for which the table is made, attribute by attribute. To be named last.
+    /// Sets the Rust field name of each attribute. Call this after setting the attributes.
     pub fn fields(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.definition.fields = names.into_iter().map(Into::into).collect();
         self
@@ -85,88 +85,91 @@ impl SchemaBuilder {
         self
     }
 
-    /// Takes back the index on the attribute of this name, if there is one.
+    /// Removes the index on the named attribute, if there is one.
     pub fn unindex(mut self, name: &str) -> Self {
         self.indexes.retain(|index| index != name);
         self
     }
 
-    /// Whether the table may be written; it may by default.
+    /// Sets the access mode. Default: writable.
     pub fn access(mut self, access: AccessMode) -> Self {
         self.definition.access = access;
         self
     }
 
-    /// Where rows are stored; in RAM by default, and on disc what several nodes have.
+    /// Sets the storage. Default: RAM, or RAM and disk for a replicated table with strong consistency.
     pub fn storage(mut self, storage: Storage) -> Self {
         self.definition.storage = storage;
         self.has_storage = true;
         self
     }
 
-    /// Where rows are stored unless somebody says otherwise.
+    /// Sets the storage to use unless one is set explicitly.
     pub(crate) fn default_storage(mut self, storage: Storage) -> Self {
         self.definition.storage = storage;
         self
     }
 
-    /// When commits on a table that is kept on disc are synced; before they are acknowledged by default.
+    /// Sets when commits on a disk table are synced. Default: before they are acknowledged.
     pub fn durability(mut self, durability: Durability) -> Self {
         self.definition.durability = durability;
         self
     }
 
-    /// Whether the nodes agree on each write, as they do by default, or each writes by itself. With `Eventual` the table is on all nodes, in RAM.
+    /// Selects whether replicas agree on each write (the default) or accept writes independently. `Eventual`
+    /// defaults to all nodes and RAM storage.
     pub fn consistency(mut self, consistency: Consistency) -> Self {
         self.definition.consistency = consistency;
         self
     }
 
-    /// Which nodes hold rows; this one by default.
+    /// Sets which nodes store the rows. Default: only this node.
     pub fn placement(mut self, placement: Placement) -> Self {
         self.definition.placement = placement;
         self.default_placement = None;
         self
     }
 
-    /// Which nodes hold the rows of a table that is kept in RAM and on disc, unless somebody says otherwise.
+    /// Sets the placement to use for a RAM-and-disk table unless one is set explicitly.
     pub(crate) fn default_placement(self, placement: Placement) -> Self {
         Self { default_placement: Some(placement), ..self }
     }
 
-    /// How long a row lives after it was written; `None`, the default, forever.
+    /// Sets the time to live of a row, measured from its last write. With `None`, the default, rows do not
+    /// expire.
     pub fn ttl_ms(mut self, ttl_ms: impl Into<Option<u64>>) -> Self {
         self.definition.ttl_ms = ttl_ms.into();
         self
     }
 
-    /// Most rows of the table; of a bag most keys, since the objects of a key are kept and evicted together.
+    /// Limits the number of rows. In a bag this limits keys, since the records of a key are stored and
+    /// evicted together.
     pub fn max_entries(mut self, max_entries: impl Into<Option<u64>>) -> Self {
         self.definition.max_entries = max_entries.into();
         self
     }
 
-    /// Most bytes the rows take in RAM.
+    /// Limits the memory used by the rows, in bytes.
     pub fn max_bytes(mut self, max_bytes: impl Into<Option<u64>>) -> Self {
         self.definition.max_bytes = max_bytes.into();
         self
     }
 
-    /// When the table is loaded at the start of a node, Mnesia's `load_order`: tables with a higher one first, 0 by default.
-    /// Among equals the smallest is first.
+    /// Sets the load priority at startup, like Mnesia's `load_order`. Higher values load first, and among
+    /// equal values the smallest table does. Default: 0.
     pub fn load_order(mut self, load_order: i32) -> Self {
         self.definition.load_order = load_order;
         self
     }
 
-    /// Divides the table into so many partitions, each on as many nodes as its placement says.
+    /// Sets the number of partitions. The placement gives the number of replicas of each.
     pub fn partitioned(mut self, partitions: u32) -> Self {
-        // None at all is refused like too many.
+        // Map 0 to an out-of-range value, so that `build` rejects it.
         self.definition.partitions = if partitions == 0 { u32::MAX } else { partitions };
         self
     }
 
-    /// Makes this the schema of one of the table's partitions.
+    /// Removes the partitioning.
     pub(crate) fn unpartitioned(mut self) -> Self {
         self.definition.partitions = 0;
         self
@@ -183,18 +186,19 @@ impl SchemaBuilder {
         self
     }
 
-    /// The version of the schema; 1 by default, after [`Schema::alter`] one more than before.
+    /// Sets the schema version. Default: 1, or the previous version plus one after [`Schema::alter`].
     pub fn version(mut self, version: u64) -> Self {
         self.definition.version = version;
         self
     }
 
-    /// The schema.
+    /// Validates and returns the schema.
     ///
     /// # Errors
-    /// `BadSchema` when a name is not of `A-Z a-z 0-9 _ . -` (of tables also `:`), begins with `-` or is longer than 255 bytes, when
-    /// there are more than [`MAX_ARITY`](mnemon_term::MAX_ARITY) attributes or two of one name, when an index is on the key, on an
-    /// unknown attribute or on one that has an index, and when a bound is 0.
+    /// `BadSchema` if a name has characters other than `A-Z a-z 0-9 _ . -` (table names also allow `:`),
+    /// begins with `-` or is longer than 255 bytes; if there are more than
+    /// [`MAX_ARITY`](mnemon_term::MAX_ARITY) attributes or duplicate names; if an index is on the key, on an
+    /// unknown attribute or duplicated; or if a limit is 0.
     pub fn build(self) -> Result<Schema, TableError> {
         let Self { mut definition, indexes, has_storage, default_placement, is_known } = self;
         if !is_known {

@@ -8,24 +8,25 @@ use mnemon_term::{RecordRef, TermRef};
 use crate::TableError;
 use crate::schema::{Attribute, AttributeType, FieldType, Schema, Storage};
 
-/// Most characters of a value in an error message.
+/// Maximum number of characters of a value shown in an error message.
 const SHOWN: usize = 64;
 
 impl Schema {
-    /// Checks that a record has as many attributes as the table and each of its type. O(attributes + bytes of `string`
-    /// attributes); allocates nothing unless it refuses, or the record is a large one for a table on disc only.
+    /// Checks the number and types of a record's attributes. O(attributes + bytes of `string` attributes).
+    /// Allocates only on failure, or for a large record in a disk-only table.
     ///
     /// # Errors
-    /// `BadRecord` that names the table, the attribute, the type and the value found; for a table on disc only also when the key, or
-    /// an indexed value with it, has more than [`MAX_KEY_BYTES`] encoded.
+    /// `BadRecord`, naming the table, the attribute, its type and the value found. For a disk-only table,
+    /// also if the encoded key, or an indexed value plus the key, exceeds [`MAX_KEY_BYTES`].
     pub fn check(&self, record: RecordRef<'_>) -> Result<(), TableError> {
         self.checked_key(record).map(drop)
     }
 
-    /// The key of a record that was checked. It has been read by then; to find it once more would cost a third of the check.
+    /// Checks a record and returns its key. Locating the key separately would add a third to the cost of the
+    /// check.
     ///
     /// # Errors
-    /// As `check`.
+    /// Same as `check`.
     pub(crate) fn checked_key<'r>(&self, record: RecordRef<'r>) -> Result<TermRef<'r>, TableError> {
         let (expected, found) = (self.arity(), record.arity());
         if expected != found {
@@ -48,7 +49,7 @@ impl Schema {
         Ok(key)
     }
 
-    /// Refuses a record whose key or entries of indexes no table on disc only can hold.
+    /// Rejects a record whose key or index entries are too long for a disk-only table.
     #[cold]
     fn check_lengths(&self, record: RecordRef<'_>) -> Result<(), TableError> {
         let mut key = Vec::new();
@@ -62,7 +63,7 @@ impl Schema {
         }
     }
 
-    /// Checks that a record of this table may have this key, so that a slip is not taken for an absent record.
+    /// Checks that a key has the table's key type, so that a type error is not mistaken for a missing record.
     ///
     /// # Errors
     /// `BadKey`.
@@ -71,7 +72,7 @@ impl Schema {
         self.check_key_of(key, field.unwrap_or(&FieldType::Other))
     }
 
-    /// As `check_key`, for a program whose type has this field for the key.
+    /// Like `check_key`, but uses `field` as the Rust type of the key.
     ///
     /// # Errors
     /// `BadKey`.
@@ -113,7 +114,8 @@ impl Schema {
     }
 }
 
-/// A term for a message, cut after some characters. Takes no more time than it writes.
+/// Formats a term for a message, truncated to `SHOWN` characters. The time taken is proportional to the
+/// output.
 pub(crate) fn shortened(term: TermRef<'_>) -> String {
     let mut text = Shortened { text: String::new(), left: SHOWN };
     if write!(text, "{term:?}").is_err() {
@@ -122,7 +124,7 @@ pub(crate) fn shortened(term: TermRef<'_>) -> String {
     text.text
 }
 
-/// Takes so many characters and then refuses, which ends the formatting.
+/// A writer that fails after `left` characters, which stops the formatting.
 struct Shortened {
     text: String,
     left: usize,

@@ -1,4 +1,4 @@
-//! The choices of a schema that are one word each.
+//! The enumerated settings of a schema.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,10 +12,10 @@ use crate::TableError;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AccessMode {
-    /// It may.
+    /// Reads and writes are allowed.
     #[default]
     ReadWrite,
-    /// Writes are refused.
+    /// Writes are rejected.
     ReadOnly,
 }
 
@@ -32,7 +32,7 @@ impl FromStr for AccessMode {
     type Err = TableError;
 
     /// # Errors
-    /// `BadSchema` for any other word than those that `Display` writes.
+    /// `BadSchema` for any text that `Display` does not produce.
     fn from_str(text: &str) -> Result<Self, TableError> {
         match text {
             "read_write" => Ok(Self::ReadWrite),
@@ -49,18 +49,19 @@ impl FromStr for AccessMode {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Storage {
-    /// In RAM; they end with the process.
+    /// In RAM only. The rows are lost when the process exits.
     #[default]
     Ram,
-    /// In RAM and on disc, Mnesia's `disc_copies`: read as fast as in RAM, there again after a restart.
+    /// In RAM and on disk, like Mnesia's `disc_copies`. Reads are served from RAM, and the rows survive a
+    /// restart.
     Disc,
-    /// On disc, Mnesia's `disc_only_copies`: rows may exceed the memory, and are read from the disc where they are not in the
-    /// cache of its blocks.
+    /// On disk only, like Mnesia's `disc_only_copies`. The table may be larger than memory, and rows that are
+    /// not in the block cache are read from disk.
     DiscOnly,
 }
 
 impl Storage {
-    /// Whether rows are there again after a restart, which needs a data directory.
+    /// Whether the rows survive a restart, which requires a data directory.
     #[must_use]
     pub fn is_on_disc(self) -> bool {
         matches!(self, Self::Disc | Self::DiscOnly)
@@ -81,7 +82,7 @@ impl FromStr for Storage {
     type Err = TableError;
 
     /// # Errors
-    /// `BadSchema` for any other word than those that `Display` writes.
+    /// `BadSchema` for any text that `Display` does not produce.
     fn from_str(text: &str) -> Result<Self, TableError> {
         match text {
             "ram" => Ok(Self::Ram),
@@ -94,7 +95,7 @@ impl FromStr for Storage {
     }
 }
 
-/// Reads `commit`, `interval:MILLISECONDS` or `none`.
+/// Parses `commit`, `interval:MILLISECONDS` or `none`.
 ///
 /// # Errors
 /// `BadSchema` for anything else.
@@ -110,7 +111,7 @@ pub fn parse_durability(text: &str) -> Result<Durability, TableError> {
     }
 }
 
-/// As [`parse_durability`] reads it.
+/// Formats a durability in the syntax of [`parse_durability`].
 #[must_use]
 pub fn durability_text(durability: Durability) -> String {
     match durability {
@@ -125,14 +126,14 @@ pub fn durability_text(durability: Durability) -> String {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Placement {
-    /// This node alone.
+    /// Only this node.
     #[default]
     Local,
-    /// All nodes of the cluster, also those that join later.
+    /// All nodes of the cluster, including ones that join later.
     All,
-    /// So many nodes of the cluster. When one of them leaves it for good, another one takes its place.
+    /// This number of nodes. A node that leaves the cluster permanently is replaced by another.
     Count(u16),
-    /// The nodes of these names.
+    /// The named nodes.
     Nodes(Vec<String>),
 }
 
@@ -151,7 +152,7 @@ impl FromStr for Placement {
     type Err = TableError;
 
     /// # Errors
-    /// `BadSchema` for any other word than those that `Display` writes.
+    /// `BadSchema` for any text that `Display` does not produce.
     fn from_str(text: &str) -> Result<Self, TableError> {
         match text {
             _ if text.eq_ignore_ascii_case("local") => Ok(Self::Local),
@@ -166,7 +167,7 @@ impl FromStr for Placement {
     }
 }
 
-/// A number of nodes from 1 on, or their names, none of them twice.
+/// Parses a positive node count or a list of distinct node names.
 fn parse_nodes(text: &str) -> Option<Placement> {
     if text.starts_with(|first: char| first.is_ascii_digit()) && !text.contains(',') {
         return text.parse().ok().filter(|count| *count > 0).map(Placement::Count);
@@ -176,15 +177,15 @@ fn parse_nodes(text: &str) -> Option<Placement> {
     names.iter().enumerate().all(is_fine).then(|| Placement::Nodes(names.clone()))
 }
 
-/// What the nodes that have a table promise each other.
+/// The consistency model of a replicated table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Consistency {
-    /// They agree on each write, which takes most of them.
+    /// Each write is agreed on by a quorum of the replicas.
     #[default]
     Strong,
-    /// Each writes by itself at any time, and they become equal when they hear of each other.
+    /// Each replica accepts writes independently, and the replicas converge when they can communicate.
     Eventual,
 }
 
@@ -204,7 +205,7 @@ impl FromStr for Consistency {
     type Err = TableError;
 
     /// # Errors
-    /// `BadSchema` for any other word than those that `Display` writes.
+    /// `BadSchema` for any text that `Display` does not produce.
     fn from_str(text: &str) -> Result<Self, TableError> {
         match text {
             "strong" => Ok(Self::Strong),

@@ -1,4 +1,4 @@
-//! The fields of a schema and the rules they obey together.
+//! The fields of a schema and their validation rules.
 
 use mnemon_store::{Durability, Kind};
 use mnemon_term::MAX_ARITY;
@@ -10,12 +10,12 @@ use crate::{TableError, is_partition};
 
 /// Longest name of a table or attribute, in bytes.
 const MAX_NAME: usize = 255;
-/// Stands between the name of a partitioned table and the number of a partition. No user can name a table so.
+/// Separates a table name from a partition number. Not allowed in user-supplied table names.
 pub(crate) const PARTITION: char = '~';
-/// Most partitions that a table can have.
+/// Maximum number of partitions per table.
 pub(crate) const MAX_PARTITIONS: u32 = 1_024;
 
-/// The fields of a schema, not yet checked. Their order is the order in logs.
+/// The unvalidated fields of a schema. They are serialized to logs in this order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Definition {
     pub(crate) name: String,
@@ -33,12 +33,12 @@ pub(crate) struct Definition {
     pub(crate) version: u64,
     #[serde(default)]
     pub(crate) load_order: i32,
-    /// What the fields are called of the Rust type for which the table was made; empty for a table made without one.
+    /// The field names of the Rust type that the table was created for, or empty if there was none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) fields: Vec<String>,
     #[serde(default, skip_serializing_if = "Consistency::is_strong")]
     pub(crate) consistency: Consistency,
-    /// Into how many partitions the table is divided; 0: it is not.
+    /// The number of partitions, or 0 if the table is not partitioned.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) partitions: u32,
     #[serde(skip)]
@@ -68,13 +68,13 @@ fn bad(definition: &Definition, cause: impl std::fmt::Display) -> TableError {
     TableError::BadSchema(format!("table {:?}: {cause}", definition.name))
 }
 
-/// The table and the number of the partition that this is the name of.
+/// Parses a partition name into its table name and partition number.
 pub(crate) fn partition_of(name: &str) -> Option<(&str, u32)> {
     let (table, number) = name.split_once(PARTITION)?;
     Some((table, number.parse().ok().filter(|number| *number < MAX_PARTITIONS)?))
 }
 
-/// Refuses a name that no user can give a table.
+/// Validates a user-supplied table name.
 pub(crate) fn check_new_name(name: &str) -> Result<(), TableError> {
     if is_name(name, b"_.:-") { Ok(()) } else { Err(bad_name(name)) }
 }
@@ -120,7 +120,7 @@ fn check_attributes(definition: &Definition) -> Result<(), TableError> {
     Ok(())
 }
 
-/// The indexes are sorted.
+/// Validates the indexes, which must already be sorted.
 fn check_indexes(definition: &Definition) -> Result<(), TableError> {
     for (at, &place) in definition.indexes.iter().enumerate() {
         let Some(attribute) = definition.attributes.get(usize::from(place)) else {
@@ -161,7 +161,8 @@ fn check_bounds(definition: &Definition) -> Result<(), TableError> {
     Ok(())
 }
 
-/// A commit on a table of several nodes is answered when most of them have it: in RAM, and on disc too if the table is kept there.
+/// Validates placement against storage and consistency. A commit on a strong replicated table is acknowledged
+/// once a quorum has it in RAM, and also on disk if the table is stored there.
 fn check_placement(definition: &Definition) -> Result<(), TableError> {
     if definition.consistency == Consistency::Eventual {
         if definition.storage != Storage::Ram {
@@ -185,7 +186,7 @@ fn check_placement(definition: &Definition) -> Result<(), TableError> {
     Err(bad(definition, cause.to_owned()))
 }
 
-/// Each partition is on so many nodes.
+/// Validates the partition count, and that the placement is a number of replicas.
 fn check_partitions(definition: &Definition) -> Result<(), TableError> {
     let refused = match (definition.partitions, &definition.placement) {
         (0, _) => return Ok(()),

@@ -1,8 +1,9 @@
-//! The Rust type whose values a table holds, as far as a schema has to know it.
+//! The schema's view of the Rust type stored in a table.
 //!
-//! Attribute types say less than a Rust type: not that a number must fit a `u8`, not that a field must be there. So a program that
-//! makes or opens a table as one of its types leaves the type with the schema, and records of other writers are held against it. It
-//! is no part of what is stored: a node without that program knows the attribute types only.
+//! Attribute types are weaker than a Rust type: they cannot express that a number must fit in a `u8` or that
+//! a field is required. A program that creates or opens a typed table therefore registers the type with the
+//! schema, and records from other writers are validated against it. The type is not persisted, so a node that
+//! does not run the program knows only the attribute types.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -19,27 +20,27 @@ use crate::schema::Schema;
 pub struct RecordType {
     /// The type's name, for messages.
     pub name: &'static str,
-    /// What its fields hold, in the order of the attributes.
+    /// The field types, in attribute order.
     pub fields: Vec<FieldType>,
-    /// Where its fields stand in records; `None`: in their own order.
+    /// The positions of its fields in a record; `None` if they are in declaration order.
     pub order: Option<Arc<FieldOrder>>,
-    /// Reads a record as a value of the type, and writes that: [`recode`] of the type.
+    /// Decodes a record as the type and encodes it again: [`recode`] instantiated for the type.
     pub recode: fn(RecordRef<'_>, Option<&FieldOrder>) -> Result<Record, mnemon_term::Error>,
 }
 
-/// How a type's fields stand in the records of a table whose attributes have another order.
+/// Maps a type's fields to a table whose attributes are in a different order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldOrder {
-    /// By what names the type knows the attributes, in their order.
+    /// The type's name for each attribute, in attribute order.
     pub names: Vec<String>,
-    /// The place of each attribute's field among those of the type.
+    /// The index of each attribute's field within the type.
     pub places: Vec<usize>,
 }
 
-/// A record as a value of a type.
+/// Decodes a record as a `T`.
 ///
 /// # Errors
-/// Those of [`from_record`] and [`from_named_record`].
+/// The errors of [`from_record`] and [`from_named_record`].
 #[inline]
 pub fn read_as<T: DeserializeOwned>(
     record: RecordRef<'_>,
@@ -51,10 +52,10 @@ pub fn read_as<T: DeserializeOwned>(
     }
 }
 
-/// A value as a record.
+/// Encodes a value as a record.
 ///
 /// # Errors
-/// Those of [`to_record`].
+/// The errors of [`to_record`].
 #[inline]
 pub fn write_as<T: Serialize>(value: &T, order: Option<&FieldOrder>) -> Result<Record, mnemon_term::Error> {
     let record = to_record(value)?;
@@ -65,10 +66,10 @@ pub fn write_as<T: Serialize>(value: &T, order: Option<&FieldOrder>) -> Result<R
     Record::new(in_order.ok_or(mnemon_term::Error::Arity { expected: index, found: arity })?)
 }
 
-/// A record as the type writes it.
+/// Normalizes a record by decoding it as a `T` and encoding it again.
 ///
 /// # Errors
-/// When no value of the type reads so.
+/// If the record is not a valid `T`.
 pub fn recode<T: Serialize + DeserializeOwned>(
     record: RecordRef<'_>,
     order: Option<&FieldOrder>,
@@ -76,14 +77,14 @@ pub fn recode<T: Serialize + DeserializeOwned>(
     write_as(&read_as::<T>(record, order)?, order)
 }
 
-/// What a field holds, where that decides how a value is written or counted.
+/// The type of a field, to the extent that it affects encoding and counters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FieldType {
-    /// Integers of this range.
+    /// An integer in this range.
     Int(RangeInclusive<i64>),
     /// Floats.
     Float,
-    /// One of these names, or something that begins with one.
+    /// An enum with these variant names, whose variants may carry data.
     Enum(&'static [&'static str]),
     /// Text.
     Text,
@@ -94,7 +95,7 @@ pub enum FieldType {
 }
 
 impl FieldType {
-    /// Whether the field may hold this, by the kind of term alone. `nil` stands for an option without a value.
+    /// Whether the field accepts this kind of term, ignoring its value. `nil` represents `None`.
     pub(crate) fn admits(&self, term: TermRef<'_>) -> bool {
         term.is_nil()
             || match self {
@@ -109,7 +110,7 @@ impl FieldType {
 }
 
 impl fmt::Display for FieldType {
-    /// By the names of attribute types.
+    /// Uses the names of the attribute types.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Int(_) => f.write_str("int"),
@@ -127,23 +128,23 @@ impl fmt::Display for FieldType {
 pub(crate) struct RecordTypeCell(Arc<OnceLock<Option<RecordType>>>);
 
 impl Schema {
-    /// Leaves the Rust type of the table's records with the schema; `None`: the program has made the table for records of any
-    /// type. The first one counts until the attributes change.
+    /// Registers the Rust type of the table's records, or `None` if the table was created for untyped
+    /// records. Only the first call has an effect until the attributes change.
     pub fn set_record_type(&self, record_type: Option<RecordType>) {
         let _ = self.0.record_type.0.set(record_type);
     }
 
-    /// The Rust type under which this program made the table, or opened it first.
+    /// The Rust type with which this program created or first opened the table.
     #[must_use]
     pub fn record_type(&self) -> Option<&RecordType> {
         self.0.record_type.0.get()?.as_ref()
     }
 
-    /// Checks a record that does not come from a value of the table's Rust type: against the attributes, and against that type.
-    /// Gives it as that type writes it, so that one value has one spelling.
+    /// Validates an untyped record against the attributes and the table's Rust type. Returns it as that type
+    /// would encode it, so that each value has one canonical form.
     ///
     /// # Errors
-    /// `BadRecord` as of [`check`](Self::check), and when no value of the type reads so.
+    /// `BadRecord` as for [`check`](Self::check), and if the record is not a valid value of the type.
     pub fn admit(&self, record: Record) -> Result<Record, TableError> {
         self.check(record.as_ref())?;
         let Some(record_type) = self.record_type() else { return Ok(record) };
@@ -158,7 +159,7 @@ impl Schema {
         Ok(recoded)
     }
 
-    /// A value from outside, to be looked for at this attribute, as the table's Rust type writes it.
+    /// Converts a client's search value for this attribute to the form that the table's Rust type stores.
     #[must_use]
     pub fn spell(&self, place: u16, value: Term) -> Term {
         let field = self.record_type().and_then(|known| known.fields.get(usize::from(place)));
@@ -175,7 +176,7 @@ impl Schema {
         }
     }
 
-    /// The integers that the attribute's field can hold, if they are fewer than 64 bits have.
+    /// The range of the attribute's integer field, if it is narrower than `i64`.
     #[must_use]
     pub fn counter_range(&self, place: u16) -> Option<RangeInclusive<i64>> {
         match self.record_type()?.fields.get(usize::from(place))? {
@@ -184,7 +185,7 @@ impl Schema {
         }
     }
 
-    /// What is wrong with a record, with the attribute's name in place of its position.
+    /// Describes a record error, using the attribute's name instead of its position.
     #[must_use]
     pub fn explain(&self, error: &mnemon_term::Error) -> String {
         match error {
@@ -198,7 +199,7 @@ impl Schema {
 }
 
 impl PartialEq for RecordTypeCell {
-    /// A schema is the same whichever program uses it.
+    /// The registered type does not affect schema equality.
     fn eq(&self, _: &Self) -> bool {
         true
     }

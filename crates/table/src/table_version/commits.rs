@@ -1,4 +1,4 @@
-//! The way of a single operation to the rows: may it be done, and a commit of its own.
+//! Single operations: access checks and submission as a separate commit.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::TableVersion;
 use crate::error::TableError;
 use crate::prepared::Prepared;
 
-/// The outcome of an operation, which may have refused by itself.
+/// The result of an operation. The inner error means that the operation was invalid for the stored value.
 type Answer = Result<Result<Outcome, OpError>, TableError>;
 
 impl TableVersion {
@@ -21,33 +21,33 @@ impl TableVersion {
             return self.check_exists();
         }
         match self.check_writable() {
-            // The rows are given up, and a read-only table keeps even damaged ones.
+            // A damaged table can be cleared, unless it is read-only.
             Err(TableError::Damaged { .. }) if matches!(op, Op::Clear) && !self.is_read_only() => Ok(()),
             answer => answer,
         }
     }
 
-    /// What to give [`TableVersion::submit_prepared`]; to be asked before the schema, or who may write, is looked at. The databases
-    /// keep their shape, so nothing that is prepared for them can be outdated.
+    /// The epoch to pass to [`TableVersion::submit_prepared`]. Read it before the schema or the access mode.
+    /// The databases have a fixed schema, so operations prepared for them never become stale.
     #[must_use]
     #[inline]
     pub fn schema_epoch(&self) -> u64 {
         if self.is_database() { u64::MAX } else { self.store().schema_epoch() }
     }
 
-    /// Submits one operation as a commit of its own and, when the table has grown over its bounds, makes room. Gives way to a
-    /// transaction that would not get through otherwise; then the answer comes later.
+    /// Submits one operation as a separate commit, and evicts rows if the table exceeds its limits. Yields to
+    /// a transaction that would otherwise starve, in which case the result is deferred.
     ///
     /// # Errors
-    /// `ReadOnly`, `NoTable`; the inner error is the operation's own, it changed nothing.
+    /// `ReadOnly`, `NoTable`. The inner error is the operation's own, and means that it had no effect.
     pub fn submit(&self, op: &Op<'_>) -> CommitResult<Answer> {
         self.submit_at(self.store().now_ms(), op)
     }
 
-    /// As `submit` for who cannot wait: it gives way to nobody.
+    /// Like `submit`, but synchronous. It never yields to transactions.
     ///
     /// # Errors
-    /// As `submit`; `Unsupported` when the table's copies must agree first: nothing was submitted.
+    /// Same as `submit`; `Unsupported`, without submitting, if the write needs agreement between replicas.
     pub fn submit_now(&self, op: &Op<'_>) -> Answer {
         self.submit_prepared_now(self.schema_epoch(), op)
     }
@@ -62,20 +62,20 @@ impl TableVersion {
         result.ready().expect("the replica has said that it answers at once")
     }
 
-    /// As `submit`, with the group's time as the caller has read it a moment ago, for pipelines of operations.
+    /// Like `submit`, but takes a recent reading of the group's time, for pipelined operations.
     ///
     /// # Errors
-    /// As `submit`.
+    /// Same as `submit`.
     #[inline]
     pub fn submit_at(&self, time_ms: u64, op: &Op<'_>) -> CommitResult<Answer> {
         self.submit_prepared(self.schema_epoch(), time_ms, op)
     }
 
-    /// As `submit_at`, for an operation that was prepared by the table's schema: `schema_epoch` is what
-    /// [`TableVersion::schema_epoch`] said before.
+    /// Like `submit_at`, for an operation prepared against the table's schema. `schema_epoch` is the value of
+    /// [`TableVersion::schema_epoch`] before it was prepared.
     ///
     /// # Errors
-    /// As `submit`; `Transforming` when the records have got another shape since.
+    /// Same as `submit`; `Transforming` if the table's shape has changed since.
     pub fn submit_prepared(&self, schema_epoch: u64, time_ms: u64, op: &Op<'_>) -> CommitResult<Answer> {
         if self.retry_queues.are_any_closed()
             && let Some(later) = self.submit_in_turn(schema_epoch, time_ms, op)
@@ -85,8 +85,8 @@ impl TableVersion {
         self.submit_given(Precondition::of_epoch(schema_epoch), time_ms, op)
     }
 
-    /// As `submit_prepared`, for one of several operations that are under way together: they are applied in the order of these
-    /// calls. `None`, and nothing is submitted, when it may have to give way to a transaction.
+    /// Like `submit_prepared`, for pipelined operations, which are applied in call order. Returns `None`
+    /// without submitting if the operation might have to yield to a transaction.
     pub fn submit_in_order(
         &self,
         schema_epoch: u64,
@@ -97,7 +97,8 @@ impl TableVersion {
         (!self.retry_queues.are_any_closed()).then(|| self.submit_given(given, time_ms, op))
     }
 
-    /// `submit_prepared` after the transactions that have closed the row; `None` when none has, or the operation would be refused.
+    /// Queues the operation behind the transactions that have closed its row. Returns `None` if there are
+    /// none, or if the operation would be rejected.
     #[cold]
     fn submit_in_turn(&self, epoch: u64, time_ms: u64, op: &Op<'_>) -> Option<CommitResult<Answer>> {
         self.allows(op).ok()?;
@@ -142,7 +143,8 @@ impl TableVersion {
     /// Writes a record that was loaded for an absent key.
     ///
     /// # Errors
-    /// `Conflict` when something was written, deleted or cleared under the key since the lease was taken; as of writing.
+    /// `Conflict` if the key was written, deleted or cleared since the lease was taken, and the errors of a
+    /// write.
     pub(crate) async fn fill(
         &self,
         lease: &Lease,
@@ -152,7 +154,7 @@ impl TableVersion {
         let schema_epoch = self.schema_epoch().min(schema_epoch);
         let key = self.record_key(record)?;
         if !Arc::ptr_eq(lease.copy(), &self.copy) {
-            // The rows have moved, and what was written since has ended no lease.
+            // The rows have moved, and writes at the new location do not invalidate the lease.
             return Err(TableError::Conflict);
         }
         let (key, body) = ((&*key).into(), record.as_bytes().into());
@@ -162,15 +164,15 @@ impl TableVersion {
         self.refusable(result).await.map(drop)
     }
 
-    /// The store's refusal in the words of this table.
+    /// Converts a store error to a `TableError` that names this table.
     pub(crate) fn explain(&self, error: StoreError) -> TableError {
         match error {
             StoreError::WriteLocked(_) | StoreError::NoTable(_) if self.is_dropped() => {
                 TableError::NoTable(self.name())
             }
-            // It was closed for writers after the operation had been allowed.
+            // The table became read-only after the operation passed its checks.
             StoreError::WriteLocked(_) if self.is_read_only() => TableError::ReadOnly(self.name()),
-            // Its rows are rewritten, have just moved, or are about to.
+            // The rows are being rewritten, have just moved, or are about to move.
             StoreError::WriteLocked(_) | StoreError::NoTable(_) => TableError::Transforming(self.name()),
             StoreError::Loading(_) | StoreError::Damaged { .. } => self.closed_error(),
             StoreError::CrossGroup(_) => TableError::CrossGroup(self.name()),
@@ -187,7 +189,7 @@ impl TableVersion {
         }
     }
 
-    /// As `submit_prepared`, with the operation's refusal as this table's error.
+    /// Like `submit_prepared`, but converts the operation's own error to `Refused`.
     pub(crate) fn perform(
         &self,
         schema_epoch: u64,
@@ -196,10 +198,10 @@ impl TableVersion {
         self.refusable(self.submit_prepared(schema_epoch, self.store().now_ms(), op))
     }
 
-    /// The same for callers that cannot wait.
+    /// The synchronous variant of `perform`.
     ///
     /// # Errors
-    /// As `submit_now`.
+    /// Same as `submit_now`.
     pub(crate) fn perform_now(&self, schema_epoch: u64, op: &Op<'_>) -> Result<Outcome, TableError> {
         self.refusal(self.submit_prepared_now(schema_epoch, op))
     }

@@ -1,8 +1,9 @@
-//! What a table removes by itself: rows whose time has passed, and rows that make room for others.
+//! Expiry and eviction of rows.
 //!
-//! They go as deletes in commits, so that all copies drop the same ones. A local table deletes each in a commit of its own, at once.
-//! Where the copies have to agree first, one node proposes many in one commit and waits for no answer: its next pass
-//! looks whether it has come. A row that has stayed is known to the eviction policy again then.
+//! Rows are removed by ordinary delete commits, so that all replicas remove the same ones. A local table
+//! deletes each row immediately in a separate commit. In a replicated table, one node proposes a batch
+//! without waiting and checks the result on its next pass. A row that was not deleted is returned to the
+//! eviction policy.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -14,32 +15,31 @@ use parking_lot::Mutex;
 
 use super::TableVersion;
 
-/// Rows that one pass of eviction takes out beyond the bound's excess, so that a full cache does not evict at every
-/// write.
+/// Maximum number of rows that one eviction pass removes from a local table.
 const EVICTION_BATCH: usize = 16;
 
-/// Rows that one proposal removes to make room.
+/// Maximum number of evictions per proposal.
 const PROPOSED_EVICTIONS: usize = 64;
 
-/// How long a pass over the expired rows of a table lasts, about.
+/// The approximate time limit of one expiry pass over a table.
 const EXPIRY_PASS_MS: u64 = 100;
 
-/// Removals that were proposed and are not answered yet, in their order.
+/// Proposed removals that are awaiting their results, in proposal order.
 #[derive(Default)]
 pub(super) struct Removals(Mutex<VecDeque<Removal>>);
 
 struct Removal {
     cause: Cause,
     keys: Vec<Box<[u8]>>,
-    /// What the rows take in memory.
+    /// The memory used by the rows.
     bytes: u64,
     answer: CommitResult<Result<Applied, StoreError>>,
 }
 
 impl Removal {
-    /// What each key has come to, once that is known: whether its row was removed, or `None` where nobody knows.
+    /// Polls the result. For each key, yields whether its row is known to have been removed.
     fn poll(&mut self) -> Poll<Vec<bool>> {
-        // The next pass looks again, so nobody has to be woken.
+        // No waker is needed, because the next pass polls again.
         let context = &mut Context::from_waker(Waker::noop());
         let cause = self.cause;
         Pin::new(&mut self.answer).poll(context).map(|answer| {
@@ -76,7 +76,7 @@ impl TableVersion {
             let answer =
                 self.replica.commit_one(&self.copy, self.store().now_ms(), &delete(&row, Cause::Evicted));
             if !matches!(answer.ready(), Some(Ok((_, Ok(Outcome::Removed(Some(_))))))) {
-                // It was written meanwhile, or the table is sealed.
+                // The row was written concurrently, or the table is sealed.
                 self.copy.keep(row.key());
             } else {
                 self.evicted.fetch_add(1, Ordering::Relaxed);
@@ -87,10 +87,10 @@ impl TableVersion {
         }
     }
 
-    /// In how many milliseconds there may be rows to delete, if nobody writes. 0: now, or as soon as the table can be used. O(1) for a table
-    /// that nobody has written since the last call.
+    /// Milliseconds until rows may need deleting, assuming no further writes. 0 means now, or as soon as the
+    /// table is usable. O(1) if the table has not been written since the last call.
     pub(crate) fn next_removal_in(&self) -> u64 {
-        // Asked in any case: from here on a write is noted.
+        // Always call this, so that writes from now on are recorded.
         let due_ms = self.copy.next_due_ms();
         let is_under_way = !self.replica.answers_at_once() && !self.removals.0.lock().is_empty();
         if is_under_way || self.copy.is_over_bounds() || !self.copy.is_open() {
@@ -99,14 +99,14 @@ impl TableVersion {
         due_ms.map_or(u64::MAX, |at_ms| at_ms.saturating_sub(self.store().now_ms()))
     }
 
-    /// Deletes rows whose time has passed, at most `limit` of a shard at a time, until none is left or about 100 ms are over. Returns
-    /// how many went, and with them those whose deletion the other copies have not confirmed yet. Reads do not wait for this, to them
-    /// such rows are absent already.
+    /// Deletes expired rows, at most `limit` per shard at a time, until none are left or about 100 ms have
+    /// passed. Returns the number deleted, including deletions that replicas have not confirmed yet. Reads do
+    /// not depend on this, since they already treat expired rows as absent.
     pub fn expire(&self, limit: usize) -> usize {
         if !self.replica.deletes_expired() {
             return 0;
         }
-        // Writes that have waited for a transaction leave this to others.
+        // Writes that queued behind a transaction do not evict, so do it here.
         self.make_room(None);
         if !self.replica.answers_at_once() {
             return self.propose_expired(limit);
@@ -120,7 +120,7 @@ impl TableVersion {
                 let due = self.copy.due(*shard, now_ms, limit);
                 let expired = due.iter().filter(|row| self.delete_expired(row, now_ms)).count();
                 gone += expired;
-                // Where none can be deleted now, the next pass tries again.
+                // If no row of the shard can be deleted now, leave it to the next pass.
                 expired > 0 && due.len() >= limit
             });
         }
@@ -130,7 +130,7 @@ impl TableVersion {
         gone
     }
 
-    /// Whether the row is gone, or was written anew meanwhile.
+    /// Deletes an expired row. Returns `true` if it was deleted or has been overwritten.
     fn delete_expired(&self, row: &Row, now_ms: u64) -> bool {
         matches!(
             self.replica.commit_one(&self.copy, now_ms, &delete(row, Cause::Expired)).ready(),
@@ -138,9 +138,10 @@ impl TableVersion {
         )
     }
 
-    /// Proposes to delete as many rows as the table is over its bounds, those not counted that are about to go.
+    /// Proposes enough evictions to bring the table within its limits, allowing for removals already
+    /// proposed.
     fn propose_evictions(&self, near: &[u8]) {
-        // Who finds it locked leaves the rest to its holder, or to the next pass.
+        // If the lock is taken, leave the work to its holder or to the next pass.
         let Some(mut removals) = self.removals.0.try_lock() else { return };
         self.settle_removals(&mut removals);
         let mut rows = removals.iter().map(|removal| removal.keys.len() as u64).sum();
@@ -160,7 +161,7 @@ impl TableVersion {
         }
     }
 
-    /// Proposes to delete the rows whose time has passed, unless that is under way.
+    /// Proposes the deletion of expired rows, unless such a proposal is already pending.
     fn propose_expired(&self, limit: usize) -> usize {
         let Some(mut removals) = self.removals.0.try_lock() else { return 0 };
         let gone = self.settle_removals(&mut removals);
@@ -192,7 +193,7 @@ impl TableVersion {
         }
     }
 
-    /// Counts what was removed, as far as that is known; how many rows had expired.
+    /// Accounts for completed removals. Returns the number of rows that expired.
     fn settle_removals(&self, removals: &mut VecDeque<Removal>) -> usize {
         let mut expired = 0;
         while let Some(removal) = removals.front_mut()
@@ -213,7 +214,7 @@ impl TableVersion {
     }
 }
 
-/// Removes the row unless it was written anew.
+/// An operation that deletes the row unless it has been overwritten.
 fn delete(row: &Row, cause: Cause) -> Op<'_> {
     Op::Delete { key: row.key().into(), cause, version: row.version() }
 }

@@ -1,6 +1,6 @@
-//! One run of a transaction: what it has read, the writes it keeps back, and the commit they become.
+//! One attempt of a transaction: its read set, its buffered writes, and the resulting commit.
 //!
-//! How its reads come to be of one state is told in `consistent`.
+//! `consistent` explains how its reads stay consistent.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -23,12 +23,12 @@ use crate::view::View;
 pub(crate) enum Phase {
     #[default]
     Running,
-    /// Something read has changed; the run cannot succeed any more.
+    /// Data that was read has changed, so the attempt can no longer commit.
     Lost,
     Ended,
 }
 
-/// The row, or the table, over which a run was lost.
+/// The row or table that caused a conflict.
 pub(crate) type ConflictedOn = Option<Contested>;
 
 /// A scan in the read set.
@@ -44,9 +44,9 @@ pub(super) struct ScanRead {
 pub(super) struct ReadSchema {
     pub(super) table: TableId,
     pub(super) version: u64,
-    /// What stays when the table's rows move.
+    /// The table ID that stays the same across moves.
     pub(super) lasting: TableId,
-    /// The version is that of a write lock: nobody but who has sealed the table may write by it.
+    /// The version belongs to a write lock, so only the lock holder may write with it.
     is_write_locked: bool,
 }
 
@@ -63,20 +63,20 @@ pub(crate) struct Attempt {
     pub(crate) phase: Phase,
     pub(super) clock: u64,
     pub(super) overlay: Overlay,
-    /// The writes to bags. In other tables the last row of a key says it all.
+    /// The operations on bags. For other tables, the final row of each key is sufficient.
     bag_ops: Vec<TableOp<'static>>,
     pub(super) scans: Vec<ScanRead>,
     pub(super) scanned: usize,
-    /// When the first of the rows that were read expires.
+    /// The earliest expiry among the rows read.
     pub(super) first_expiry: Option<u64>,
     pub(super) schemas: SmallVec<[ReadSchema; 2]>,
-    /// When the rows of numbered databases were last exchanged, which is noted as their schemas are.
+    /// The clock of the last swap of each numbered database used. Validated like a schema version.
     pub(super) swapped: Vec<(TableId, u64)>,
-    /// Of a read-only transaction.
+    /// The snapshot of a read-only transaction.
     pub(super) snapshot: Option<Snapshot>,
-    /// The row over which the run was lost.
+    /// The row that caused the conflict.
     pub(crate) conflicted_on: ConflictedOn,
-    /// The partition that the run is on, if it is on one.
+    /// The partition that the attempt uses, if any.
     pub(super) partition: Option<Box<PartitionRead>>,
 }
 
@@ -84,8 +84,9 @@ impl Attempt {
     /// Starts a new attempt on the present state of a store.
     #[inline]
     pub(crate) fn begin(&mut self, store: &Store, read_only: bool, deadline_ms: u64) {
-        // Not the present clock, which every commit writes: what is met and is newer makes the run look at the
-        // clock itself, and what is not newer was so at that clock and is so now, hence also when the run began.
+        // Use a recent clock, because every commit writes the current one and reading it is contended. This
+        // is safe: a newer row makes the attempt read the current clock, and any other row is unchanged from
+        // that clock until now, and so also at the start of the attempt.
         self.clock = store.recent_clock();
         if read_only {
             self.snapshot = Some(store.snapshot(deadline_ms));
@@ -101,18 +102,18 @@ impl Attempt {
         self.snapshot.is_some()
     }
 
-    /// Takes the table's schema into the read set.
+    /// Adds the table's schema to the read set.
     pub(crate) fn note_schema(&mut self, table: &TableVersion) -> Result<(), TableError> {
         let version = table.copy().schema_version();
         match self.schemas.iter().find(|noted| noted.table == table.id()) {
             Some(noted) if noted.version != version => Err(self.lose(table.id(), None)),
             Some(_) => Ok(()),
-            // It was used before its rows moved, and its writes are kept for where they were.
+            // The table was used before its rows moved, so the buffered writes target the old location.
             None if self.schemas.iter().any(|noted| noted.lasting == table.lasting_id()) => {
                 Err(self.lose(table.id(), None))
             }
             None => {
-                // After the version was read: see `Store::set_schema_version`.
+                // Read this after the version: see `Store::set_schema_version`.
                 let (is_write_locked, lasting) = (table.copy().is_write_locked(), table.lasting_id());
                 self.schemas.push(ReadSchema { table: table.id(), version, lasting, is_write_locked });
                 if table.is_database() {
@@ -201,7 +202,7 @@ impl Attempt {
     }
 
     fn change_bag(&mut self, table: TableId, op: Op<'_>) {
-        // At time 0 nothing expires: the attempt conflicts instead when a row that it has read does.
+        // Time 0 disables expiry. Instead, the attempt conflicts if a row that it read expires.
         if self.overlay.apply(table, Kind::Bag, &op, 0).is_ok() {
             self.bag_ops.push(TableOp { table, op: op.into_owned() });
         }
@@ -233,7 +234,7 @@ impl Attempt {
         Commit { time_ms, checks: self.checks(), ops: self.ops(), with_before: false }
     }
 
-    /// What must still hold when the writes are applied.
+    /// The conditions that must still hold when the writes are applied.
     fn checks(&self) -> Vec<Check<'_>> {
         let entries = self.overlay.entries();
         let mut checks = Vec::with_capacity(self.schemas.len() + entries.len() + self.scans.len());
@@ -269,7 +270,7 @@ impl Attempt {
         ops
     }
 
-    /// Replaces the writes of whole rows of bags by the operations that led to them.
+    /// Replaces whole-row writes to bags with the operations that produced them.
     fn substitute_bag_ops(&self, ops: &mut Vec<TableOp<'_>>) {
         let bags: BTreeSet<TableId> = self.bag_ops.iter().map(|op| op.table).collect();
         ops.retain(|op| !bags.contains(&op.table));

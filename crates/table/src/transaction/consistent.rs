@@ -1,9 +1,10 @@
-//! Reads of a transaction that are all of one state.
+//! Consistent reads within a transaction attempt (opacity), by timestamp extension.
 //!
-//! A run has a clock, at first one of shortly before its start. A read that meets nothing newer belongs to the state at
-//! that clock, and, as it is of the present, to all states since. When it meets a newer row, or an absence where something was removed later, everything read so far is
-//! looked at again: unchanged, it belongs to the present state as well and the run's clock moves there; changed, the
-//! run is lost. So a closure never sees half of another transaction, not even in a run that will be refused.
+//! Each attempt has a clock, initially from shortly before its start. A read that finds nothing newer is
+//! valid at that clock and at every clock since. If a read finds a newer row, or an absent key where
+//! something was removed later, the whole read set is revalidated. If it is unchanged, the attempt's clock
+//! advances to the present; otherwise the attempt conflicts. A closure therefore never sees a partial commit,
+//! even in an attempt that is later rejected.
 
 use std::ops::Bound;
 
@@ -16,23 +17,23 @@ use crate::table_version::TableVersion;
 use crate::transaction::attempt::{Attempt, ReadSchema, ScanRead};
 use crate::view::{Span, View, Walk};
 
-/// Rows that a transaction may read in scans: all of them are looked at again under locks when it commits.
+/// Maximum number of rows that a transaction may read in scans. All are revalidated under locks at commit.
 pub(crate) const SCANNED_MAX: usize = 10_000;
-/// Times that one read chases a table that changes faster than it reads.
+/// Maximum number of retries of one read on a table that changes faster than it can be read.
 const CHASES_MAX: usize = 32;
 
-/// A run with the store it reads from.
+/// An attempt and the store that it reads from.
 pub(crate) struct AttemptView<'a> {
     pub(crate) attempt: &'a mut Attempt,
     pub(crate) store: &'a Store,
 }
 
 impl AttemptView<'_> {
-    /// Moves the run's clock to the present, if all that was read is still so.
+    /// Advances the attempt's clock to the present if its read set is unchanged.
     fn revalidate(&mut self) -> Result<(), TableError> {
         for place in 0..self.attempt.schemas.len() {
             let ReadSchema { table, version, .. } = self.attempt.schemas[place];
-            // One whose rows have moved is not there any more.
+            // A table whose rows have moved is no longer in the store.
             if !self.store.copy(table).is_ok_and(|copy| copy.schema_version() == version) {
                 return Err(self.attempt.lose(table, None));
             }
@@ -44,7 +45,7 @@ impl AttemptView<'_> {
             }
         }
         for _ in 0..CHASES_MAX {
-            // The clock is read first: what changes from here on is newer and will be noticed when it is met.
+            // Read the clock first, so that any later change is newer and is detected when it is read.
             let clock = self.store.clock();
             if self.held_at(clock)? {
                 self.attempt.clock = clock;
@@ -56,8 +57,8 @@ impl AttemptView<'_> {
         Err(table.map_or(TableError::Conflict, |table| self.attempt.lose(table, None)))
     }
 
-    /// Whether all that was read was so when the clock showed `clock`; an error when it has changed for good. `false`:
-    /// something was removed meanwhile, so an absence may be younger than that.
+    /// Whether the whole read set was valid at `clock`. Fails if it has changed. Returns `false` if a
+    /// concurrent removal means that an absent key may not have been absent at `clock`.
     fn held_at(&mut self, clock: u64) -> Result<bool, TableError> {
         let mut held = true;
         for entry in self.attempt.overlay.entries() {
@@ -86,7 +87,7 @@ impl AttemptView<'_> {
         Ok(held)
     }
 
-    /// Scans again: the clock of the last removal in what was scanned, or `None` when it gives something else now.
+    /// Repeats a scan. Returns the clock of the last removal in its range, or `None` if the results differ.
     fn youngest_removal(&self, read: &ScanRead) -> Result<Option<u64>, TableError> {
         let Ok(copy) = self.store.copy(read.table) else { return Ok(None) };
         let source = read.index.map_or(Source::Rows, Source::Index);
@@ -108,14 +109,14 @@ impl AttemptView<'_> {
         Ok(now.iter().eq(seen).then_some(removal))
     }
 
-    /// The run is lost when a row that it read has expired since: others that expired at the same time may be absent
-    /// in what it reads next.
+    /// Fails the attempt if a row that it read has since expired, because later reads would miss other rows
+    /// that expired at the same time.
     fn check_time(&mut self, table: &TableVersion) -> Result<(), TableError> {
         let expired = self.attempt.first_expiry.is_some_and(|at_ms| at_ms <= self.store.now_ms());
         if expired { Err(self.attempt.lose(table.id(), None)) } else { Ok(()) }
     }
 
-    /// Rows that have moved away under the run have lost it.
+    /// Converts a store error. If the rows moved during the attempt, it conflicts.
     fn refused(&mut self, table: &TableVersion, cause: StoreError) -> TableError {
         match cause {
             StoreError::NoTable(_) => self.attempt.lose(table.id(), None),
@@ -128,8 +129,8 @@ impl AttemptView<'_> {
         positioned(table, span, self.attempt.overlay.written_rows(table.id()))
     }
 
-    /// Walks the stored rows of a span page by page into the read set; `visit` may end it. Every page is of the
-    /// run's state.
+    /// Walks the stored rows of a span page by page, adding them to the read set, until `visit` stops. Every
+    /// page is consistent with the attempt's clock.
     fn walk_stored(
         &mut self,
         table: &TableVersion,
@@ -153,7 +154,7 @@ impl AttemptView<'_> {
                 Ok(Some(page)) => page,
                 Ok(None) => break,
                 Err(error) => {
-                    // Nothing can be read this way, so nothing was.
+                    // The scan failed, so remove it from the read set.
                     self.attempt.scans.remove(place);
                     return Err(self.refused(table, error));
                 }
@@ -184,7 +185,7 @@ impl AttemptView<'_> {
         Ok(())
     }
 
-    /// Hashed rows have no order that a check could stop in, so their scans go to the end.
+    /// Whether a scan may stop early. Hashed rows have no order in which a partial scan could be validated.
     fn may_stop(&self, table: &TableVersion, span: &Span) -> bool {
         span.source != Source::Rows || table.kind() == Kind::OrderedSet
     }
@@ -204,7 +205,8 @@ impl AttemptView<'_> {
         }
     }
 
-    /// Revalidates while a scan is half done: of that one only the walked part has been read. `None`: nothing yet.
+    /// Revalidates during a scan, counting only the part walked so far. `scan` is `None` before the first
+    /// page.
     fn revalidate_with_open_scan(
         &mut self,
         place: usize,
@@ -224,8 +226,8 @@ impl AttemptView<'_> {
         Ok(())
     }
 
-    /// Where a row that a walk has met stands in the span, given where the last one stood; `None`: outside. A bag's
-    /// row stands in an index at several places.
+    /// Returns the row's next position in the span after `last`, or `None` if there is none. A bag's row can
+    /// have several positions in an index.
     fn place_of(&self, table: &TableVersion, span: &Span, row: &Row, last: Option<&[u8]>) -> Option<Vec<u8>> {
         let places = positioned(table, span, std::iter::once(row)).into_iter().map(|(at, _)| at);
         let mut ahead = places.filter(|at| last.is_none_or(|last| is_before(last, at, span.reverse)));
@@ -260,7 +262,7 @@ impl View for AttemptView<'_> {
             if seen.is_some_and(|seen| seen != version) {
                 return Err(self.attempt.lose(table.id(), Some(key)));
             }
-            // Rows keep their versions when a table gets those of another one.
+            // Rows keep their versions when tables are swapped, so include the clock of the swap.
             let changed_at = row.as_ref().map_or(last_removal, Row::version).max(table.copy().swapped());
             if changed_at <= self.attempt.clock {
                 if seen.is_none() {
@@ -295,7 +297,7 @@ impl View for AttemptView<'_> {
             }
         }
         let mut own = self.own(table, span).into_iter().peekable();
-        // Where hashed rows stand differs from copy to copy, so a commit can check only all of them.
+        // Hash order differs between replicas, so a commit can only validate a scan of all rows.
         let hashed = span.source == Source::Rows && table.kind() != Kind::OrderedSet;
         let stored = if hashed { Span::all() } else { span.clone() };
         let is_part = hashed && (span.from != Bound::Unbounded || span.to != Bound::Unbounded);

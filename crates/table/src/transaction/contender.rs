@@ -49,7 +49,7 @@ impl Contender {
     /// Like [`Catalog::submit`], but does not wait for rows that this contender has closed.
     ///
     /// # Errors
-    /// As [`Catalog::submit`]. After `Conflict`, call [`Contender::conflicted`].
+    /// Same as [`Catalog::submit`]. After `Conflict`, call [`Contender::conflicted`].
     pub fn submit<'a>(
         &mut self,
         checks: Vec<Check<'a>>,
@@ -73,7 +73,7 @@ impl Contender {
         self.conflicts += 1;
         let closes = CLOSING.contains(&(self.conflicts % CYCLE));
         if self.add_changed_rows() || !closes || self.turn.is_none() {
-            // Releasing first lets waiting writers through, and keeps the order in which rows are taken.
+            // Releasing first lets waiting writers through, and preserves the lock order.
             self.turn = None;
             self.turn = within(self.longest_attempt, self.catalog.retry_queues.take(&self.rows)).await;
         }
@@ -132,7 +132,8 @@ mod tests {
         vec![Check::Key { table: table.id(), key: key.into(), version }]
     }
 
-    /// Runs an attempt whose row is overwritten by a writer that does not wait, as one on another node.
+    /// Runs an attempt whose row is overwritten by a writer that does not queue, like a writer on another
+    /// node.
     async fn lose(contender: &mut Contender, key: &[u8]) {
         let catalog = contender.catalog.clone();
         let (table, checks) = (catalog.database(0), read(&catalog, key));

@@ -1,10 +1,11 @@
-//! Transactions on one partition of a partitioned table, wherever that is.
+//! Transactions on one partition of a partitioned table, which may be on another node.
 //!
-//! Each read fetches its row and all rows that were read before, as of one state; when one of them has changed, the run is lost. So what a
-//! closure reads is of one state, as in other transactions. At its end the node that has the partition applies the commit.
+//! Each read atomically fetches its row together with all rows read earlier, and the attempt conflicts if any
+//! of those has changed. The closure therefore sees a consistent state, as in other transactions. A node that
+//! has the partition applies the commit.
 //!
-//! What must stay true: a transaction is on one partition and on nothing else, also where several happen to be on the same node, so that what
-//! works today works after they have moved.
+//! Invariant: a transaction uses exactly one partition, even if several happen to be on the same node, so
+//! that it keeps working after partitions move.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -19,7 +20,7 @@ use crate::remote::{Reply, Request};
 use crate::table::Table;
 use crate::transaction::{Attempt, Phase, Transaction};
 
-/// The partition that a transaction is on, and the rows of it that were read.
+/// The partition that a transaction uses, and the rows read from it.
 pub(crate) struct PartitionRead {
     placer: Weak<dyn Placer>,
     name: String,
@@ -27,23 +28,24 @@ pub(crate) struct PartitionRead {
 }
 
 impl PartitionRead {
-    /// The row that was fetched from there.
+    /// Returns a previously fetched row.
     pub(super) fn row(&self, key: &[u8]) -> Option<Row> {
         self.rows.get(key).cloned().flatten()
     }
 
-    /// Has the node that has the partition apply a commit.
+    /// Sends a commit to a node that has the partition.
     pub(super) fn submit(&self, commit: &Commit<'_>) -> Result<Answering<Reply>, TableError> {
         Ok(asking(self.placer.clone(), self.name.clone(), Request::Commit(commit.encode()?)))
     }
 }
 
 impl Transaction {
-    /// Gets the row under a key of a partitioned table, and makes certain that all that was read before is still so. Does nothing for
-    /// other tables.
+    /// Fetches a row of a partitioned table and verifies that all earlier reads are unchanged. Does nothing
+    /// for other tables.
     ///
     /// # Errors
-    /// `CrossPartition` for another partition or table than that of before; `Conflict` when the run is lost; `NoQuorum`.
+    /// `CrossPartition` if the attempt already uses another partition or table; `Conflict` if an earlier read
+    /// has changed; `NoQuorum`.
     pub(super) async fn fetch_row(&self, table: &Table, key: Vec<u8>) -> Result<(), TableError> {
         let Some((remote, of)) = table.remote.as_ref().and_then(|remote| Some((remote, table.partitions()?)))
         else {
@@ -110,7 +112,8 @@ impl Transaction {
 }
 
 impl Attempt {
-    /// Loses the run, so that it is repeated, if it used the table at a previous location. Otherwise returns `refused`.
+    /// Fails the attempt with a conflict if it used the table at a previous location. Otherwise returns
+    /// `refused`.
     #[cold]
     pub(super) fn lose_if_moved(&mut self, table: &Table, refused: TableError) -> TableError {
         let lasting_ids = [table.first_version().lasting_id(), table.lasting_id()];

@@ -1,4 +1,5 @@
-//! What a transaction that conflicts does until it gets through: it runs again, then queues for its turn, then closes its rows.
+//! Conflict handling: a transaction first retries, then queues for a turn, and finally closes its rows to
+//! other writers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,19 +9,20 @@ use crate::error::TableError;
 use crate::transaction::Attempt;
 use crate::transaction::retry_queues::{Contested, RetryQueues, RetryTurn, within};
 
-/// Conflicts after which a transaction queues for a turn over the rows that it conflicted over.
+/// Number of conflicts after which a transaction queues for the rows it conflicted on.
 const CONFLICTS_BEFORE_TURN: u32 = 2;
-/// Conflicts after which it closes all rows that it has touched. A few more than above: most transactions get through without, and
-/// other writers go on meanwhile.
+/// Number of conflicts after which it closes all rows it has touched. This is higher because most
+/// transactions succeed without it, and closing blocks other writers.
 const CONFLICTS_BEFORE_CLOSING: u32 = 5;
-/// Rows that it queues for one by one; beyond, for their tables.
+/// Maximum number of rows to queue for individually. Above it, the transaction queues for whole tables.
 pub(super) const ROWS_MAX: usize = 64;
 
 /// The conflicts of one transaction.
 pub(super) struct Retry<'c> {
     retry_queues: &'c Arc<RetryQueues>,
     deadline_ms: u64,
-    /// Asked at the first conflict: most transactions have none, and the clock costs a part of them.
+    /// Read at the first conflict, because most transactions have none and reading the clock is a noticeable
+    /// cost.
     first_ms: Option<u64>,
     waited_ms: u64,
     conflicts: u32,
@@ -40,7 +42,7 @@ impl<'c> Retry<'c> {
         self.turn.is_some()
     }
 
-    /// Runs a closure that others wait for. They wait no longer than until the deadline.
+    /// Runs the closure while holding the turn, and releases the turn at the deadline.
     pub(super) async fn run<F: Future>(&mut self, body: F) -> F::Output {
         let mut body = std::pin::pin!(body);
         match within(self.left(), body.as_mut()).await {
@@ -52,7 +54,7 @@ impl<'c> Retry<'c> {
         }
     }
 
-    /// An attempt has conflicted. Returns when the next one should begin.
+    /// Handles a conflict, and returns when the next attempt should start.
     ///
     /// # Errors
     /// `Aborted` when the deadline has passed.
@@ -88,9 +90,10 @@ impl<'c> Retry<'c> {
         Ok(())
     }
 
-    /// Waits for the turn over these rows as well, until the deadline.
+    /// Waits, until the deadline at most, for a turn that also covers `rows`.
     pub(super) async fn queue_for(&mut self, rows: BTreeSet<Contested>) {
-        // All are taken anew, in their order: two that wait for a row and hold another might wait for each other.
+        // Release all rows and reacquire them in order. Waiting for one row while holding another could
+        // deadlock.
         self.turn = None;
         self.rows.extend(rows);
         if self.rows.len() > ROWS_MAX {
@@ -105,7 +108,7 @@ impl<'c> Retry<'c> {
         Duration::from_millis(self.deadline_ms.saturating_sub(self.waited_ms))
     }
 
-    /// Rows which others have closed, and that the attempt writes.
+    /// The rows that the attempt writes and that other transactions have closed.
     pub(super) fn closed_to(&self, attempt: &Attempt) -> BTreeSet<Contested> {
         let written = attempt.written();
         let mut closed = self.retry_queues.closed_among(&written);
@@ -116,11 +119,11 @@ impl<'c> Retry<'c> {
     }
 }
 
-/// What an attempt that has conflicted had to do with.
+/// The rows involved in a conflicted attempt.
 #[derive(Default)]
 pub(super) struct Touched {
-    /// What had changed.
+    /// The row or table that changed.
     pub(super) conflicted_on: Option<Contested>,
-    /// All that it had read or written.
+    /// Everything that the attempt read or wrote.
     pub(super) all: Vec<Contested>,
 }

@@ -1,8 +1,10 @@
-//! Retry queues: transactions that conflict repeatedly over the same rows queue for them, so that each gets through in its order.
+//! Retry queues. Transactions that conflict repeatedly on the same rows queue for them, so that each commits
+//! in turn.
 //!
-//! A turn alone stops no writer that does not queue. A transaction that conflicts although it has its turn closes its rows: until it
-//! is through, or past its deadline, every other writer of one of them queues as well. The turns over several rows are taken in
-//! the rows' order, so no two wait for one another. While no row is closed a writer reads one word of memory for all this.
+//! A turn does not block writers that do not queue. A transaction that still conflicts during its turn closes
+//! its rows: until it commits or passes its deadline, every other writer of those rows must queue too. Turns
+//! on several rows are acquired in row order, which prevents deadlock. While no row is closed, the cost to a
+//! writer is one memory load.
 
 use std::collections::{BTreeSet, HashMap};
 use std::pin::Pin;
@@ -17,10 +19,11 @@ use tokio::sync::{Mutex as Queue, OwnedMutexGuard};
 /// A row, or with `None` all rows of a table.
 pub(crate) type Contested = (TableId, Option<Box<[u8]>>);
 
-/// How long a write that is no transaction's gives way. It may be what the transaction itself waits for.
+/// How long a non-transactional write yields. The limit is needed because the transaction may be waiting for
+/// that write.
 const GIVE_WAY_FOR: Duration = Duration::from_secs(1);
 
-/// Waits no longer than that. Outside of a tokio runtime there is no timer, and it takes as long as it takes.
+/// Awaits `work` with a timeout. Outside a tokio runtime there is no timer, so it waits indefinitely.
 pub(super) async fn within<F: Future>(limit: Duration, work: F) -> Option<F::Output> {
     match tokio::runtime::Handle::try_current() {
         Ok(_) => tokio::time::timeout(limit, work).await.ok(),
@@ -34,7 +37,7 @@ pub(crate) type Queued = Pin<Box<dyn Future<Output = Result<Applied, StoreError>
 /// The queues of a catalog's rows.
 #[derive(Default)]
 pub(crate) struct RetryQueues {
-    /// Rows that are closed.
+    /// The number of closed rows.
     closed: AtomicUsize,
     rows: Mutex<HashMap<Contested, Queueing>>,
 }
@@ -43,7 +46,7 @@ pub(crate) struct RetryQueues {
 #[derive(Default)]
 struct Queueing {
     queue: Arc<Queue<()>>,
-    /// Those that wait, and the one whose turn it is.
+    /// The number of waiters, including the holder of the turn.
     count: usize,
     /// While the row is closed: how long a plain write waits for it.
     closed_for: Option<Duration>,
@@ -58,7 +61,7 @@ struct Place {
     retry_queues: Arc<RetryQueues>,
     row: Contested,
     closes: bool,
-    /// Held while it is the first.
+    /// Held while this place is at the head of the queue.
     first: Option<OwnedMutexGuard<()>>,
 }
 
@@ -69,7 +72,7 @@ impl RetryQueues {
         self.closed.load(Ordering::Relaxed) > 0
     }
 
-    /// What is closed of these rows; `None` for a key stands for all of the table.
+    /// Returns the closed rows that `written` overlaps. A `None` key stands for the whole table.
     pub(crate) fn closed_among(&self, written: &[(TableId, Option<&[u8]>)]) -> BTreeSet<Contested> {
         let concerns = |(table, key): &Contested| {
             let mut same_table = written.iter().filter(|(written, _)| written == table);
@@ -105,7 +108,8 @@ impl RetryQueues {
         (place, queueing.queue.clone())
     }
 
-    /// A commit that is no transaction's, once the transactions that have closed its rows are through; `None` when none has.
+    /// Submits a non-transactional commit after the transactions that have closed its rows. Returns `None` if
+    /// none of its rows is closed.
     #[cold]
     pub(crate) fn submit_after(
         self: &Arc<Self>,
@@ -118,7 +122,7 @@ impl RetryQueues {
         if rows.is_empty() {
             return None;
         }
-        // It borrows from its caller, which does not wait.
+        // Encode the commit to own it, since it borrows from a caller that does not wait.
         let bytes = commit.encode().ok()?;
         let (retry_queues, replica, limit) = (self.clone(), replica.clone(), self.give_way_for(&rows));
         Some(Box::pin(async move {
@@ -128,7 +132,7 @@ impl RetryQueues {
                 commit.time_ms = replica.store().now_ms();
                 replica.commit(&commit)
             };
-            // It is applied, and need not be durable for the next one.
+            // The commit is applied. The next writer need not wait for it to be durable.
             drop(turn);
             result.await
         }))
@@ -136,7 +140,7 @@ impl RetryQueues {
 }
 
 impl RetryTurn {
-    /// From here on other writers of these rows queue.
+    /// Makes other writers of these rows queue.
     pub(crate) fn close(&mut self) {
         self.close_for(GIVE_WAY_FOR);
     }
@@ -166,7 +170,7 @@ impl Drop for Place {
                 rows.remove(&self.row);
             }
         }
-        // Only now: the next one may close the row again.
+        // Release last, because the next holder may close the row again.
         drop(self.first.take());
     }
 }

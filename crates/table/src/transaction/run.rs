@@ -1,4 +1,4 @@
-//! Running a transaction to its end: attempts and their commits.
+//! The transaction loop: runs attempts and submits their commits.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -14,15 +14,16 @@ use crate::transaction::retry::Retry;
 use crate::transaction::retry_queues::Contested;
 use crate::transaction::{Phase, Transaction};
 
-/// Between looks at a table that is being transformed.
+/// Pause before retrying on a table that is being transformed.
 const TRANSFORMATION_PAUSE: Duration = Duration::from_millis(5);
 
-/// How a transaction runs.
+/// Options for a transaction.
 #[derive(Clone, Copy, Debug)]
 pub struct TransactionOptions {
-    /// How long after its first conflict it may be run again before it is `Aborted`, in milliseconds. Default: 5,000.
+    /// How long to keep retrying after the first conflict before failing with `Aborted`, in milliseconds.
+    /// Default: 5,000.
     pub deadline_ms: u64,
-    /// It only reads: it runs on a snapshot, once, and never conflicts. Default: no.
+    /// A read-only transaction runs once on a snapshot and never conflicts. Default: `false`.
     pub read_only: bool,
 }
 
@@ -32,22 +33,22 @@ impl Default for TransactionOptions {
     }
 }
 
-/// How an attempt stands when its closure has ended.
+/// The state of an attempt after its closure has returned.
 enum Ending {
-    /// The closure's result counts: all was applied, or there was nothing to apply.
+    /// The closure's result is final: its writes were applied, or there were none to apply.
     Done,
     Lost,
-    /// Boxed, so that the usual way copies little.
+    /// Boxed to keep the common case cheap to move.
     Open(Box<Submitted>),
 }
 
 impl Catalog {
-    /// Runs `body` as a transaction: all its reads are of one state, and its writes are applied together at one
-    /// moment at which all it read still held (strict serializability), or not at all. `body` may run several times,
-    /// so it must not do what may happen only once. An error that it returns aborts the transaction.
+    /// Runs `body` as a strictly serializable transaction. Its reads see a consistent state, and its writes
+    /// are applied atomically, only if everything it read is unchanged. `body` may run several times, so it
+    /// must be safe to repeat. If it returns an error, the transaction is aborted.
     ///
     /// # Errors
-    /// `body`'s own; `Aborted` when the transaction lost against others until its deadline; `TooLarge`.
+    /// Any error returned by `body`; `Aborted` if conflicts continue until the deadline; `TooLarge`.
     pub async fn transaction<T, E, F, A>(&self, body: F) -> Result<T, E>
     where
         F: Fn(Transaction) -> A,
@@ -57,10 +58,10 @@ impl Catalog {
         self.transaction_with(TransactionOptions::default(), body).await
     }
 
-    /// As [`Catalog::transaction`], with options.
+    /// Same as [`Catalog::transaction`], with options.
     ///
     /// # Errors
-    /// As `transaction`.
+    /// Same as `transaction`.
     pub async fn transaction_with<T, E, F, A>(&self, options: TransactionOptions, body: F) -> Result<T, E>
     where
         F: Fn(Transaction) -> A,
@@ -85,7 +86,7 @@ impl Catalog {
             if is_done {
                 return answer;
             }
-            // It may hold a lock that the transaction needs which has the turn.
+            // The result may hold a lock needed by the transaction that has the turn.
             drop(answer);
             self.conflicts.fetch_add(1, Ordering::Relaxed);
             let (now_ms, touched) = (self.store().monotonic_ms(), attempt.handle.touched());
@@ -93,7 +94,7 @@ impl Catalog {
         }
     }
 
-    /// Submits what an attempt has written, unless it is lost or its closure failed.
+    /// Submits an attempt's writes, unless it conflicted or its closure failed.
     fn end_attempt(&self, handle: &Transaction, has_succeeded: bool, retry: &Retry<'_>) -> Ending {
         let mut attempt = handle.0.attempt.lock();
         if std::mem::replace(&mut attempt.phase, Phase::Ended) == Phase::Lost {
@@ -123,7 +124,7 @@ impl Catalog {
         }
     }
 
-    /// Waits until it is known whether an attempt was applied; `false`: it is to run again.
+    /// Waits for an attempt's outcome. Returns `false` if it must be retried.
     async fn settle(
         &self,
         handle: &Transaction,
@@ -150,18 +151,18 @@ impl Catalog {
             }
             Submitted::Closed(rows) => {
                 retry.queue_for(rows).await;
-                // If what it has read has changed meanwhile it has the turn for its next run.
+                // If the read set changed during the wait, the next attempt already holds the turn.
                 self.submit_commit(&handle.0.attempt.lock().commit(self.store().now_ms()))
             }
         };
         match result.await {
             Ok(_) => Ok(true),
             Err(StoreError::WriteLocked(_)) => {
-                // A transformation ends; until then, or until the deadline, the transaction waits for it.
+                // Wait for the transformation to finish, or for the deadline.
                 tokio::time::sleep(TRANSFORMATION_PAUSE).await;
                 Ok(false)
             }
-            // Its rows have moved, or it was dropped: the next run is told which.
+            // The table was moved or dropped. The next attempt finds out which.
             Err(StoreError::NoTable(_)) => Ok(false),
             Err(StoreError::Conflict { table, key }) => {
                 handle.0.attempt.lock().conflicted_on = Some((table, key));
@@ -172,14 +173,14 @@ impl Catalog {
     }
 }
 
-/// What has become of an attempt whose closure has ended well.
+/// The submission state of an attempt whose closure succeeded.
 enum Submitted {
     Committed(CommitResult<Result<Applied, StoreError>>),
-    /// The node that has its partition applies it.
+    /// The commit was sent to a node that has the partition.
     Elsewhere(Result<Answering<Reply>, TableError>),
-    /// It writes to a table that takes no writes at present.
+    /// The attempt writes to a table that is currently write-locked.
     WriteLocked,
-    /// It writes rows that others have closed.
+    /// The attempt writes rows that other transactions have closed.
     Closed(BTreeSet<Contested>),
 }
 

@@ -1,4 +1,4 @@
-//! Tables whose copies agree before a commit is answered: callers wait, and other commits come in between.
+//! Tables whose replicas agree before a commit completes, so callers wait and other commits interleave.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ fn record(key: i64) -> Record {
     Record::new(&[Term::Int(key), Term::Int(1)]).unwrap()
 }
 
-/// For what is answered at once.
+/// Polls a future that must be ready immediately.
 fn now<T>(work: impl Future<Output = T>) -> T {
     match pin!(work).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(answer) => answer,
@@ -35,7 +35,7 @@ fn now<T>(work: impl Future<Output = T>) -> T {
     }
 }
 
-/// Lets the table delete expired rows, and all others agree, until nothing is left to be done.
+/// Runs expiry and settles all proposals until no work is left.
 fn hash_scan(catalog: &Catalog, late: &Late) {
     while catalog.maintain() > 0 || late.proposed() > 0 {
         late.settle();
@@ -69,12 +69,12 @@ async fn evicted_rows_are_counted_and_those_that_stay_are_known_to_the_policy() 
     for key in 0..500 {
         table.write(record(key).as_ref()).await.unwrap();
         assert!(table.dirty_read(&Term::Int(key)).unwrap().is_some(), "it made room for itself");
-        // What is over the bound is about to go.
+        // Rows above the limit are about to be evicted.
         assert!(table.size() as u64 <= BOUND + 2, "{} rows", table.size());
     }
     hash_scan(&catalog, &late);
     assert_eq!((table.size() as u64, table.info().evicted), (BOUND, 500 - BOUND));
-    // All rows are written anew before the next victims can be deleted.
+    // Overwrite all rows before the next victims can be deleted.
     for key in 1_000..1_010 {
         let rewritten = table.clone();
         late.before_next(move || {
@@ -130,7 +130,7 @@ async fn expired_rows_are_deleted_once_and_counted_when_they_have_gone() {
     let proposed = late.proposed();
     let copy = catalog.local_store().copy(table.id()).unwrap();
     assert!(proposed > 0 && proposed <= copy.shard_count(), "{proposed} commits");
-    // They are on their way.
+    // The deletions are still pending.
     assert_eq!((catalog.expire_rows(), late.proposed()), (300, proposed));
     late.settle();
     assert_eq!((catalog.expire_rows(), table.size(), table.info().expired), (300, 0, 300));

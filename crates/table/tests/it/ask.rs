@@ -1,4 +1,4 @@
-//! Asks a table in each of the ways there are, and judges the answers by the model.
+//! Reads a table through each API and checks the results against the model.
 
 use mnemon_store::Kind;
 use mnemon_table::query::{Plan, Query};
@@ -37,7 +37,7 @@ fn gathered(mut all: Vec<Record>, record: RecordRef<'_>) -> Vec<Record> {
     all
 }
 
-/// The plain way.
+/// Reads through the async API.
 pub(crate) async fn plainly(table: &Table, read: &Read) -> Answer {
     match read {
         Read::One(key) => records(table.read(key).await),
@@ -53,7 +53,7 @@ pub(crate) async fn plainly(table: &Table, read: &Read) -> Answer {
     }
 }
 
-/// The dirty way.
+/// Reads through the dirty API.
 pub(crate) fn dirtily(table: &Table, read: &Read) -> Answer {
     match read {
         Read::One(key) => records(table.dirty_read(key)),
@@ -202,7 +202,7 @@ fn judge_select(model: &ModelTable, query: &Query, found: &[Record]) {
             expected.truncate(count);
             assert_eq!(found, expected, "{query:?}");
         }
-        // In the order of the index's values; a bag's key brings all its objects at once.
+        // In index order. A bag's key yields all its records together.
         Plan::Index { attribute, .. } if model.kind != Kind::Bag => {
             let value = |record: &Record| {
                 let value = record.as_ref().get(usize::from(attribute)).expect("all have it");
@@ -224,7 +224,7 @@ fn judge_select(model: &ModelTable, query: &Query, found: &[Record]) {
     }
 }
 
-/// That each found record is one of the expected, and none is there twice.
+/// Asserts that `found` is a subset of `expected` and has no duplicates.
 fn all_inside(found: &[Record], expected: &[Record]) {
     let found = sorted(found.to_vec());
     let twice = found.windows(2).find(|pair| pair[0] == pair[1]);

@@ -1,4 +1,4 @@
-//! Bounded tables: never more than a row over the bound, and every eviction is told.
+//! Size-limited tables never exceed their limit by more than one row, and report every eviction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ fn record(key: i64, value: i64) -> Record {
     Record::new(&[Term::Int(key), Term::Int(value)]).expect("flat")
 }
 
-/// A table as its events tell it, by key bytes; and how many rows were evicted.
+/// A table reconstructed from its events, by encoded key, and the number of evictions.
 #[derive(Default)]
 struct Told {
     rows: BTreeMap<Vec<u8>, u64>,
@@ -144,18 +144,18 @@ fn a_bound_holds_while_many_threads_write_the_same_rows() {
                         let key = random.below(BOUND + 10) as i64;
                         table.dirty_write(record(key, 0).as_ref()).unwrap();
                         let size = table.size() as u64;
-                        // Each writer may be about to make room for a row of its own.
+                        // Each writer may be about to evict for the row it just wrote.
                         assert!(size <= BOUND + WRITERS, "{size} rows");
                     }
                 });
             }
         });
-        // A last write makes room for what writers left undone for each other.
+        // Final writes perform any evictions that concurrent writers left to each other.
         for key in 0..40 {
             table.dirty_write(record(1_000 + key, 0).as_ref()).unwrap();
         }
         assert!(table.size() as u64 <= BOUND, "{} rows", table.size());
-        // The policy knows every row: it gives up one after the other until there is none.
+        // The eviction policy tracks every row, so it yields victims until none is left.
         let copy = catalog.local_store().copy(table.id()).expect("its rows");
         while let Some(victim) = copy.victim(b"") {
             let key = RecordRef::trusted(victim.body()).key().and_then(|key| key.to_term().ok());

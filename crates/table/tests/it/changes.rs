@@ -1,4 +1,4 @@
-//! Long changes of tables: how far they are, and what is left of those that are cancelled.
+//! Long-running table changes: progress reporting and cancellation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ async fn filled(kind: Kind) -> (Arc<Catalog>, Arc<Table>, Arc<ManualClock>) {
     (catalog, table, clock)
 }
 
-/// All that readers see of the table.
+/// Everything that readers can observe of the table.
 async fn seen(table: &Table) -> (Vec<String>, BTreeMap<i64, usize>, Vec<String>, usize) {
     let mut records = table
         .fold(Vec::new(), |mut all, record| {
@@ -53,7 +53,7 @@ async fn seen(table: &Table) -> (Vec<String>, BTreeMap<i64, usize>, Vec<String>,
     (records, by_age, names, table.info().expiring)
 }
 
-/// A transformation that stands still at the record with this key until it is let go.
+/// A transformation that blocks at the record with this key until it is released.
 fn held_at(
     catalog: &Arc<Catalog>,
     table: &Table,
@@ -66,7 +66,7 @@ fn held_at(
     let change = move |record: RecordRef<'_>| {
         if record.get(0).and_then(TermRef::as_int) == Some(key) {
             reached.send(()).expect("the test waits");
-            // An end of the test lets it go, too.
+            // The end of the test also releases it.
             let _ = gone.recv_timeout(DEADLINE);
         }
         reshape.apply(record)
@@ -96,7 +96,7 @@ async fn a_transformation_tells_how_far_it_is_and_is_gone_when_it_is_cancelled()
             change.done < ROWS as u64 && change.total == ROWS as u64 && !change.is_cancelled,
             "{change:?}"
         );
-        // Another one waits for it, and goes with it.
+        // A second change queues behind it and is cancelled with it.
         let other = catalog.clone();
         let waiting = tokio::spawn(async move { other.add_table_index("t", "name").await });
         while catalog.changes().len() < 2 {
@@ -120,21 +120,21 @@ async fn a_transformation_tells_how_far_it_is_and_is_gone_when_it_is_cancelled()
     }
 }
 
-/// Where it may be past anything by then.
+/// With several threads, the change may be at any stage when it is cancelled.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_that_is_cancelled_from_another_thread_is_made_or_not_made() {
     cancelled_at_many_moments().await;
 }
 
-/// On one thread, where the change does not get past the test's looks at it.
+/// On one thread, the change cannot advance between the test's checks.
 #[tokio::test]
 async fn a_change_that_is_cancelled_at_any_moment_is_made_or_not_made() {
     let (made, taken_back) = cancelled_at_many_moments().await;
     assert!(taken_back > 0, "none of the changes was cancelled in time; {made} were made");
 }
 
-/// Cancels at every moment there is, by a clock of turns: what is found is the old table or the new one. How many were made, and how
-/// many taken back.
+/// Cancels changes at many different points and checks that the result is either the old table or the new
+/// one. Returns the numbers completed and rolled back.
 async fn cancelled_at_many_moments() -> (u32, u32) {
     let (mut made, mut taken_back) = (0, 0);
     for turn in 0..60u32 {
@@ -153,7 +153,7 @@ async fn cancelled_at_many_moments() -> (u32, u32) {
                 catalog.transform_table("t", new, move |record| reshape.apply(record)).await
             })
         };
-        // Waits for a phase and some rows of it, others each turn.
+        // Wait for a phase and row count that vary with each turn.
         let wanted = ["computing", "writing", "indexing", "indexing"][turn as usize / 2 % 4];
         let rows = u64::from(turn * 37) % ROWS as u64;
         let is_there = || {
@@ -186,7 +186,7 @@ async fn cancelled_at_many_moments() -> (u32, u32) {
             }
             other => panic!("turn {turn}: {other:?}"),
         }
-        // Whatever it was, the change can be made now.
+        // Whatever the outcome, the change can be applied now.
         if is_index && done.is_err() {
             catalog.add_table_index("t", "name").await.unwrap();
             assert_eq!(table.index_read("name", &Term::from("x")).await.unwrap().len(), ROWS as usize);
@@ -210,7 +210,8 @@ async fn a_record_whose_time_passes_while_it_is_transformed_does_not_live_for_ev
     assert_eq!(table.size() as i64, ROWS - ROWS / 10);
 }
 
-/// A transaction that began while a table was sealed knew the version of the sealing, and could write.
+/// Regression: a transaction that began while a table was sealed recorded the sealed version, and could
+/// write.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transaction_that_begins_during_a_transformation_writes_after_it() {
     let (catalog, table, _) = filled(Kind::Set).await;

@@ -1,4 +1,4 @@
-//! Many tasks that count in one row: nothing is lost, nobody gives up.
+//! Many tasks increment one row without lost updates or aborts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,14 +12,14 @@ use mnemon_term::{Record, Term, TermRef};
 use crate::CORES;
 
 const THREADS: u64 = 4;
-/// Tasks of each thread.
+/// Tasks per thread.
 const TASKS: u64 = 2;
 
 fn number(record: mnemon_term::RecordRef<'_>) -> i64 {
     record.get(1).and_then(TermRef::as_int).expect("an integer")
 }
 
-/// Adds one by reading and writing; the pause between lets others in.
+/// Increments with a read and a write, yielding in between so that other tasks interleave.
 async fn increment(catalog: &Catalog, table: &Table, runs: &AtomicU64) -> Result<(), TableError> {
     catalog
         .transaction(|tx| async move {

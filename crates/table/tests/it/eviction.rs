@@ -1,4 +1,4 @@
-//! What a full table keeps: records that are in use, however they are read.
+//! A full table keeps the records that are in use, whichever API reads them.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ const HOT: i64 = 5;
 #[derive(Clone, Copy, Debug)]
 enum Read {
     Key,
-    /// As `T.READ` of several keys, and as in `EXEC`.
+    /// Like a multi-key `T.READ`, or a read in `EXEC`.
     Keys,
     InTransaction,
     OnSnapshot,
@@ -72,7 +72,7 @@ async fn write_hot(table: &Table) {
     }
 }
 
-/// How many of the hot records are there after many others came, of which none was read.
+/// Counts the hot records that survive the insertion of many records that are never read.
 async fn left(kind: Kind, read: Read) -> i64 {
     let catalog = mnemon_sim::catalog(Box::new(ManualClock::at(1)));
     let schema = Schema::builder("cache").kind(kind).max_entries(BOUND as u64).index("group");

@@ -1,4 +1,4 @@
-//! Records whose time is over are taken away as fast as they come.
+//! Expired records are deleted as fast as they expire.
 
 use std::sync::Arc;
 
@@ -7,7 +7,8 @@ use mnemon_table::Catalog;
 use mnemon_table::schema::Schema;
 use mnemon_term::{Record, TermRef};
 
-/// Of a table with one lock 256 went at a time, ten times a second, however many came.
+/// Regression: a table with one lock deleted only 256 records per pass, ten times per second, regardless of
+/// the backlog.
 #[tokio::test]
 async fn a_pass_takes_away_all_records_whose_time_is_over() {
     for kind in [Kind::Set, Kind::OrderedSet] {
@@ -23,7 +24,7 @@ async fn a_pass_takes_away_all_records_whose_time_is_over() {
     }
 }
 
-/// With ten thousand tables the look at each shard of each, ten times a second, took half a core.
+/// Regression: with ten thousand tables, checking every shard ten times per second used half a core.
 #[tokio::test]
 async fn tables_that_nobody_writes_are_counted_once() {
     let clock = Arc::new(ManualClock::at(1_000));

@@ -1,4 +1,4 @@
-//! Loads that are slower than the changes of their key.
+//! Loads that overlap with changes to their key.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ async fn pages(kind: Kind) -> (Arc<Catalog>, Arc<Table>, Arc<ManualClock>) {
     (catalog, table, clock)
 }
 
-/// A caller whose load has begun, and ends when it is told what it has found.
+/// Starts a `fetch` whose load completes when the test sends it a record.
 async fn begin(table: &Arc<Table>) -> (oneshot::Sender<Record>, JoinHandle<Result<Record, TableError>>) {
     let (begun, has_begun) = oneshot::channel();
     let (end, ended) = oneshot::channel::<Record>();
@@ -66,7 +66,7 @@ async fn what_was_deleted_does_not_come_back_with_an_older_load() {
             let (catalog, table, clock) = pages(kind).await;
             let (end, caller) = begin(&table).await;
             match change {
-                // Nothing is there to be deleted, and yet what is loaded is older.
+                // The delete finds nothing, but still makes the running load stale.
                 0 => assert!(!table.delete(&key()).await.unwrap()),
                 1 => drop(table.clear().await.unwrap()),
                 2 => {
@@ -98,7 +98,7 @@ async fn who_comes_after_a_change_loads_anew() {
     let (_catalog, table, _) = pages(Kind::Set).await;
     let (end_first, first) = begin(&table).await;
     table.delete(&key()).await.unwrap();
-    // `begin` returns when a load of its own has begun.
+    // `begin` returns only after this caller has started its own load.
     let (end_second, second) = begin(&table).await;
     end_first.send(page("old")).unwrap();
     assert_eq!(first.await.unwrap(), Ok(page("old")));

@@ -1,5 +1,5 @@
-//! Concurrent transactions over few rows, whose whole history is judged: strict serializability of what was
-//! committed, one state inside every run, committed or lost.
+//! Concurrent transactions on a few rows. The recorded history is checked for strict serializability of
+//! commits, and for a consistent state within every attempt, committed or not.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use parking_lot::Mutex;
 use crate::CORES;
 
 const THREADS: u64 = 3;
-/// Tasks of each thread.
+/// Tasks per thread.
 const TASKS: u64 = 3;
 const KEYS: u64 = 5;
 const GROUPS: u64 = 3;
 
-/// Who reads, and how.
+/// The kind of transaction that a client runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Manner {
     ReadWrite,
@@ -32,7 +32,8 @@ enum Manner {
     ReadOnly,
 }
 
-/// One workload: tables `0` (a set) and `1` (an ordered set) with an index each, and `receipts`, a row a client.
+/// One workload: tables `0` (a set) and `1` (an ordered set) with one index each, and `receipts`, with one
+/// row per client.
 struct Arena {
     catalog: Arc<Catalog>,
     tables: [Arc<Table>; 2],
@@ -40,7 +41,7 @@ struct Arena {
     history: History,
 }
 
-/// A transaction that gave itself up.
+/// The error of a transaction that aborted.
 #[derive(Debug)]
 enum Failure {
     Wanted,
@@ -99,7 +100,7 @@ impl Arena {
         (arena, triple)
     }
 
-    /// One read inside a transaction, noted once it is answered.
+    /// One read inside a transaction, recorded when it returns.
     async fn read(
         &self,
         tx: &Transaction,
@@ -152,7 +153,8 @@ impl Arena {
                 attempt.wrote(place, None);
             }
             1 => {
-                // Reads whether the key is there; told apart from the write, so that a lost run shows it too.
+                // Record the existence check separately from the write, so that it also appears in a
+                // conflicted attempt.
                 let there = tx.read(table, &key(place.1)).await?.map(|object| cell(object.record()));
                 attempt.saw(Read::Key(place, there));
                 let stored = tx.insert_new(table, record.as_ref()).await?;
@@ -169,7 +171,7 @@ impl Arena {
         Ok(())
     }
 
-    /// The closure of a transaction: some steps with pauses between them, in which others run.
+    /// The body of a transaction: several steps, yielding between them so that other transactions run.
     async fn perform(
         &self,
         tx: &Transaction,
@@ -195,7 +197,7 @@ impl Arena {
         if random.chance(5) { Err(Failure::Wanted) } else { Ok(()) }
     }
 
-    /// An inner transaction that writes and fails: what it read counts, what it wrote does not.
+    /// A nested transaction that writes and then fails. Its reads count, and its writes do not.
     async fn undone(
         &self,
         tx: &Transaction,
@@ -217,7 +219,7 @@ impl Arena {
         }
     }
 
-    /// One transaction, with all its runs.
+    /// One transaction, with all its attempts.
     async fn transact(&self, client: u64, turn: u64, random: &Mutex<Random>, manner: Manner) {
         let called = self.history.now();
         let last: Mutex<Option<Attempt>> = Mutex::default();
@@ -235,7 +237,7 @@ impl Arena {
                         self.history.end(lost);
                     }
                     let mut attempt = self.history.begin(format!("{manner:?}"), since);
-                    // A run of its own choices, so that the next one is not the same again.
+                    // Give each attempt its own random stream, so that a retry makes different choices.
                     let mut own = split(random);
                     let mut answer = self.perform(&tx, &mut attempt, &mut own, (manner, write)).await;
                     self.history.pause(&mut attempt);
@@ -261,7 +263,7 @@ impl Arena {
         }
     }
 
-    /// One plain read of several rows, as of one state.
+    /// One non-transactional, consistent read of several rows.
     async fn read_plainly(&self, random: &mut Random) {
         let number = random.below(2);
         let table = &self.tables[number as usize];
@@ -310,12 +312,12 @@ impl Arena {
     }
 }
 
-/// Splits off choices from a client's.
+/// Derives an independent random stream from a client's.
 fn split(random: &Mutex<Random>) -> Random {
     Random::from_state(random.lock().next())
 }
 
-/// Runs clients on threads, some on each, and judges what they saw.
+/// Runs several clients on each thread and checks their history.
 fn run(make: fn(StoreConfig) -> Triple, seed: &Seed, round: u64, transactions: u64) -> Summary {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let (arena, triple) = runtime().block_on(Arena::new(make));

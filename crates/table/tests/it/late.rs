@@ -1,4 +1,4 @@
-//! Writers whose thread pauses between the check of what they write and the write: the table has changed by then.
+//! Writes that pause between validation and submission while the table changes.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ fn run<F: Future>(work: F) -> F::Output {
     tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(work)
 }
 
-/// A local table answers at once.
+/// Polls a future once. Operations on a local table are ready immediately.
 fn now<T>(work: impl Future<Output = T>) -> T {
     match pin!(work).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(answer) => answer,
@@ -47,7 +47,7 @@ const WRITES: [(&str, Write); 9] = [
     ("delete_object", |table| now(table.delete_object(record(0).as_ref())).map(drop)),
 ];
 
-/// What a write answers in whose middle the table is changed so, and the records there are then.
+/// Changes the table in the middle of a write. Returns the write's result and the records afterwards.
 fn meddle(
     kind: Kind,
     write: Write,

@@ -20,11 +20,11 @@ const KINDS: [Kind; 3] = [Kind::Set, Kind::OrderedSet, Kind::Bag];
 pub(crate) struct Shape {
     pub(crate) ttl_ms: Option<u64>,
     pub(crate) indexed: bool,
-    /// Commits are answered later.
+    /// Whether commits complete asynchronously.
     pub(crate) late: bool,
 }
 
-/// The three tables as the model has them.
+/// The model of the three tables.
 type Models = [ModelTable; 3];
 
 pub(crate) struct Machine {
@@ -37,7 +37,7 @@ pub(crate) struct Machine {
     ttl_ms: Option<u64>,
 }
 
-/// A transaction that fails because the test wants it to.
+/// The error of a transaction that the test aborts deliberately.
 #[derive(Debug)]
 enum Failure {
     Wanted,
@@ -194,8 +194,8 @@ impl Machine {
         indexes.retain(|other| *other != attribute);
     }
 
-    /// Runs a transaction. Nobody is in its way, so it runs once, and each of its reads must be the model's with its
-    /// own writes.
+    /// Runs a transaction. Without contention it runs once, and each read must match the model plus its own
+    /// writes.
     async fn transaction(&mut self, steps: &[Inside], fails: bool) {
         let expires_at = self.expires_at();
         let after = Mutex::new(None);

@@ -1,4 +1,4 @@
-//! Tables against a plain model, and under concurrent transactions whose history is judged.
+//! Tests tables against a simple model, and checks the histories of concurrent transactions.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -29,7 +29,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use step::step;
 
-/// Held for writing by tests that set threads against each other, so that those really meet; for reading by others.
+/// Write-locked by tests that race threads, so that the threads really run in parallel. Other tests take a
+/// read lock.
 static CORES: RwLock<()> = RwLock::new(());
 
 #[test]

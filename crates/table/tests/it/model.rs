@@ -1,4 +1,4 @@
-//! Three tables said plainly: sorted maps that are copied whole.
+//! A simple model of the three table kinds: sorted maps that are cloned whole.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use mnemon_store::Kind;
 use mnemon_table::KeyRange;
 use mnemon_term::{Record, RecordRef, Term};
 
-/// A key as its table tells keys apart.
+/// A key with the equality rules of its table.
 #[derive(Clone, Debug)]
 pub(crate) struct Key {
     term: Term,
@@ -46,7 +46,7 @@ pub(crate) struct ModelTable {
     pub(crate) indexes: Vec<u16>,
 }
 
-/// What a counter's update comes to.
+/// The result of a counter update.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Counted {
     Sum(i64),
@@ -58,7 +58,7 @@ pub(crate) fn key_of(record: RecordRef<'_>) -> Term {
     record.key().expect("records have a key").to_term().expect("keys are not deep")
 }
 
-/// The term with a text for each atom that equals one; the keys of maps stay as they are.
+/// Replaces each atom that equals a string with that string. Map keys are unchanged.
 pub(crate) fn with_texts(term: &Term) -> Term {
     match term {
         Term::Atom(name) if !["nil", "true", "false"].contains(&name.as_str()) => Term::from(name.as_str()),
@@ -78,7 +78,7 @@ impl ModelTable {
         Key { term: term.clone(), numeric: self.kind == Kind::OrderedSet }
     }
 
-    /// Forgets what has expired.
+    /// Removes expired rows.
     pub(crate) fn expire(&mut self, now_ms: u64) {
         self.rows.retain(|_, row| row.expires_at.is_none_or(|at_ms| at_ms > now_ms));
     }
@@ -87,12 +87,12 @@ impl ModelTable {
         self.rows.get(&self.key(key)).map(|row| row.records.clone()).unwrap_or_default()
     }
 
-    /// All records, by key; under a key in the order they came.
+    /// All records in key order, and in insertion order within a key.
     pub(crate) fn all(&self) -> Vec<Record> {
         self.rows.values().flat_map(|row| row.records.clone()).collect()
     }
 
-    /// One term a key, in order.
+    /// One term per key, in order.
     pub(crate) fn keys(&self) -> Vec<Term> {
         let first = |row: &ModelRow| key_of(row.records[0].as_ref());
         self.rows.values().map(first).collect()
@@ -186,7 +186,7 @@ impl ModelTable {
         found
     }
 
-    /// The nearest key behind (or, `back`, before) a key; in order tables only.
+    /// The nearest key after `key`, or before it if `back` is set. Ordered tables only.
     pub(crate) fn beside(&self, key: &Term, back: bool) -> Option<Term> {
         let key = self.key(key);
         let row = if back {
@@ -197,7 +197,7 @@ impl ModelTable {
         row.map(|(_, row)| key_of(row.records[0].as_ref()))
     }
 
-    /// Whether a record's attribute is what an index read of this value gives.
+    /// Whether an index read of `value` should return the record.
     pub(crate) fn is_indexed_under(&self, record: RecordRef<'_>, attribute: u16, value: &Term) -> bool {
         let value = with_texts(value);
         record.get(usize::from(attribute)).is_some_and(|found| {

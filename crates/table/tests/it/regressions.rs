@@ -1,4 +1,4 @@
-//! Bugs that were, each as small as it can be told.
+//! Minimal regression tests for fixed bugs.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ async fn table(kind: Kind, ttl_ms: Option<u64>) -> (Arc<Catalog>, Arc<Triple>, A
     (catalog, triple, table, time)
 }
 
-/// The commit checked all rows of a set against those behind a key, so it was refused forever.
+/// The commit compared all rows of a set with only the rows after a key, so it always conflicted.
 #[tokio::test]
 async fn a_transaction_that_steps_through_a_set_and_writes_is_committed_at_once() {
     for kind in [Kind::Set, Kind::Bag] {
@@ -51,7 +51,8 @@ async fn a_transaction_that_steps_through_a_set_and_writes_is_committed_at_once(
     }
 }
 
-/// A transaction's own rows of a set came after all others, and `next` never found those that stand before.
+/// A transaction's own rows in a set sorted after all others, so `next` never found the ones that belong
+/// earlier.
 #[tokio::test]
 async fn a_walk_of_a_set_in_a_transaction_finds_its_own_rows() {
     let (catalog, _, table, _) = table(Kind::Set, None).await;
@@ -75,7 +76,7 @@ async fn a_walk_of_a_set_in_a_transaction_finds_its_own_rows() {
     assert_eq!(answer, Ok(40));
 }
 
-/// What a cancelled inner transaction had written went into the commit of the outer one.
+/// The writes of a cancelled nested transaction were included in the outer commit.
 #[tokio::test]
 async fn an_inner_transaction_that_is_dropped_leaves_no_writes() {
     let (catalog, _, table, _) = table(Kind::Set, None).await;
@@ -122,7 +123,7 @@ async fn a_transaction_sees_rows_that_expire_together_expire_together() {
     }
 }
 
-/// A row that had expired between its reading and the commit was taken for unchanged, or must not be.
+/// A row that expires between the read and the commit must not be treated as unchanged.
 #[tokio::test]
 async fn a_row_that_expires_before_the_commit_has_changed() {
     let (catalog, triple, table, time) = table(Kind::Set, None).await;
@@ -145,7 +146,7 @@ async fn a_row_that_expires_before_the_commit_has_changed() {
     triple.assert_equal();
 }
 
-/// A counter that was made by counting lived forever, whatever the table's time to live.
+/// A record created by a counter update never expired, regardless of the table's time to live.
 #[tokio::test]
 async fn a_counter_expires_as_the_table_says() {
     let (_, triple, table, time) = table(Kind::Set, Some(10)).await;
@@ -158,7 +159,8 @@ async fn a_counter_expires_as_the_table_says() {
     triple.assert_equal();
 }
 
-/// Keys that a condition lists were read in ascending order, whichever was asked for, and the limit cut the wrong end.
+/// The keys listed in a condition were always read in ascending order, so a reverse query with a limit
+/// returned the wrong end.
 #[tokio::test]
 async fn listed_keys_of_an_ordered_set_come_in_reverse_too() {
     let (_, _, table, _) = table(Kind::OrderedSet, None).await;
@@ -175,7 +177,7 @@ async fn listed_keys_of_an_ordered_set_come_in_reverse_too() {
     }
 }
 
-/// The objects of a bag's key and its new expiry were two changes, and subscribers were told twice.
+/// A bag's records and its new expiry were two separate changes, so subscribers received two events.
 #[tokio::test]
 async fn a_write_into_a_bag_with_a_time_to_live_is_one_event() {
     let (_catalog, triple, table, _) = table(Kind::Bag, None).await;

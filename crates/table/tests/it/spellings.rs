@@ -1,5 +1,5 @@
-//! An atom and the text of its characters are one value to every question, whichever of the two was written and wherever the
-//! records are looked for.
+//! An atom and the equal string match in every kind of read, whichever was written and whichever access plan
+//! is used.
 
 use std::sync::Arc;
 
@@ -37,13 +37,13 @@ fn record() -> impl Strategy<Value = Record> {
     (value(), value()).prop_map(|(key, a)| Record::new(&[key, a]).unwrap())
 }
 
-/// Whether two values are equal, said plainly.
+/// A simple reference implementation of equality.
 fn are_equal(one: &Term, other: &Term, one_is_float: bool) -> bool {
     let (one, other) = (with_texts(one), with_texts(other));
     if one_is_float { Term::compare(&one, &other).is_eq() } else { one == other }
 }
 
-/// Questions for a value at a place, each with the records it has to find.
+/// Reads that search for a value at a position, each with the records it must find.
 fn questions(model: &ModelTable, place: u16, value: &Term, other: &Term) -> Vec<(Read, Vec<Record>)> {
     let expected = |holds: &dyn Fn(&Term) -> bool| {
         let mut all = model.all();
@@ -98,7 +98,7 @@ fn put(table: &Table, record: &Record) -> TableOp<'static> {
     TableOp { table: table.id(), op }
 }
 
-/// The answer to a search that is queued behind these writes, as in `MULTI`.
+/// The result of a search queued behind these writes, as in `MULTI`.
 fn queued_behind(catalog: &Catalog, table: &Table, writes: &[Record], read: &Read) -> Option<Answer> {
     let search = match read {
         Read::Index(place, value) => {

@@ -25,7 +25,7 @@ pub(crate) enum Read {
     Last,
     Next(Term),
     Prev(Term),
-    /// From the first key to the next until there is none.
+    /// A traversal of all keys with `first` and `next`.
     Walk,
 }
 
@@ -50,9 +50,9 @@ pub(crate) enum Inside {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
-    /// Asked in the plain way and the dirty way.
+    /// Run through both the async and the dirty API.
     Read(usize, Read),
-    /// `true`: the dirty way.
+    /// The flag selects the dirty API.
     Write(usize, Write, bool),
     WriteWithTtl(usize, Record, u64),
     Clear(usize),

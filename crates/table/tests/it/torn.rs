@@ -1,7 +1,7 @@
-//! Commits that fall into the middle of a read: what a transaction sees is never half of one.
+//! Commits that land in the middle of a read. A transaction must never see a partial commit.
 //!
-//! The transactions here write nothing, so that nothing is validated once their closures have ended: what they saw
-//! must have been right when they saw it.
+//! These transactions write nothing, so nothing is validated after their closures end. Each read must be
+//! consistent when it is made.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,7 +33,7 @@ fn table(kind: Kind, name: &str) -> (Arc<Catalog>, Arc<Triple>, Arc<Table>) {
     (catalog, triple, table)
 }
 
-/// Runs `write` on a thread of its own again and again until `read` has been run so many times.
+/// Runs `write` repeatedly on a separate thread until `read` has run `reads` times.
 fn race(reads: usize, write: impl AsyncFn(i64) + Sync, read: impl AsyncFn()) {
     let done = AtomicBool::new(false);
     std::thread::scope(|threads| {
@@ -76,14 +76,15 @@ async fn apply(catalog: &Catalog, table: &Table, writes: &[(i64, Option<i64>)]) 
     answer.expect("nothing was read, so nothing can have changed");
 }
 
-/// Rows that come and go together, in an otherwise empty table: a scan meets many empty pages before the first row.
+/// Rows that are inserted and deleted together in an otherwise empty table, so a scan sees many empty pages
+/// before the first row.
 #[test]
 fn a_scan_sees_all_or_nothing_of_a_commit() {
     let _alone = CORES.write();
     for kind in [Kind::Set, Kind::OrderedSet] {
         let (catalog, triple, table) = table(kind, "pairs");
         let write = async |turn: i64| {
-            // The second half of the rows is always there and tells whether the first half must be.
+            // The second half of the rows always exists, and indicates whether the first half must exist.
             let there = turn % 2 == 1;
             let writes: Vec<_> = (0..4)
                 .map(|key| (key, there.then_some(turn)))
@@ -148,7 +149,7 @@ fn absences_of_two_moments_are_not_taken_for_one() {
                     let there = &there;
                     async move {
                         let mut holders = usize::from(there(&tx, one).await?.is_some());
-                        // Rows that never change, so that looking again at all of this takes a while.
+                        // Constant rows that make revalidation slow.
                         for key in 0..BETWEEN {
                             there(&tx, key).await?;
                         }
@@ -163,14 +164,15 @@ fn absences_of_two_moments_are_not_taken_for_one() {
             let (holders, witness) = answer.expect("the reads end some time");
             assert_eq!(holders, witness.unwrap_or(0) as usize, "keys that are there, and how many should be");
         };
-        // A read is rarely left in peace by this writer, and takes dozens of attempts: a quarter of them is plenty.
+        // This writer disturbs most reads, which then need dozens of attempts, so a quarter of the reads is
+        // enough.
         race(READS / 4, write, read);
         triple.assert_equal();
     }
 }
 
-/// A clock that does something when it is asked: a commit in the middle of a read that meets a row with a time to
-/// live.
+/// A clock that runs a hook when it is read. This injects a commit into the middle of a read of a row with a
+/// time to live.
 #[derive(Default)]
 struct Hook(Mutex<Option<Box<dyn FnOnce() + Send>>>);
 
@@ -211,7 +213,8 @@ fn hooked(kind: Kind) -> (Arc<Hook>, Arc<Catalog>, Arc<Table>) {
     (hook, catalog, table)
 }
 
-/// A removal between two looks at rows that were absent: each look finds what was there before, both together do not.
+/// A removal between the revalidation of two absent rows. Each check passes, but the rows were never absent
+/// at the same time.
 #[tokio::test]
 async fn a_removal_while_absences_are_looked_at_again_is_noticed() {
     for kind in [Kind::Set, Kind::OrderedSet] {
@@ -240,11 +243,12 @@ async fn a_removal_while_absences_are_looked_at_again_is_noticed() {
     }
 }
 
-/// A row that comes to a part of the table where a scan has found none, with one further on that it has yet to meet.
+/// One commit inserts a row in a range that a scan found empty, and another row in a range that it has not
+/// reached yet.
 #[tokio::test]
 async fn a_row_behind_a_scan_that_has_met_none_is_noticed() {
     let (hook, catalog, table) = tokio::task::spawn_blocking(|| hooked(Kind::Set)).await.unwrap();
-    // In the order of a scan: where a row comes to, where one has expired, where another one comes to.
+    // In scan order: the position of the first new row, the expired row, and the second new row.
     let mut keys: Vec<i64> = (0..1_000).collect();
     keys.sort_by_key(|key| table.place_of(&table.key_bytes(&Term::Int(*key))));
     let (behind, expired, ahead) = (keys[0], keys[500], keys[999]);

@@ -1,4 +1,4 @@
-//! Sums that never change although every part does: the caller that reads all parts at one moment sees the sum.
+//! Transfers change every balance but not the total, so every consistent read must see the same total.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -85,14 +85,14 @@ impl Bank {
             let amount = if random.chance(30) { BALANCE } else { random.below(50) as i64 };
             self.transfer(from, to, amount, random.below(BRANCHES) as i64).await;
             if turn % 3 == 0 {
-                // Empty accounts beyond the others make the table grow and split while it is read.
+                // Additional empty accounts make the table grow and split while it is read.
                 let number = 1_000 + random.below(8_000);
                 self.table.write(account(number, 0, random.below(BRANCHES) as i64).as_ref()).await.unwrap();
             }
         }
     }
 
-    /// Reads all accounts in each way that is of one state.
+    /// Reads all accounts through each API that guarantees a consistent state.
     async fn audit(&self, mut random: Random) -> usize {
         let mut audits = 0;
         loop {
@@ -130,7 +130,8 @@ impl Bank {
         answer.expect("a read-only transaction is never lost")
     }
 
-    /// In a transaction that could write. A run that is lost must have seen the right sum too, as far as it came.
+    /// Audits in a read-write transaction. An attempt that conflicts must also have seen consistent data up
+    /// to that point.
     async fn audit_in_transaction(&self) -> i64 {
         let answer: Result<i64, TableError> = self
             .catalog
@@ -175,7 +176,7 @@ fn run(make: fn(StoreConfig) -> Triple, kind: Kind, seed: &Seed) {
             })
             .collect();
         let ended: Vec<_> = writers.into_iter().map(|writer| writer.join()).collect();
-        // Also when a writer has failed, or the others would go on forever.
+        // Set this even if a writer has failed, or the other tasks would never stop.
         bank.done.store(true, Ordering::SeqCst);
         for writer in ended {
             writer.expect("see the panic above");
@@ -204,7 +205,8 @@ fn every_snapshot_of_an_ordered_set_has_the_sum_of_all_transfers() {
     );
 }
 
-/// A token that is always under exactly one of some keys: absences are half of what a reader sees.
+/// A token is always stored under exactly one of several keys, so reads of absent keys must be consistent
+/// too.
 fn pass_token(kind: Kind, seed: &Seed) {
     const PLACES: u64 = 4;
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
@@ -235,7 +237,7 @@ fn pass_token(kind: Kind, seed: &Seed) {
             answer.expect("no transaction is aborted");
         }
     };
-    // Reads and writes nothing, so nothing is validated once the closure has ended.
+    // Writes nothing, so nothing is validated after the closure ends.
     let watcher = |mut random: Random| async move {
         while !bank.done.load(Ordering::SeqCst) {
             let first = random.below(PLACES);

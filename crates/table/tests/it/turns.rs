@@ -1,4 +1,4 @@
-//! Transactions that take their time, among others that are through at once and write the same rows without a break.
+//! Slow transactions that compete with fast writers continuously updating the same rows.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,10 +8,11 @@ use mnemon_table::schema::Schema;
 use mnemon_table::{Catalog, Table, TableError, Transaction, TransactionOptions};
 use mnemon_term::{Record, RecordRef, Term, TermRef};
 
-/// Steps in which others may do as they like while a long transaction runs.
+/// The number of steps in which other writers can run during a slow transaction.
 const STEPS: usize = 200;
 const SHORT: usize = 8;
-/// A run takes a millisecond, so that one that never gets through is given up after as many.
+/// Each attempt advances the clock by one millisecond, so a starved transaction is aborted after this many
+/// attempts.
 const DEADLINE_MS: u64 = 100;
 
 fn record(key: i64, value: i64) -> Record {
@@ -28,9 +29,9 @@ struct Rows {
     table: Arc<Table>,
     clock: Arc<ManualClock>,
     done: AtomicBool,
-    /// Of long transactions.
+    /// Attempts of the slow transactions.
     runs: AtomicU64,
-    /// Of writers.
+    /// Writes of the fast writers.
     written: AtomicU64,
 }
 
@@ -61,7 +62,7 @@ impl Rows {
         adding.await
     }
 
-    /// Adds to a row again and again.
+    /// Increments a row in transactions until the test ends.
     async fn add_without_end(&self, key: i64) {
         while !self.done.load(Ordering::SeqCst) {
             let adding = self.catalog.transaction(|tx| async move {
@@ -75,7 +76,7 @@ impl Rows {
         }
     }
 
-    /// The same without transactions.
+    /// Like `add_without_end`, without transactions.
     async fn count_without_end(&self, key: i64) {
         while !self.done.load(Ordering::SeqCst) {
             self.table.update_counter(&Term::Int(key), 1, 1).await.unwrap();
@@ -84,7 +85,7 @@ impl Rows {
         }
     }
 
-    /// The same by commits that check what they have read, as `WATCH` and `EXEC` do.
+    /// Like `add_without_end`, with commits that validate their reads as `WATCH` and `EXEC` do.
     async fn check_without_end(&self, key: i64) {
         let (table, bytes) = (self.table.id(), self.table.key_bytes(&Term::Int(key)));
         while !self.done.load(Ordering::SeqCst) {
@@ -104,7 +105,7 @@ impl Rows {
         }
     }
 
-    /// Stops the writers; nothing that was added is lost.
+    /// Stops the writers and checks that no increment was lost.
     async fn end(&self, writers: Vec<tokio::task::JoinHandle<()>>, slowly: u64) {
         self.done.store(true, Ordering::SeqCst);
         for writer in writers {
@@ -146,7 +147,7 @@ async fn a_long_transaction_gets_through_among_plain_writes_of_its_rows() {
 #[tokio::test]
 async fn a_long_transaction_gets_through_among_commits_that_check_its_rows() {
     let rows = Rows::new(Kind::Set).await;
-    // They are there from the start.
+    // Create the rows before the writers start.
     assert_eq!(rows.add_slowly(&[0, 1]).await, Ok(()));
     let writer = |key: usize| {
         let rows = rows.clone();

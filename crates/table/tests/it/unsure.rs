@@ -1,4 +1,5 @@
-//! A group that applies a change of schema and does not say so: what replaces a table must not be taken back then.
+//! A group that applies a schema change without confirming it. The replacement table must not be rolled back
+//! in that case.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use mnemon_table::schema::{AttributeType, Placement, Schema, Storage};
 use mnemon_table::{Catalog, Reshape, TableError};
 use mnemon_term::{Record, Term, TermRef};
 
-/// A group whose only member is this one.
+/// A group with this node as its only member.
 struct Unsure {
     local: LocalReplica,
     watcher: Arc<dyn SchemaWatcher>,

@@ -1,4 +1,4 @@
-//! What the match language reads and refuses.
+//! Tests of valid and invalid input in the match language.
 
 use super::*;
 use crate::query::{MAX_NODES, Query};

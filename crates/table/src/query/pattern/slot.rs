@@ -1,4 +1,4 @@
-//! One place of a pattern: what it is made of and what it matches.
+//! A single position in a pattern.
 
 use mnemon_term::{Keying, MAX_DEPTH, Term, TermRef};
 use serde::{Deserialize, Serialize};
@@ -8,25 +8,26 @@ use crate::TableError;
 use crate::query::MAX_NODES;
 use crate::query::equality::equal;
 
-/// What a pattern wants at one place. An atom is equal to the text of its characters, as in a [`Test`](crate::query::Test).
+/// The matcher for one position of a pattern. As in a [`Test`](crate::query::Test), an atom equals the string
+/// with the same characters.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Slot {
     /// Anything: Mnesia's `'_'`.
     Any,
-    /// What is equal to this term (`=:=`): 1 and 1.0 differ.
+    /// A value exactly equal to this term (`=:=`), so 1 and 1.0 differ.
     Is(Term),
-    /// Anything, but equal (`=:=`) at all places of this variable: Mnesia's `'$1'`.
+    /// Any value, which must be the same (`=:=`) wherever this variable occurs: Mnesia's `'$1'`.
     Var(u16),
-    /// A tuple of as many elements, each as its slot wants it.
+    /// A tuple of the same length whose elements match these slots.
     Tuple(Vec<Slot>),
-    /// A list of as many elements, each as its slot wants it.
+    /// A list of the same length whose elements match these slots.
     List(Vec<Slot>),
 }
 
 impl Slot {
-    /// Makes a slot of a term in which the atoms `_` and `$0`, `$1`, … are special.
+    /// Converts a term to a slot, interpreting the atoms `_` and `$0`, `$1`, ….
     ///
-    /// A map that contains one of them is refused: nothing here can match a part of a map.
+    /// A map that contains one of these atoms is rejected, because partial matching of maps is not supported.
     pub(super) fn of(term: &Term, depth: usize) -> Result<Self, TableError> {
         if depth > MAX_DEPTH {
             return Err(TableError::BadQuery(format!(
@@ -65,7 +66,7 @@ impl Slot {
         })
     }
 
-    /// Counts slots against a bound, and their levels.
+    /// Checks the number of slots and their depth against the limits.
     pub(super) fn count(&self, depth: usize, left: &mut usize) -> Result<(), TableError> {
         *left = left.checked_sub(1).filter(|_| depth <= MAX_DEPTH).ok_or_else(|| {
             TableError::BadQuery(format!(
@@ -93,7 +94,7 @@ impl Slot {
     }
 }
 
-/// What the variables stand for so far.
+/// The variable bindings so far.
 pub(super) type Bindings<'r> = SmallVec<[(u16, TermRef<'r>); 4]>;
 
 fn bind<'r>(variable: u16, value: TermRef<'r>, bound: &mut Bindings<'r>) -> bool {
@@ -106,7 +107,7 @@ fn bind<'r>(variable: u16, value: TermRef<'r>, bound: &mut Bindings<'r>) -> bool
     }
 }
 
-/// Whether there is a value for each slot and each fits; more values than slots are the caller's to sort out.
+/// Whether each slot has a matching value. The caller must check for surplus values.
 pub(super) fn all_match<'r>(
     slots: &[Slot],
     values: impl IntoIterator<Item = TermRef<'r>>,

@@ -1,4 +1,4 @@
-//! That plans are narrow where they can be, and hold every matching record always.
+//! Tests that plans are as narrow as expected and always cover every matching record.
 
 use mnemon_term::{Keying, Record, RecordRef, Term, key};
 use proptest::collection::vec;
@@ -126,7 +126,7 @@ fn what_nothing_fulfils_reads_nothing() {
     assert_eq!(Plan::choose(&or_nothing, Kind::Set, &[]), Plan::Key(exact(&low)));
 }
 
-/// Whether a record is where a plan and its route look.
+/// Whether a record is covered by both the plan and its route.
 fn holds(condition: &Condition, kind: Kind, indexed: &[u16], record: RecordRef<'_>) -> bool {
     let key = encode(record.key().unwrap(), kind.keying());
     let on_route = match Route::choose(condition, kind, indexed) {
@@ -146,7 +146,8 @@ fn in_plan(plan: &Plan, kind: Kind, record: RecordRef<'_>) -> bool {
     let key = encode(record.key().unwrap(), kind.keying());
     let within = |from: &Bound<Vec<u8>>, to: &Bound<Vec<u8>>, position: &Vec<u8>| {
         use std::ops::RangeBounds;
-        // Spelled out: with the crate `bytes` in a program, more types can be compared with `Vec<u8>`.
+        // The type is explicit because the `bytes` crate adds comparisons with `Vec<u8>`, which breaks
+        // inference.
         RangeBounds::<Vec<u8>>::contains(&(from.as_ref(), to.as_ref()), position)
     };
     match plan {
@@ -162,7 +163,8 @@ fn in_plan(plan: &Plan, kind: Kind, record: RecordRef<'_>) -> bool {
     }
 }
 
-/// Terms that are often equal, or equal but for their kind, and full of bytes that key bytes escape.
+/// Terms that are often equal, or equal except for their type, and that contain bytes escaped by the key
+/// encoding.
 fn term() -> impl Strategy<Value = Term> {
     let leaf = prop_oneof![
         3 => (-3_i64..4).prop_map(Term::from),
