@@ -28,13 +28,14 @@ impl Misfit {
     pub(crate) fn into_error(self, table: &str) -> Error {
         let cause = match self {
             Self::NewFields(names) => format!(
-                "the type has the new fields {}; open the table with `open_or_create`, which gives them their defaults in every \
-                 record, or with `transform_table`, which may stand in the program for good",
+                "the type has the new fields {}; open the table with `open_or_create`, which sets them to \
+                 their defaults in every record, or convert it with `transform_table`, which is safe to \
+                 call at every start",
                 names.join(", ")
             ),
             Self::Other(cause) => cause,
         };
-        Error::BadSchema(format!("table {table:?} as a table of Rust values: {cause}"))
+        Error::BadSchema(format!("table {table:?} does not match the Rust type: {cause}"))
     }
 }
 
@@ -91,7 +92,7 @@ fn in_places(
     let places: Vec<usize> = found.into_iter().flatten().collect();
     match (unknown.is_empty(), new.is_empty()) {
         (true, true) if places.len() != fields => {
-            Err(Misfit::Other("two of the table's attributes are names of one field".to_owned()))
+            Err(Misfit::Other("two of the table's attributes refer to the same field".to_owned()))
         }
         (true, true) if places.is_sorted() => Ok(None),
         (true, true) => {
@@ -100,8 +101,9 @@ fn in_places(
         }
         (true, false) => Err(Misfit::NewFields(new)),
         (false, _) => Err(Misfit::Other(format!(
-            "the table has the attributes {} and the type the fields {}: the type lacks {}. Rewrite the records with \
-             `transform_table`; a field that was renamed can keep its old name with `#[serde(alias = \"…\")]`",
+            "the table has the attributes {} and the type has the fields {}: the type lacks {}. Rewrite \
+             the records with `transform_table`; a renamed field can keep its old name with \
+             `#[serde(alias = \"…\")]`",
             names.join(", "),
             listed.join(", "),
             unknown.join(", ")

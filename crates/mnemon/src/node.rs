@@ -211,8 +211,7 @@ impl Node {
     pub fn table<T: Serialize + DeserializeOwned>(&self, name: &str) -> Result<Table<T>, Error> {
         let table = self.0.catalog.table_anywhere(name)?;
         if table.is_database() {
-            let cause =
-                "the databases db0…db15 hold strings and hashes, not records; make a table of your own";
+            let cause = "the databases db0…db15 hold strings and hashes, not records; use `create_table` to create a table for records";
             return Err(Error::Unsupported { table: name.to_owned(), cause });
         }
         if table.schema().knows_fields() {

@@ -49,12 +49,12 @@ impl Shape {
         let found = names.len();
         match self {
             Self::Open => Ok(()),
-            Self::Other(what) => {
-                Err(format!("a record is a struct (without `flatten`) or a tuple, and the type is {what}"))
-            }
+            Self::Other(what) => Err(format!(
+                "a record must be a struct (without `flatten`) or a tuple, but the type is {what}"
+            )),
             Self::Tuple(expected) if *expected == found => Ok(()),
             Self::Tuple(expected) => Err(format!(
-                "the type is a tuple of {expected} elements and the table has the {found} attributes {}",
+                "the type is a tuple of {expected} elements, but the table has the {found} attributes {}",
                 names.join(", ")
             )),
             // `layout` matches the field names.
@@ -174,7 +174,7 @@ impl<'de> Deserializer<'de> for Probe {
     fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, _: V) -> Result<V::Value, Asked> {
         Err(Asked(match len {
             1..=MAX_ARITY => Shape::Tuple(len),
-            _ => Shape::Other("a tuple without elements, or of more than a record can have"),
+            _ => Shape::Other("a tuple that is empty or has too many elements for a record"),
         }))
     }
 

@@ -339,7 +339,7 @@ pub(crate) fn place_of(table: &mnemon_table::Table, attribute: &str) -> Result<P
     schema.place_of(attribute).map(|place| Prepared::new(epoch, place)).ok_or_else(|| Error::BadRecord {
         table: schema.name().to_owned(),
         cause: format!(
-            "there is no attribute {attribute:?} to count in; the attributes are {}",
+            "there is no attribute {attribute:?} to increment; the attributes are {}",
             schema.attribute_names().join(", ")
         ),
     })

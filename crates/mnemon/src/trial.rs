@@ -62,7 +62,7 @@ impl Trial {
     pub(crate) fn check(self, table: &str) -> Result<(), Error> {
         match self.error {
             Some(error) if self.read == 0 && self.refused > 1 => Err(Error::BadSchema(format!(
-                "the records of table {table:?} are no values of the type: {error}; rewrite them with `transform_table`"
+                "the records of table {table:?} cannot be read as this type: {error}; rewrite them with `transform_table`"
             ))),
             _ => Ok(()),
         }

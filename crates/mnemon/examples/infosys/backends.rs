@@ -97,7 +97,7 @@ async fn get(address: &str, path: &str) -> io::Result<String> {
     stream.take(ANSWER_MAX).read_to_string(&mut text).await?;
     match text.split_once("\r\n\r\n") {
         Some((head, body)) if head.split(' ').nth(1) == Some("200") => Ok(body.to_owned()),
-        _ => Err(io::Error::other("no answer of status 200")),
+        _ => Err(io::Error::other("the response status is not 200")),
     }
 }
 

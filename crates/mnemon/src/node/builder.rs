@@ -69,7 +69,7 @@ impl NodeBuilder {
     }
 
     /// The former name of [`default_durability`](Self::default_durability).
-    #[deprecated = "use `default_durability`, which holds for new tables as well"]
+    #[deprecated = "use `default_durability`, which also applies to new tables"]
     pub fn database_durability(self, durability: Durability) -> Self {
         self.default_durability(durability)
     }

@@ -213,8 +213,8 @@ impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
                     // An existing table supplies the attribute names.
                     let Some(table) = self.catalog.table_anywhere(&self.name).ok().filter(|_| self.opens)
                     else {
-                        let cause = "the type has fields with aliases, and serde does not tell the names apart; name the \
-                                     attributes with `attributes(\"id, name\")`";
+                        let cause = "the type has fields with aliases, which serde does not distinguish from field \
+                         names; name the attributes with `attributes(\"id, name\")`";
                         return Err(Error::BadSchema(format!("table {:?}: {cause}", self.name)));
                     };
                     schema.attributes(table.schema().attributes().iter().cloned())

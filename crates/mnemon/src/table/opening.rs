@@ -39,7 +39,8 @@ where
     }
     let kind = table.kind();
     if let Some(wanted) = wanted.kind.filter(|wanted| *wanted != kind) {
-        let cause = format!("table {name:?} is of the kind {kind:?}, and the definition says {wanted:?}");
+        let cause =
+            format!("table {name:?} is of the kind {kind:?}, but the definition specifies {wanted:?}");
         return Err(Error::BadSchema(cause));
     }
     let schema = Schema::clone(&table.schema());
@@ -87,8 +88,8 @@ pub(crate) async fn create(catalog: &Catalog, schema: Schema) -> Result<Arc<mnem
 fn without_default(table: &str, fields: &[&str], error: Error) -> Error {
     match error {
         Error::Term(_) | Error::BadRecord { .. } => Error::BadSchema(format!(
-            "the records of table {table:?} cannot be given the new fields {}: {error}; a field needs a default \
-             (`#[serde(default)]`), or rewrite the records with `transform_table`",
+            "cannot add the new fields {} to the records of table {table:?}: {error}; each new field \
+             needs a default (`#[serde(default)]`), or rewrite the records with `transform_table`",
             fields.join(", ")
         )),
         other => other,
