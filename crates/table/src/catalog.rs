@@ -360,7 +360,7 @@ impl Catalog {
 
     fn database_over_copy(&self, number: usize, schema: Schema) -> Arc<Table> {
         let copy = self.store().copy(TableId(number as u32));
-        let copy = copy.expect("its caller has made it, and a database is never dropped");
+        let copy = copy.expect("the caller created the database, and databases are never dropped");
         Table::new(schema, copy, self.replica.clone(), self.shared())
     }
 
@@ -431,7 +431,7 @@ impl Catalog {
         // Check the name first, because a partitioned database is not a table of this node.
         let table = if database_number(name).is_some() { None } else { Some(self.table(name)?) };
         table.filter(|table| !is_database(table.id())).ok_or_else(|| {
-            let cause = "the databases db0…db15 keep their shape; make a table of your own";
+            let cause = "the schema of the databases db0…db15 is fixed; create a separate table instead";
             TableError::Unsupported { table: name.to_owned(), cause }
         })
     }

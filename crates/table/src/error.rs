@@ -16,7 +16,8 @@ pub enum TableError {
     TableExists(String),
     /// A table cannot be replicated because another node has a local table or keys under the same name.
     #[error(
-        "node {node:?} has {what} of its own under the name {table:?}; export it there and drop or clear it, or place that node's",
+        "node {node:?} already has {what} stored locally under the name {table:?}; export it on that node \
+         and drop or clear it, or replicate it from that node instead",
         what = what_is_there(*.keys)
     )]
     Occupied {
@@ -28,7 +29,7 @@ pub enum TableError {
         keys: Option<u64>,
     },
     /// The table exists in the cluster, but this node has no replica.
-    #[error("this node has no copy of table {table:?}; ask a node that has one: {nodes}")]
+    #[error("this node has no copy of table {table:?}; use a node that has one: {nodes}")]
     NoCopy {
         /// The table.
         table: String,
@@ -42,7 +43,7 @@ pub enum TableError {
     #[error("bad schema: {0}")]
     BadSchema(String),
     /// The record does not match the table's schema.
-    #[error("table {table:?} cannot take the record: {cause}")]
+    #[error("invalid record for table {table:?}: {cause}")]
     BadRecord {
         /// The table.
         table: String,
@@ -51,7 +52,7 @@ pub enum TableError {
     },
     /// The key's type differs from the table's key type, so no record can match it.
     #[error(
-        "table {table:?} has keys of type {expected}, and {given} is none; give the key as it stands in the records"
+        "table {table:?} has keys of type {expected}, but the given key is {given}; use a key of the same type as in the records"
     )]
     BadKey {
         /// The table.
@@ -68,7 +69,7 @@ pub enum TableError {
     #[error("table {0:?} is read-only; change its access mode first")]
     ReadOnly(String),
     /// The table's records are still being read from the disk.
-    #[error("table {table:?} is being loaded ({percent} %); wait for it or try again")]
+    #[error("table {table:?} is being loaded ({percent} %); wait for it to finish and retry")]
     Loading {
         /// The table.
         table: String,
@@ -86,8 +87,8 @@ pub enum TableError {
     /// One of the table's files in the data directory is damaged, so its records cannot be read. Other tables
     /// are unaffected.
     #[error(
-        "table {table:?} is damaged: {cause}; look with `mnemon repair --dry-run` on the stopped node, restore the table from \
-         a backup, or clear or drop it"
+        "table {table:?} is damaged: {cause}; stop the node and inspect it with `mnemon repair \
+         --dry-run`, restore the table from a backup, or clear or drop it"
     )]
     Damaged {
         /// The table.
@@ -96,16 +97,16 @@ pub enum TableError {
         cause: String,
     },
     /// A change of the table was cancelled before it took effect.
-    #[error("the change of table {0:?} was cancelled; the table is as it was")]
+    #[error("the change of table {0:?} was cancelled; the table is unchanged")]
     Cancelled(String),
     /// The table has no running change to cancel.
-    #[error("no change of table {0:?} is under way; it has ended, or was never begun")]
+    #[error("no change of table {0:?} is in progress; it has already finished or was never started")]
     NoChange(String),
     /// The table's records are being transformed, moved or restored.
-    #[error("table {0:?} is being transformed, moved or restored; try again when it is done")]
+    #[error("table {0:?} is being transformed, moved or restored; retry when that has finished")]
     Transforming(String),
     /// The attribute has no index.
-    #[error("table {table:?} has no index on {attribute:?}; add one or match without it")]
+    #[error("table {table:?} has no index on {attribute:?}; add one, or use a query or pattern instead")]
     NoIndex {
         /// The table.
         table: String,
@@ -121,7 +122,7 @@ pub enum TableError {
         attribute: String,
     },
     /// The table does not support the operation.
-    #[error("table {table:?} cannot do that: {cause}")]
+    #[error("operation not supported on table {table:?}: {cause}")]
     Unsupported {
         /// The table.
         table: String,
@@ -138,21 +139,24 @@ pub enum TableError {
     },
     /// A transaction read more rows than can be validated.
     #[error(
-        "the transaction read more than {0} rows; read on a snapshot (a read-only transaction) or in parts"
+        "the transaction read more than {0} rows; use a read-only transaction, which reads a snapshot, or \
+         split the work into smaller transactions"
     )]
     TooLarge(usize),
     /// The transaction used tables from more than one replication group.
     #[error(
-        "table {0:?} is not on the same nodes as the others of the transaction; bring them together with T.PLACE, or use one transaction for each"
+        "table {0:?} is not on the same nodes as the transaction's other tables; place them on the same \
+         nodes with T.PLACE (`Node::place_table` in Rust), or use separate transactions"
     )]
     CrossGroup(String),
     /// A transaction on a partitioned table used a second partition or another table.
     #[error(
-        "a transaction on the partitioned table {0:?} uses one partition of it and nothing else; keep text keys together with a {{tag}} in them"
+        "a transaction on the partitioned table {0:?} can use only one partition and no other table; put \
+         the same {{tag}} in text keys to keep them in one partition"
     )]
     CrossPartition(String),
     /// Data that the transaction read has changed. The transaction is retried.
-    #[error("what the transaction read has changed; it is run again")]
+    #[error("data that the transaction read has changed; the transaction will be retried")]
     Conflict,
     /// The transaction was aborted and had no effect.
     #[error("the transaction was aborted: {0}")]
@@ -161,7 +165,7 @@ pub enum TableError {
     #[error("the transaction of this handle has ended; use the handle inside its closure only")]
     NoTransaction,
     /// A read-only transaction attempted a write.
-    #[error("the transaction was declared read-only; start one that may write")]
+    #[error("the transaction was declared read-only; use a read-write transaction to write")]
     ReadOnlyTransaction,
     /// The loader of a `fetch` failed or panicked. Every waiting caller receives this error.
     #[error("loading failed: {0}")]
@@ -198,8 +202,8 @@ fn what_is_there(keys: Option<u64>) -> String {
 /// Returns advice for a table name that is already taken.
 fn way_out_of(name: &str) -> &'static str {
     match database_number(name) {
-        Some(_) => "the numbered databases are always there; choose another name",
-        None => "use it as it is (a Rust program opens it with `open_or_create`), or choose another name",
+        Some(_) => "the numbered databases always exist; choose another name",
+        None => "use the existing table (`open_or_create` in Rust), or choose another name",
     }
 }
 
@@ -208,8 +212,8 @@ impl TableError {
     #[doc(hidden)]
     #[must_use]
     pub fn eventual(table: &str) -> Self {
-        let cause = "each node writes it at any time, so nothing can rely on what was read or absent before, nor change its schema; take a \
-                     table with consistency strong";
+        let cause = "it is eventually consistent and each node writes it independently, so conditional writes, reads \
+         in transactions and schema changes are unavailable; use a table with consistency strong";
         Self::Unsupported { table: table.to_owned(), cause }
     }
 
@@ -250,7 +254,9 @@ impl TableError {
 
     /// The error for a record whose key or index entry is too long for a disk-only table.
     pub(crate) fn key_too_long(table: &str, bytes: usize, limit: usize) -> Self {
-        let cause = format!("a key of {bytes} bytes; rows on disc and their indexes have at most {limit}");
+        let cause = format!(
+            "a key of {bytes} bytes is too long; keys and index entries of disk-only tables can have at most {limit}"
+        );
         Self::BadRecord { table: table.to_owned(), cause }
     }
 }

@@ -156,7 +156,7 @@ async fn keep(table: &Table, key: &[u8], load: Load, lease: &Lease) -> Result<Re
         Load::Ignore(record) => (record, None),
     };
     if *table.record_key(record.value.as_ref())? != *key {
-        return Err(TableError::LoadFailed("the loader brought a record with another key".to_owned()));
+        return Err(TableError::LoadFailed("the loader returned a record with another key".to_owned()));
     }
     let Some(expiry) = expiry else { return Ok(record.value) };
     match table.fill(lease, record.as_ref(), expiry).await {

@@ -76,7 +76,7 @@ impl TableVersion {
     pub(crate) fn initial_record(&self, key: &Term, attribute: u16) -> Result<Record, TableError> {
         let schema = self.schema();
         if attribute == 0 || usize::from(attribute) >= schema.arity() {
-            let cause = format!("there is no attribute {attribute} to count in");
+            let cause = format!("there is no attribute {attribute} to increment");
             return Err(TableError::BadRecord { table: self.name(), cause });
         }
         let (zero, nil) = (Term::Int(0), Term::nil());
@@ -401,7 +401,9 @@ impl TableVersion {
         let schema = self.schema();
         let Some(place) = schema.place_of(attribute) else {
             let names = schema.attribute_names().join(", ");
-            return Err(TableError::BadQuery(format!("there is no attribute {attribute:?}, only {names}")));
+            return Err(TableError::BadQuery(format!(
+                "there is no attribute {attribute:?}; the attributes are {names}"
+            )));
         };
         // Check both: after a crash while adding or dropping an index, the store and the schema may disagree.
         if !schema.indexes().contains(&place) || !self.copy().indexed().contains(&place) {

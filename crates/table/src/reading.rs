@@ -109,7 +109,7 @@ pub(crate) fn range(
         let table = table.name().to_owned();
         return Err(TableError::Unsupported {
             table,
-            cause: "only an ordered_set has ranges; match or select instead",
+            cause: "only an ordered_set has ranges; use match or select instead",
         });
     }
     let bound = |bound: &Bound<Term>| bound.as_ref().map(|term| table.key_bytes(term));
@@ -254,7 +254,7 @@ pub(crate) fn fold<A>(
         }
         Walk::On
     })?;
-    Ok(sum.expect("taken and given back at each step"))
+    Ok(sum.expect("every step puts the accumulator back"))
 }
 
 /// Collects the records for which `wanted` holds from spans of one source, in span order.

@@ -177,7 +177,8 @@ pub(crate) enum Reply {
 
 fn nonsense() -> TableError {
     TableError::Elsewhere(
-        "the answer of the node that has the table makes no sense to this version".to_owned(),
+        "cannot decode the reply of the node that has the table; it may run a different version of Mnemon"
+            .to_owned(),
     )
 }
 

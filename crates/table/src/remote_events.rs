@@ -115,7 +115,8 @@ impl TableVersion {
             self.readers.0.lock().insert(reader, Arc::new(Reader { subscription, next, asked_ms }));
             return Ok(Reply::Events(Vec::new()));
         }
-        let unknown = || StoreError::SnapshotExpired("the node that was asked tells this reader nothing");
+        let unknown =
+            || StoreError::SnapshotExpired("the node that has the partition no longer has this subscription");
         let reader = self.readers.0.lock().get(&reader).cloned().ok_or_else(unknown)?;
         let mut subscription = reader.subscription.lock().await;
         if reader.next.fetch_add(1, Ordering::SeqCst) != batch {

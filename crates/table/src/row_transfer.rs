@@ -61,7 +61,8 @@ impl TableVersion {
             }
             return Ok(Reply::Rows(Vec::new()));
         }
-        let expired = || StoreError::SnapshotExpired("the node that was asked has no such snapshot any more");
+        let expired =
+            || StoreError::SnapshotExpired("the node that has the table no longer has this snapshot");
         let place = scans.iter().position(|open| open.number == number).ok_or_else(expired)?;
         let open = &mut scans[place];
         if page == open.pages {
@@ -135,7 +136,7 @@ impl TableVersion {
         }
         for op in &mut commit.ops {
             if matches!(op.op, Op::Swap { .. }) {
-                let cause = "rows are not exchanged with those of another node";
+                let cause = "its rows cannot be swapped with those of a table on another node";
                 return Err(TableError::Unsupported { table: self.name(), cause });
             }
             op.table = id;
@@ -257,7 +258,7 @@ fn with_row(mut bytes: Vec<u8>, row: &Row) -> Result<Vec<u8>, StoreError> {
 /// # Errors
 /// `Encoding` if an incompatible version encoded them.
 pub(crate) fn rows_of_page(mut bytes: &[u8]) -> Result<Vec<Row>, TableError> {
-    let cut = || StoreError::Encoding("a page of rows is cut short".to_owned());
+    let cut = || StoreError::Encoding("a page of rows is truncated".to_owned());
     let mut rows = Vec::new();
     while !bytes.is_empty() {
         let (length, rest) = bytes.split_first_chunk().ok_or_else(cut)?;

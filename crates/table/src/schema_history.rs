@@ -111,8 +111,8 @@ impl TableVersion {
         if !self.schema_history.warned.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 %error,
-                "a record is no value of its table's Rust type and is left out where several are read; \
-                 Table::unreadable lists all such records"
+                "multi-record reads are skipping a record that cannot be decoded as the table's Rust \
+                 type; Table::unreadable lists all such records"
             );
         }
     }

@@ -213,7 +213,7 @@ impl Table {
 }
 
 fn moved_since() -> TableError {
-    StoreError::SnapshotExpired("the table has been moved since it was opened").into()
+    StoreError::SnapshotExpired("the table was moved after the snapshot was opened").into()
 }
 
 impl std::fmt::Debug for Table {

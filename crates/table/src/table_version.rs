@@ -279,7 +279,9 @@ impl TableVersion {
 
     /// An owned reference to this version, for a reply that may outlive its caller.
     pub(crate) fn kept(&self) -> TableVersionRef<'static> {
-        TableVersionRef::Kept(self.table.upgrade().expect("a form is used through its table"))
+        TableVersionRef::Kept(
+            self.table.upgrade().expect("a version is only reachable through its table handle"),
+        )
     }
 
     /// The handle that owns this version, if it is still alive.

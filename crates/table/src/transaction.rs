@@ -57,7 +57,7 @@ impl Transaction {
     fn begin(store: &Store, read_only: bool, deadline_ms: u64) -> Self {
         // `Arc::default` constructs in place. Any other value would have its 500 bytes copied three times.
         let mut shared = Arc::<Shared>::default();
-        let new = Arc::get_mut(&mut shared).expect("it was just made");
+        let new = Arc::get_mut(&mut shared).expect("the Arc was just created");
         (new.catalog, new.read_only, new.deadline_ms) = (store.catalog_mark(), read_only, deadline_ms);
         *new.store.get_mut() = address(store);
         new.attempt.get_mut().begin(store, read_only, deadline_ms);

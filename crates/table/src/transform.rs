@@ -294,7 +294,7 @@ fn check_frame(source: &Schema, schema: &Schema) -> Result<(), TableError> {
     if schema.name() == source.name() && schema.copy_spec() == source.copy_spec() {
         return Ok(());
     }
-    let cause = "a transformation keeps the table's name, kind, bounds and storage".to_owned();
+    let cause = "a transformation cannot change the table's name, kind, bounds or storage".to_owned();
     Err(TableError::BadSchema(cause))
 }
 
@@ -377,7 +377,7 @@ fn reshape_one(
     let mut new_key = Vec::new();
     schema.key_of(record.as_ref(), &mut new_key);
     if new_key != key {
-        let cause = "a transformation must leave each record its key".to_owned();
+        let cause = "a transformation must not change the key of a record".to_owned();
         return Err(TableError::BadRecord { table: table.to_owned(), cause });
     }
     Ok(record.into_bytes())

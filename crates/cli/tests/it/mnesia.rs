@@ -245,7 +245,7 @@ fn what_cannot_be_imported_is_refused_before_anything_is_changed() {
         (&["--tables", "nobody"][..], "it has orders_frag2"),
         (&["--tables", "orders_frag2"], "is a fragment"),
         (&["--rename", "users=db3"], "numbered database"),
-        (&["--rename", "users=a b"], "\"a b\" is no table name"),
+        (&["--rename", "users=a b"], "\"a b\" is not a valid table name"),
         (&["--rename", "users=visits"], "would have one name"),
     ] {
         refused(&node, &import(&file, &[words, &["--skip-unsupported"]].concat()), cause);

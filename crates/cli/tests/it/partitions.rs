@@ -240,7 +240,7 @@ fn a_partitioned_database_cannot_be_dropped() {
         let mut client = client(&cluster, at);
         ask::<()>(&mut client, &["SET", "k", "v"]).unwrap();
         let refused = refusal(&mut client, &["T.DROP", "db1"]);
-        assert!(refused.contains("keep their shape"), "{refused}");
+        assert!(refused.contains("db15 is fixed"), "{refused}");
         assert_eq!(ask::<String>(&mut client, &["GET", "k"]).unwrap(), "v");
     }
 }

@@ -73,7 +73,7 @@ impl Catalog {
         let changing = self.changing.lock().await;
         let there = self.tables.load().get(schema.name()).map(Table::newest_handle);
         if there.is_none() && partition_of(schema.name()).is_some() {
-            let cause = "it is a partition of a table that this node has no part of; make that table with its partitions first";
+            let cause = "it is a partition of a table that does not exist on this node; create the partitioned table first";
             return Err(TableError::Unsupported { table: schema.name().to_owned(), cause });
         }
         if there.is_none() && (schema.partitions().is_some() || schema.is_eventual()) && self.has_groups() {
@@ -124,22 +124,21 @@ impl Catalog {
     ) -> Result<BulkLoad<'c>, TableError> {
         let name = schema.name().to_owned();
         if database_number(&name).is_some() {
-            let cause = "the databases db0…db15 keep their shape; fill them in place";
+            let cause = "the schema of the databases db0…db15 is fixed; load their rows in place";
             return Err(TableError::Unsupported { table: name, cause });
         }
         if !self.has_place_for(schema.storage()) {
-            let cause = "it is kept on disc and this node has no data directory; start it with one";
+            let cause =
+                "it is stored on disk, but this node has no data directory; restart the node with one";
             return Err(TableError::Unsupported { table: name, cause });
         }
         let replaces = self.tables.load().get(&name).cloned();
         if let Some(old) = &replaces {
             old.check_replaceable()?;
-            old.check_own(
-                "the nodes of a cluster have it; bring the rows into the table as it is, or drop it first",
-            )?;
+            old.check_own("it is replicated; load the rows into the existing table, or drop it first")?;
         }
         if *schema.placement() != Placement::Local {
-            let cause = "a table that the nodes of a cluster have is made first and filled then";
+            let cause = "a replicated table must be created before rows are loaded into it";
             return Err(TableError::Unsupported { table: name, cause });
         }
         // Do not reuse a schema version that transactions may have recorded for the old table.

@@ -133,7 +133,7 @@ impl Listed<'_> {
     pub(crate) fn begin(&self) -> Result<(), TableError> {
         self.check_cancelled()?;
         let (table, what) = (&self.change.table, &self.change.what);
-        tracing::info!(table, what, "a change of a table begins");
+        tracing::info!(table, what, "table change started");
         Ok(())
     }
 
@@ -142,12 +142,12 @@ impl Listed<'_> {
         let (table, what) = (&self.change.table, &self.change.what);
         match outcome {
             Ok(answer) => {
-                tracing::info!(table, what, "a change of a table is done");
+                tracing::info!(table, what, "table change completed");
                 Ok(answer)
             }
             Err(cause) => {
                 let cause = self.explain(cause);
-                tracing::warn!(table, what, %cause, "a change of a table was not made");
+                tracing::warn!(table, what, %cause, "table change failed");
                 Err(cause)
             }
         }

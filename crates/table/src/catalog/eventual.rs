@@ -52,7 +52,7 @@ impl Catalog {
     /// replicated; `NoQuorum`.
     pub async fn share_database(&self, name: &str) -> Result<(), TableError> {
         let Some(database) = database_number(name) else {
-            let cause = "only db0 to db15 are changed so; make other tables with CONSISTENCY eventual";
+            let cause = "only db0 to db15 can be converted to eventual consistency; other tables must be created with it (CONSISTENCY eventual)";
             return Err(TableError::BadSchema(format!("{name}: {cause}")));
         };
         self.open_database(database, EVENTUAL_GROUP, None).await
@@ -64,7 +64,7 @@ impl Catalog {
         let made = match numbered(placeholder, schema) {
             Ok(new) => group.reserve_table(new).ready(),
             Err(cause) => {
-                tracing::error!(table = schema.name(), %cause, "a table of the cluster cannot be made here");
+                tracing::error!(table = schema.name(), %cause, "could not create this node's replica of an eventual table");
                 return;
             }
         };
@@ -72,7 +72,7 @@ impl Catalog {
             Some(Ok(copy)) => self.take_in(group.store(), copy, schema.clone()),
             Some(Err(StoreError::Exists(_))) | None => {}
             Some(Err(cause)) => {
-                tracing::error!(table = schema.name(), %cause, "a table of the cluster cannot be made here");
+                tracing::error!(table = schema.name(), %cause, "could not create this node's replica of an eventual table");
             }
         }
     }

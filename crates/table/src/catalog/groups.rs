@@ -211,7 +211,7 @@ impl Catalog {
         ) {
             Ok(located) => located,
             Err(cause) => {
-                tracing::error!(table = id.0, %cause, "a table of the cluster has a schema that this version cannot read");
+                tracing::error!(table = id.0, %cause, "this version of Mnemon cannot read the schema of a replicated table");
                 return;
             }
         };

@@ -90,7 +90,7 @@ impl Catalog {
             return Err(TableError::Loading { table: name, percent: 0 });
         }
         if schema.storage().is_on_disc() && !self.has_place_for(schema.storage()) {
-            let cause = "this node has no data directory; start it with one, or keep the table in ram";
+            let cause = "this node has no data directory; restart it with one, or store the table in RAM";
             return Err(TableError::Unsupported { table: name, cause });
         }
         let mut made = self.make(&schema).await?;
@@ -262,7 +262,7 @@ impl Catalog {
                 StoreError::WriteLocked(_) => table.explain(refused),
                 other => other.into(),
             }),
-            Err(stopped) => Err(TableError::Aborted(format!("the building of the index stopped: {stopped}"))),
+            Err(stopped) => Err(TableError::Aborted(format!("the index build was interrupted: {stopped}"))),
         }
     }
 

@@ -128,16 +128,16 @@ impl Catalog {
         match event {
             Some(ClockEvent::Apart(ahead_ms)) => tracing::warn!(
                 ahead_s = seconds(ahead_ms),
-                "the system clock differs from the node's time; it is followed once that has lasted 10 s"
+                "the system clock differs from the node's time; the node will adopt it if the difference persists for 10 s"
             ),
             Some(ClockEvent::Together) => {
                 tracing::info!(
-                    "the system clock agrees with the node's time again, which has not followed it"
+                    "the system clock agrees with the node's time again; the node's time was not adjusted"
                 );
             }
             Some(ClockEvent::Stepped(by_ms)) => tracing::warn!(
                 by_s = seconds(by_ms),
-                "the node's time was stepped to that of the system clock; times to live that began before are longer or shorter by that"
+                "the node's time was stepped to match the system clock; existing TTLs are longer or shorter by the size of the step"
             ),
             _ => {}
         }

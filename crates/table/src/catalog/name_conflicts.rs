@@ -98,7 +98,7 @@ impl Catalog {
     /// Restores a table that was given up as a local table.
     fn take_back_own(&self, own: &Arc<Table>) {
         if let Err(cause) = self.mark_given_up(own, false) {
-            tracing::error!(table = own.name(), %cause, "the next start will wait for other nodes to have the table");
+            tracing::error!(table = own.name(), %cause, "could not mark the table as local again; after a restart this node will wait for a replicated table of this name");
         }
         own.copy().await_rows(false);
         drop(self.set_version(own, own.next_schema_version(), false));
@@ -140,8 +140,8 @@ impl Catalog {
         if !makes_way {
             tracing::error!(
                 table = name,
-                "this node has rows of its own under the name of a table of the cluster, and goes on with them; export them, drop or clear \
-                 them and start the node again"
+                "a local table has the same name as a replicated table, and this node keeps using the \
+                 local one; export its rows, drop or clear it, and restart the node"
             );
             return;
         }
@@ -161,7 +161,7 @@ impl Catalog {
             && let Some(Err(cause)) =
                 self.replica.change_schema(&SchemaChange::Drop { table: old.id() }).ready()
         {
-            tracing::warn!(table = new.name(), %cause, "the rows that this node had for itself stay on its disc until it is started again");
+            tracing::warn!(table = new.name(), %cause, "could not delete the replaced local rows; they stay on disk until the node restarts");
         }
     }
 
@@ -174,7 +174,7 @@ impl Catalog {
         let ops = vec![TableOp { table: own.id(), op: Op::Clear }];
         let commit = Commit { time_ms: self.store().now_ms(), checks: vec![check], ops, with_before: false };
         if let Some(Err(cause)) = self.replica.commit(&commit).ready() {
-            tracing::warn!(%cause, "the rows that this node had for itself stay on its disc until it is started again");
+            tracing::warn!(%cause, "could not delete the replaced local rows; they stay on disk until the node restarts");
         }
     }
 

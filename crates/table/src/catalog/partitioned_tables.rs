@@ -32,7 +32,7 @@ pub fn table_of_partition(name: &str) -> Option<&str> {
 }
 
 /// The error cause for writing or altering a partition directly.
-const PART: &str = "it is a partition; use the table or database that it is a part of";
+const PART: &str = "it is a partition; use the table or database that it belongs to";
 
 /// Rejects a partition name where a whole table is required. Writing or altering a partition directly could
 /// misplace or lose records.
@@ -134,7 +134,9 @@ impl Catalog {
         let copies = if let Placement::Count(copies) = schema.placement() { *copies } else { 1 };
         if usize::from(copies) > nodes.len() {
             let (has, nodes) = (nodes.len(), nodes.join(", "));
-            let cause = format!("table {name:?}: {copies} copies, and the cluster has {has} nodes: {nodes}");
+            let cause = format!(
+                "table {name:?}: {copies} copies were requested, but the cluster has {has} nodes: {nodes}"
+            );
             return Err(TableError::BadSchema(cause));
         }
         // Prefer nodes that are up. The others receive their share when they rejoin.
@@ -237,7 +239,7 @@ impl Catalog {
     pub async fn drop_remains(&self, table: &str) {
         tracing::warn!(
             table,
-            "partitions of a table that is not partitioned are dropped; the node that made them has ended"
+            "dropping leftover partitions of a table that is not partitioned; the node that created them has stopped"
         );
         self.drop_partitions(table).await;
     }

@@ -57,7 +57,7 @@ impl Catalog {
     ) -> Result<(), TableError> {
         self.check_placeable(name)?;
         if self.partitioned_table(name).is_some() {
-            let cause = "it is partitioned already; T.PLACE table COPIES n makes it whole again";
+            let cause = "it is partitioned already; to merge its partitions, use T.PLACE table COPIES n (`Node::place_table` in Rust)";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let table = self.table(name)?.newest_handle();
@@ -66,7 +66,7 @@ impl Catalog {
             return Err(TableError::eventual(name));
         }
         if table.schema().storage() == Storage::DiscOnly {
-            let cause = "tables of several nodes are kept as disc or as ram; change it with T.STORAGE first";
+            let cause = "replicated tables must use disc or ram storage; change the table's storage first (T.STORAGE)";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let before = Arc::clone(&table.schema());
@@ -204,7 +204,7 @@ impl Catalog {
         let id = own.id();
         self.let_go(&own);
         if let Some(Err(cause)) = self.replica.change_schema(&SchemaChange::Drop { table: id }).ready() {
-            tracing::warn!(table = name, %cause, "the rows that this node had for itself stay on its disc until it is started again");
+            tracing::warn!(table = name, %cause, "could not delete the replaced local rows; they stay on disk until the node restarts");
         }
     }
 }
@@ -248,7 +248,7 @@ impl Drop for WriteLock<'_> {
         if self.is_given_up
             && let Err(cause) = self.catalog.mark_given_up(&self.table, false)
         {
-            tracing::error!(table = self.table.name(), %cause, "the next start will wait for other nodes to have the table");
+            tracing::error!(table = self.table.name(), %cause, "could not mark the table as local again; after a restart this node will wait for a replicated table of this name");
         }
         drop(self.catalog.set_version(&self.table, self.version + 1, false));
     }

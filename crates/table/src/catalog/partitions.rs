@@ -26,8 +26,9 @@ use crate::schema::{AttributeType, Consistency, PARTITION, Placement, Schema, Sc
 use crate::table::Table;
 
 /// The error cause for operations that partitioned tables do not support.
-pub(crate) const NOT_IN_PARTITIONS: &str = "it is partitioned; snapshots, searches in transactions, fetch, `dirty_` operations and changes of its \
-                                            schema, storage or copies need a table that is not. T.PLACE NAME COPIES N makes it whole";
+pub(crate) const NOT_IN_PARTITIONS: &str = "it is partitioned, so it does not support snapshots, searches in transactions, fetch, `dirty_` \
+ operations, or changes to its schema, storage or copies. To merge its partitions, use T.PLACE NAME \
+ COPIES N (`Node::place_table` in Rust)";
 
 /// The number of hash slots, as in Redis Cluster.
 pub const SLOTS: u16 = 16_384;
@@ -277,7 +278,11 @@ impl Catalog {
     ) -> Result<(), TableError> {
         let bad = |cause: String| TableError::BadSchema(format!("{name}: {cause}"));
         let Some(database) = database_number(name) else {
-            return Err(bad("a table is partitioned when it is made, by T.CREATE with PARTITIONS; of what exists only db0 to db15 can be, while they are empty".to_owned()));
+            return Err(bad(
+                "this operation partitions only db0 to db15, while they are empty; to create a partitioned \
+             table, use T.CREATE with PARTITIONS (`TableBuilder::partitioned` in Rust)"
+                    .to_owned(),
+            ));
         };
         let placer = self.placer(name)?;
         let _lock = self.lock_numbers(name).await?;
@@ -287,18 +292,20 @@ impl Catalog {
         let nodes = placer.all_nodes();
         if copies == 0 || usize::from(copies) > nodes.len() {
             let (has, nodes) = (nodes.len(), nodes.join(", "));
-            return Err(bad(format!("1 copy or more, and the cluster has {has} nodes: {nodes}")));
+            return Err(bad(format!(
+                "each partition needs 1 copy or more, up to one per node; the cluster has {has} nodes: {nodes}"
+            )));
         }
         let first = self.free_numbers(database, count).ok_or_else(|| {
             let used: usize = self.partitioned.load().values().map(|of| of.names.len()).sum();
             bad(format!(
-                "1 partition or more, and all databases together can have {PARTITIONS_MAX}; {used} are in use"
+                "a database needs 1 partition or more, and all databases together can have {PARTITIONS_MAX}; {used} are in use"
             ))
         })?;
         let own = self.database(database).clone();
         if own.is_shared() {
             let cause =
-                "several nodes have it as a whole, by T.PLACE or --default-copies; partition another one";
+                "it is already replicated (by T.PLACE or --default-copies); partition a different database";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         if own.size() > 0 {
@@ -366,7 +373,7 @@ impl Catalog {
     pub(super) fn is_divided(&self, name: &str, group: u32) -> Option<TableError> {
         let cause = match database_number(name) {
             Some(_) => {
-                "it is partitioned, and keeps its partitions and their number of copies; select it, and use commands on its keys"
+                "it is partitioned, and its numbers of partitions and copies are fixed; select the database and use commands on its keys"
             }
             None => NOT_IN_PARTITIONS,
         };

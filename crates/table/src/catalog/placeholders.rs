@@ -80,7 +80,7 @@ impl Catalog {
     pub(super) fn placer(&self, table: &str) -> Result<Arc<dyn Placer>, TableError> {
         self.placer.get().and_then(Weak::upgrade).ok_or_else(|| {
             let cause =
-                "this node is in no cluster; start it with --cluster, or make the table without copies";
+                "this node is not in a cluster; start it with --cluster (`NodeBuilder::cluster` in Rust), or create the table without copies";
             TableError::Unsupported { table: table.to_owned(), cause }
         })
     }
@@ -188,7 +188,7 @@ impl Catalog {
         let own = self.database(database).clone();
         let name = own.name();
         if own.is_shared() {
-            let cause = "several nodes have it already, by T.PLACE or --default-copies; take another one";
+            let cause = "it is already replicated (by T.PLACE or --default-copies); use a different database";
             return Err(TableError::Unsupported { table: name, cause });
         }
         let schema = own.schema().alter().placement(Placement::All).build()?;
@@ -245,7 +245,7 @@ impl Catalog {
             tracing::error!(
                 table = name,
                 ?occupied,
-                "this node has keys of its own in a database of the cluster"
+                "this node has local keys in a database that the cluster replicates"
             );
         }
         if group == EVENTUAL_GROUP {

@@ -102,7 +102,7 @@ impl Catalog {
             return self.relocate(table, placement, storage).await;
         }
         if table.is_shared() {
-            let cause = "several nodes have it; export it, drop it and import it into a table of this node";
+            let cause = "a replicated table cannot be made local; export it, drop it and import it into a local table";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let catalog = self.clone();
@@ -127,7 +127,7 @@ impl Catalog {
         own.check_own("another change has just replicated it; retry")?;
         let storage = if own.is_database() { Storage::Disc } else { own.schema().storage() };
         if storage == Storage::DiscOnly {
-            let cause = "tables of several nodes are kept as disc or as ram; change it with T.STORAGE first";
+            let cause = "replicated tables must use disc or ram storage; change the table's storage first (T.STORAGE)";
             return Err(TableError::Unsupported { table: own.name(), cause });
         }
         let schema = own.schema().alter().placement(placement).storage(storage);
@@ -267,7 +267,7 @@ impl Catalog {
                 self.lead_on(&own.name(), &own, &next);
             }
             Err(cause) => {
-                tracing::error!(table = own.name(), %cause, "a table of the cluster has a schema that this version cannot read");
+                tracing::error!(table = own.name(), %cause, "this version of Mnemon cannot read the schema of a replicated table");
             }
         }
     }
@@ -283,7 +283,7 @@ impl Catalog {
     pub(super) fn main_group(&self, table: &str) -> Result<Arc<dyn Group>, TableError> {
         self.groups.load().first().cloned().ok_or_else(|| {
             let cause =
-                "this node is in no cluster; start it with --cluster, or make the table without copies";
+                "this node is not in a cluster; start it with --cluster (`NodeBuilder::cluster` in Rust), or create the table without copies";
             TableError::Unsupported { table: table.to_owned(), cause }
         })
     }
@@ -319,7 +319,7 @@ impl Catalog {
         by_all: bool,
     ) -> Result<BulkLoad<'c>, TableError> {
         let Some(group) = place.here else {
-            let cause = "the rows are on this node, so it has to be one of those that have copies";
+            let cause = "the rows are on this node, so the placement must include this node";
             return Err(TableError::Unsupported { table: schema.name().to_owned(), cause });
         };
         let name = self.reserve_place(schema.name(), &Located::new(&schema, place.number), by_all).await?;

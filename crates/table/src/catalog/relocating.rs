@@ -43,7 +43,7 @@ impl CopyChange {
         let place = |nodes: &[String], name: &str| {
             let place = nodes.iter().position(|node| node == name);
             place.ok_or_else(|| {
-                format!("node {name:?} has no copy; those that have one are {}", nodes.join(", "))
+                format!("node {name:?} has no copy; the nodes with a copy are {}", nodes.join(", "))
             })
         };
         let (gone, new) = match self {
@@ -81,7 +81,7 @@ impl Catalog {
         }
         let table = self.table(name)?;
         let Some(holders) = self.holders(&table) else {
-            let cause = "only this node has it; give it to others with T.PLACE table COPIES first";
+            let cause = "it exists only on this node; replicate it first with T.PLACE table COPIES n (`Node::place_table` in Rust)";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         };
         // Use the committed placement, since the actual replicas may be ahead of it or behind it.
@@ -141,7 +141,7 @@ impl Catalog {
             return Ok(());
         }
         if place.here.is_none() && !is_kept_alike {
-            let cause = "ask a node that has a copy to keep it in another way";
+            let cause = "change the storage on a node that has a copy";
             return Err(TableError::Unsupported { table: name, cause });
         }
         if place.here.is_none() {

@@ -66,7 +66,7 @@ impl Catalog {
         let asked: Vec<_> = groups.iter().map(|group| group.read()).collect();
         for answer in asked {
             if let Err(cause) = answer.await {
-                tracing::warn!(%cause, "what is read now for a backup or an export may miss the last writes of other nodes");
+                tracing::warn!(%cause, "could not catch up with the cluster; this backup or export may miss the latest writes from other nodes");
             }
         }
         let _changing = self.changing.lock().await;

@@ -74,7 +74,7 @@ impl Catalog {
         let table = self.user_table(name)?;
         if table.is_shared() {
             if storage == Storage::DiscOnly {
-                table.check_own("tables of several nodes are kept as disc or as ram")?;
+                table.check_own("replicated tables must use disc or ram storage")?;
             }
             let placement = table.schema().placement().clone();
             return if storage == table.schema().storage() {
@@ -130,7 +130,7 @@ impl Catalog {
     /// # Errors
     /// `Unsupported` on a node without a data directory.
     pub(crate) fn storage_controller(&self, table: &Table) -> Result<Arc<dyn StorageController>, TableError> {
-        let cause = "this node has no data directory; start it with one";
+        let cause = "this node has no data directory; restart it with one";
         let controller = self.controller.get().and_then(Weak::upgrade);
         controller.ok_or_else(|| TableError::Unsupported { table: table.name(), cause })
     }
@@ -151,6 +151,6 @@ impl Catalog {
 async fn blocking(work: impl FnOnce() -> Result<(), StoreError> + Send + 'static) -> Result<(), TableError> {
     match tokio::task::spawn_blocking(work).await {
         Ok(done) => Ok(done?),
-        Err(stopped) => Err(TableError::Aborted(format!("the change of the storage stopped: {stopped}"))),
+        Err(stopped) => Err(TableError::Aborted(format!("the storage change was interrupted: {stopped}"))),
     }
 }

@@ -25,12 +25,12 @@ impl Catalog {
         placement: Placement,
     ) -> Result<(), TableError> {
         if placement == Placement::Local {
-            let cause = "several nodes have it; export it, drop it and import it into a table of this node";
+            let cause = "a replicated table cannot be made local; export it, drop it and import it into a local table";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let table = self.table_anywhere(name)?.newest_handle();
         if table.schema().is_eventual() {
-            let cause = "an eventual table keeps its partitions; export it, and import it into a new table";
+            let cause = "the partitions of an eventual table cannot be merged; export it, and import it into a new table";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let schema = table.schema().unpartitioned()?.alter().storage(table.schema().storage());

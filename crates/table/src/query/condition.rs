@@ -114,7 +114,7 @@ impl Condition {
         };
         *left = left.checked_sub(nodes).ok_or_else(|| {
             TableError::BadQuery(format!(
-                "it has more than {MAX_NODES} conditions and values of \"in\"; ask in several queries"
+                "it has more than {MAX_NODES} conditions and values of \"in\"; split it into several queries"
             ))
         })?;
         match self {

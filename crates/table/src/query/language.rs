@@ -127,8 +127,8 @@ fn test(operator: &str, raw: &RawValue, what: &str) -> Result<Test, TableError> 
     if !OPERATORS.contains(&operator) {
         let operators = OPERATORS.join(", ");
         return Err(bad(format!(
-            "unknown operator {operator:?} in {what}; the operators are {operators}; a map to be equal to is written \
-             {{\"==\":{{…}}}}"
+            "unknown operator {operator:?} in {what}; the operators are {operators}; to compare with a \
+             map, write {{\"==\":{{…}}}}"
         )));
     }
     let operand = value(raw, what)?;

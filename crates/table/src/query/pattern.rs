@@ -39,7 +39,7 @@ impl Pattern {
     pub fn new(slots: Vec<Slot>) -> Result<Self, TableError> {
         if slots.is_empty() {
             return Err(TableError::BadQuery(
-                "a pattern needs one entry an attribute; write '_' for any".to_owned(),
+                "a pattern needs one entry per attribute; write '_' to match any value".to_owned(),
             ));
         }
         let mut left = MAX_NODES;
@@ -56,7 +56,7 @@ impl Pattern {
     pub fn from_term(term: &Term) -> Result<Self, TableError> {
         let (Term::Tuple(elements) | Term::List(elements)) = term else {
             let found = shortened(term.view());
-            return Err(TableError::BadQuery(format!("a pattern is a tuple or list, found {found}")));
+            return Err(TableError::BadQuery(format!("a pattern must be a tuple or list, found {found}")));
         };
         Self::new(elements.iter().map(|term| Slot::of(term, 0)).collect::<Result<_, _>>()?)
     }
@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn what_is_no_pattern_is_refused() {
         assert!(refusal(&Term::from(1)).contains("found 1"));
-        assert!(refusal(&Term::list([])).contains("one entry an attribute"));
+        assert!(refusal(&Term::list([])).contains("one entry per attribute"));
         assert!(refusal(&Term::list([Term::map([(Term::from("a"), any())])])).contains("inside a map"));
         assert!(Pattern::new(vec![Slot::List(vec![Slot::Any; MAX_NODES])]).is_err());
     }

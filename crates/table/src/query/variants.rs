@@ -75,9 +75,9 @@ fn twin(term: &Term, numbers: Keying) -> Option<Term> {
             return Term::try_atom(name).ok();
         }
         _ if numbers == Keying::Exact => return None,
-        #[allow(clippy::cast_precision_loss, reason = "a rounded value is sorted out below")]
+        #[allow(clippy::cast_precision_loss, reason = "a rounded value is filtered out below")]
         TermRef::Int(value) => Term::float(value as f64).ok()?,
-        #[allow(clippy::cast_possible_truncation, reason = "a truncated value is sorted out below")]
+        #[allow(clippy::cast_possible_truncation, reason = "a truncated value is filtered out below")]
         TermRef::Float(value) => Term::Int(value as i64),
         _ => return None,
     };

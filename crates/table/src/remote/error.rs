@@ -73,7 +73,7 @@ impl RemoteError {
             Self::OutcomeUnknown(cause) => StoreError::OutcomeUnknown(cause).into(),
             Self::Other(cause) => TableError::Elsewhere(cause),
             Self::SnapshotExpired => StoreError::SnapshotExpired(
-                "the node that has the table has closed it, or the table has moved",
+                "the node that has the table closed the snapshot, or the table has moved",
             )
             .into(),
             Self::Conflict => TableError::Conflict,

@@ -222,7 +222,7 @@ impl SchemaBuilder {
             place.and_then(|place| u16::try_from(place).ok()).ok_or_else(|| {
                 let known: Vec<&str> = definition.attributes.iter().map(Attribute::name).collect();
                 TableError::BadSchema(format!(
-                    "table {:?}: an index on {name:?}, which is no attribute; the attributes are {}",
+                    "table {:?}: cannot index {name:?}, which is not an attribute; the attributes are {}",
                     definition.name,
                     known.join(", ")
                 ))

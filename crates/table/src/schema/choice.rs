@@ -88,9 +88,7 @@ impl FromStr for Storage {
             "ram" => Ok(Self::Ram),
             "disc" => Ok(Self::Disc),
             "disc_only" => Ok(Self::DiscOnly),
-            _ => {
-                Err(TableError::BadSchema(format!("unknown storage {text:?}; it is ram, disc or disc_only")))
-            }
+            _ => Err(TableError::BadSchema(format!("unknown storage {text:?}; use ram, disc or disc_only"))),
         }
     }
 }
@@ -106,7 +104,7 @@ pub fn parse_durability(text: &str) -> Result<Durability, TableError> {
         ("none", _) => Ok(Durability::None),
         (_, Some(ms)) => Ok(Durability::Interval(ms)),
         _ => Err(TableError::BadSchema(format!(
-            "unknown durability {text:?}; it is commit, interval:MILLISECONDS (1 or more) or none"
+            "unknown durability {text:?}; use commit, interval:MILLISECONDS (1 or more) or none"
         ))),
     }
 }
@@ -159,8 +157,8 @@ impl FromStr for Placement {
             _ if text.eq_ignore_ascii_case("all") => Ok(Self::All),
             _ => parse_nodes(text).ok_or_else(|| {
                 TableError::BadSchema(format!(
-                    "unknown copies {text:?}; they are all (every node of the cluster), a number of nodes, names of nodes like n1,n2, or local \
-                     (this node alone)"
+                    "unknown copies {text:?}; use all (every node of the cluster), a number of nodes, \
+                     node names such as n1,n2, or local (only this node)"
                 ))
             }),
         }
@@ -210,9 +208,7 @@ impl FromStr for Consistency {
         match text {
             "strong" => Ok(Self::Strong),
             "eventual" => Ok(Self::Eventual),
-            _ => {
-                Err(TableError::BadSchema(format!("unknown consistency {text:?}; it is strong or eventual")))
-            }
+            _ => Err(TableError::BadSchema(format!("unknown consistency {text:?}; use strong or eventual"))),
         }
     }
 }

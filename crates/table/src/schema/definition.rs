@@ -86,7 +86,7 @@ fn check_table_name(name: &str) -> Result<(), TableError> {
 fn bad_name(name: &str) -> TableError {
     let name: String = name.chars().take(64).collect();
     TableError::BadSchema(format!(
-        "{name:?} is no table name; take 1 to {MAX_NAME} of A-Z a-z 0-9 _ . : - and do not begin with -"
+        "{name:?} is not a valid table name; use 1 to {MAX_NAME} characters from A-Z a-z 0-9 _ . : - and do not begin with -"
     ))
 }
 
@@ -109,7 +109,7 @@ fn check_attributes(definition: &Definition) -> Result<(), TableError> {
         if !is_name(name, b"_.-") {
             let name: String = name.chars().take(64).collect();
             let cause = format!(
-                "{name:?} is no attribute name; take 1 to {MAX_NAME} of A-Z a-z 0-9 _ . - and do not begin with -"
+                "{name:?} is not a valid attribute name; use 1 to {MAX_NAME} characters from A-Z a-z 0-9 _ . - and do not begin with -"
             );
             return Err(bad(definition, cause));
         }
@@ -124,7 +124,10 @@ fn check_attributes(definition: &Definition) -> Result<(), TableError> {
 fn check_indexes(definition: &Definition) -> Result<(), TableError> {
     for (at, &place) in definition.indexes.iter().enumerate() {
         let Some(attribute) = definition.attributes.get(usize::from(place)) else {
-            return Err(bad(definition, format!("an index on place {place}, where no attribute is")));
+            return Err(bad(
+                definition,
+                format!("an index refers to position {place}, which has no attribute"),
+            ));
         };
         let name = attribute.name();
         if place == 0 {
@@ -146,15 +149,14 @@ fn check_bounds(definition: &Definition) -> Result<(), TableError> {
     ];
     let evicting = bounds[1..].iter().find(|(_, bound)| bound.is_some());
     if let (Storage::DiscOnly, Some((name, _))) = (definition.storage, evicting) {
-        let cause =
-            "rows on disc only are not evicted; leave it out, give a ttl_ms, or store the table as disc";
+        let cause = "disk-only rows are not evicted; remove the limit, set a ttl_ms, or use storage disc";
         return Err(bad(definition, format!("{name} with storage disc_only: {cause}")));
     }
     for (name, bound) in bounds {
         if bound == Some(0) {
             return Err(bad(
                 definition,
-                format!("{name} is 0; leave it out for no bound, or make it at least 1"),
+                format!("{name} is 0; omit it for no limit, or set it to at least 1"),
             ));
         }
     }
@@ -168,21 +170,21 @@ fn check_placement(definition: &Definition) -> Result<(), TableError> {
         if definition.storage != Storage::Ram {
             return Err(bad(
                 definition,
-                "tables with consistency eventual are kept in ram; leave out storage",
+                "tables with consistency eventual are kept in ram; omit the storage setting",
             ));
         }
         if definition.placement != Placement::All
             && definition.partitions == 0
             && !is_partition(&definition.name)
         {
-            let cause = "a table with consistency eventual is on all nodes, or partitioned; leave out copies, or add partitions";
+            let cause = "a table with consistency eventual must be on all nodes, or partitioned; omit copies, or add partitions";
             return Err(bad(definition, cause));
         }
     }
     if definition.placement == Placement::Local || definition.storage != Storage::DiscOnly {
         return Ok(());
     }
-    let cause = "copies on several nodes with storage disc_only; such tables are kept as disc or as ram";
+    let cause = "a table with storage disc_only cannot have copies on several nodes; use storage disc or ram";
     Err(bad(definition, cause.to_owned()))
 }
 
@@ -193,9 +195,7 @@ fn check_partitions(definition: &Definition) -> Result<(), TableError> {
         (count, _) if count > MAX_PARTITIONS => format!("a table can have 1 to {MAX_PARTITIONS} partitions"),
         (_, Placement::Count(_)) => return Ok(()),
         (_, other) => {
-            format!(
-                "partitions with copies {other}; say on how many nodes each is to be, with a number of copies"
-            )
+            format!("a partitioned table cannot have copies {other}; give a number of copies per partition")
         }
     };
     Err(bad(definition, refused))
@@ -221,7 +221,7 @@ mod tests {
             assert!(Schema::builder(name).build().is_ok(), "{name}");
         }
         for name in ["", "-a", "a b", "a/b", "é", "a\n", "a~", "a~1", &"n".repeat(256)] {
-            assert!(refusal(Schema::builder(name)).contains("is no table name"), "{name}");
+            assert!(refusal(Schema::builder(name)).contains("is not a valid table name"), "{name}");
         }
     }
 
@@ -229,7 +229,7 @@ mod tests {
     fn attribute_names_are_of_a_few_signs_without_colon() {
         assert!(of(&["a-b.c_D9"]).build().is_ok());
         for name in ["", "-a", "a:b", "$1", "a b", &"n".repeat(256)] {
-            assert!(refusal(of(&["id", name])).contains("is no attribute name"), "{name}");
+            assert!(refusal(of(&["id", name])).contains("is not a valid attribute name"), "{name}");
         }
     }
 
@@ -265,7 +265,7 @@ mod tests {
         for storage in [Storage::Disc, Storage::Ram] {
             assert!(everywhere().storage(storage).build().is_ok());
         }
-        assert!(refusal(everywhere().storage(Storage::DiscOnly)).contains("kept as disc or as ram"));
+        assert!(refusal(everywhere().storage(Storage::DiscOnly)).contains("use storage disc or ram"));
     }
 
     #[test]

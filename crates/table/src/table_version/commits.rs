@@ -54,12 +54,13 @@ impl TableVersion {
 
     fn submit_prepared_now(&self, schema_epoch: u64, op: &Op<'_>) -> Answer {
         if !self.replica.answers_at_once() {
-            let cause = "its copies must agree first; use the operation without `dirty_`";
+            let cause =
+                "it is replicated, so writes must wait for a quorum; use the operation without `dirty_`";
             return Err(TableError::Unsupported { table: self.name(), cause });
         }
         let given = Precondition::of_epoch(schema_epoch);
         let result = self.submit_given(given, self.store().now_ms(), op);
-        result.ready().expect("the replica has said that it answers at once")
+        result.ready().expect("`answers_at_once` guarantees a ready result")
     }
 
     /// Like `submit`, but takes a recent reading of the group's time, for pipelined operations.
@@ -178,8 +179,8 @@ impl TableVersion {
             StoreError::CrossGroup(_) => TableError::CrossGroup(self.name()),
             StoreError::Eventual(_) => TableError::eventual(&self.name()),
             StoreError::Unmergeable(_) => {
-                let cause = "each node writes it at any time, and lists, sorted sets and streams do not merge; keep them in a database \
-                             with consistency strong";
+                let cause = "it is eventually consistent, and concurrent writes to lists, sorted sets and streams do \
+                 not merge; keep them in a database with consistency strong";
                 TableError::Unsupported { table: self.name(), cause }
             }
             StoreError::KeyTooLong { bytes, limit, .. } => {

@@ -65,7 +65,7 @@ impl<'c> Retry<'c> {
         if self.waited_ms >= self.deadline_ms {
             let waited_ms = self.waited_ms;
             let cause =
-                format!("it conflicted with other writers {conflicts} times in {waited_ms} ms; try again");
+                format!("it conflicted with other writers {conflicts} times in {waited_ms} ms; retry it");
             return Err(TableError::Aborted(cause));
         }
         if conflicts < CONFLICTS_BEFORE_TURN {

@@ -90,7 +90,7 @@ fn refusals_begin_with_a_word_that_programs_can_match() {
         ("T.COUNTER users 1 nope 1", "BADRECORD"),
         (
             "T.READ users Ada",
-            "BADKEY table \"users\" has keys of type int, and the string \"Ada\" is none; give",
+            "BADKEY table \"users\" has keys of type int, but the given key is the string \"Ada\"; use",
         ),
         ("T.READ users 1 Ada", "BADKEY"),
         ("T.DELETE users Ada", "BADKEY"),

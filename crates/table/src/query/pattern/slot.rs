@@ -54,8 +54,8 @@ impl Slot {
                 for inner in pairs.iter().flat_map(|(key, value)| [key, value]) {
                     if !matches!(Self::of(inner, depth + 1)?, Self::Is(_)) {
                         return Err(TableError::BadQuery(
-                            "'_' and variables cannot stand inside a map of a pattern; match the map with '_' and test it \
-                             after reading"
+                            "'_' and variables cannot appear inside a map of a pattern; match the map \
+                             with '_' and test it after reading"
                                 .to_owned(),
                         ));
                     }
@@ -70,7 +70,7 @@ impl Slot {
     pub(super) fn count(&self, depth: usize, left: &mut usize) -> Result<(), TableError> {
         *left = left.checked_sub(1).filter(|_| depth <= MAX_DEPTH).ok_or_else(|| {
             TableError::BadQuery(format!(
-                "a pattern has at most {MAX_NODES} slots on {MAX_DEPTH} levels; match fewer of them"
+                "a pattern has at most {MAX_NODES} slots on {MAX_DEPTH} levels; use a smaller pattern"
             ))
         })?;
         match self {
