@@ -40,8 +40,7 @@ async fn save(orders: &Table<Order>, order: &Order) -> Result<(), Error> {
     let mut pause = Duration::from_millis(10);
     loop {
         match orders.write(order).await {
-            // Nothing was written, and the next attempt may succeed: the disk is full, or a majority of the
-            // nodes is missing.
+            // Nothing was written, and the next attempt may succeed: the disc is full, or a majority of the nodes is missing.
             Err(error) if error.is_retryable() && pause < Duration::from_secs(10) => {}
             // The order may be there or not. An order never changes, so a second write does no harm.
             Err(Error::OutcomeUnknown(_)) if pause < Duration::from_secs(10) => {}
