@@ -1,4 +1,4 @@
-//! A service that keeps its orders on disc: run it twice, and the second run finds what the first one wrote.
+//! A service that persists its orders. Run it twice: the second run reads the orders of the first.
 
 #![allow(clippy::print_stdout, reason = "an example shows what it does")]
 

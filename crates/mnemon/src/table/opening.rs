@@ -1,4 +1,4 @@
-//! Opening a table that exists as a program's definition wants it: what may differ, and what is brought into line.
+//! Opens an existing table: checks it against the program's definition and applies compatible changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,17 +13,17 @@ use crate::layout::{Misfit, order_of};
 use crate::node::transform::{extended, rewrite};
 use crate::trial::Trial;
 
-/// What a definition says of a table beside its attributes and indexes.
+/// The requested table settings, other than attributes and indexes.
 #[derive(Clone, Copy)]
 pub(super) struct Wanted {
     pub(super) kind: Option<Kind>,
     pub(super) ttl: Option<Duration>,
 }
 
-/// The table that this schema names, with fields, indexes and time to live as wanted.
+/// Opens the table named by `definition`, and updates its fields, indexes and time to live to match.
 ///
 /// # Errors
-/// `BadSchema` for what cannot be brought into line; those of the steps.
+/// `BadSchema` for an incompatible difference, and any error from applying a change.
 pub(super) async fn open<T>(
     catalog: &Arc<Catalog>,
     definition: &Schema,
@@ -39,7 +39,8 @@ where
     }
     let kind = table.kind();
     if let Some(wanted) = wanted.kind.filter(|wanted| *wanted != kind) {
-        let cause = format!("table {name:?} is of the kind {kind:?}, and the definition says {wanted:?}");
+        let cause =
+            format!("table {name:?} is of the kind {kind:?}, but the definition specifies {wanted:?}");
         return Err(Error::BadSchema(cause));
     }
     let schema = Schema::clone(&table.schema());
@@ -71,10 +72,10 @@ where
     Table::of(catalog.table_anywhere(name)?)
 }
 
-/// Makes a table, here or on the nodes that are to have it.
+/// Creates a table on the nodes selected by its placement.
 ///
 /// # Errors
-/// As of [`Catalog::create`].
+/// Same as [`Catalog::create`].
 pub(crate) async fn create(catalog: &Catalog, schema: Schema) -> Result<Arc<mnemon_table::Table>, Error> {
     let name = schema.name().to_owned();
     match catalog.create_anywhere(schema).await? {
@@ -83,12 +84,12 @@ pub(crate) async fn create(catalog: &Catalog, schema: Schema) -> Result<Arc<mnem
     }
 }
 
-/// Says what to do about a record that could not be given the new fields.
+/// Adds advice to the error for a record that could not be extended with the new fields.
 fn without_default(table: &str, fields: &[&str], error: Error) -> Error {
     match error {
         Error::Term(_) | Error::BadRecord { .. } => Error::BadSchema(format!(
-            "the records of table {table:?} cannot be given the new fields {}: {error}; a field needs a default \
-             (`#[serde(default)]`), or rewrite the records with `transform_table`",
+            "cannot add the new fields {} to the records of table {table:?}: {error}; each new field \
+             needs a default (`#[serde(default)]`), or rewrite the records with `transform_table`",
             fields.join(", ")
         )),
         other => other,

@@ -1,7 +1,7 @@
-//! Making a partitioned table whole again, on all nodes or some of them.
+//! Merges the partitions of a table into one replicated table.
 //!
-//! Writers wait while the records are copied; readers go on. What must stay true: the partitions are dropped after the whole table has opened,
-//! and nobody has written to them since their rows were copied.
+//! Writers wait while the records are copied, and reads continue. Invariant: the partitions are dropped only
+//! after the merged table has opened, and are not written after their rows were copied.
 
 use std::sync::{Arc, Weak};
 
@@ -18,19 +18,19 @@ use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
 
 impl Catalog {
-    /// Brings the records of all partitions together on the nodes of a placement.
+    /// Merges all partitions into one table on the nodes of `placement`.
     pub(super) async fn unite_table(
         self: &Arc<Self>,
         name: &str,
         placement: Placement,
     ) -> Result<(), TableError> {
         if placement == Placement::Local {
-            let cause = "several nodes have it; export it, drop it and import it into a table of this node";
+            let cause = "a replicated table cannot be made local; export it, drop it and import it into a local table";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let table = self.table_anywhere(name)?.newest_handle();
         if table.schema().is_eventual() {
-            let cause = "an eventual table keeps its partitions; export it, and import it into a new table";
+            let cause = "the partitions of an eventual table cannot be merged; export it, and import it into a new table";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let schema = table.schema().unpartitioned()?.alter().storage(table.schema().storage());
@@ -42,7 +42,7 @@ impl Catalog {
             placer.group(name, &placement, schema.storage() == Storage::Ram).await?
         };
         if place.here.is_none() {
-            // One of those that are to have it copies the records.
+            // Delegate the copy to one of the target nodes.
             return placer.place(place.number, MAIN, name, &placement).await;
         }
         let catalog = self.clone();
@@ -83,7 +83,7 @@ impl Catalog {
     }
 }
 
-/// The partitions of a table that is being made whole.
+/// The partitions of a table that is being merged.
 struct FencedPartitions {
     placer: Weak<dyn Placer>,
     of: Arc<Partitioned>,
