@@ -1,7 +1,7 @@
-//! What a command answers: a reply, or rows that are written without a copy.
+//! Command results: an owned reply, or rows that are written without copying.
 //!
-//! A [`Reply`] owns its bytes; an [`Answer`] may hold the row itself (one reference count), so that the value of a `GET`
-//! goes from the row into the output buffer. Only a connection turns answers into bytes.
+//! A [`Reply`] owns its bytes. An [`Answer`] may hold a reference-counted row instead, so the value of a
+//! `GET` is copied directly from the row to the output buffer. Only the connection serializes answers.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use crate::error_reply;
 use crate::failure::{Failure, Rejection};
 use crate::protocol::{Reply, Version, writer};
 
-/// Bytes of an error text, at most.
+/// Maximum length of an error message in bytes.
 const ERROR_MAX: usize = 512;
 
 const WRONG_TYPE: &[u8] = b"WRONGTYPE Operation against a key holding the wrong kind of value";
 
-/// Which part of a hash is meant.
+/// The part of a hash to return.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HashPart {
     /// Fields with their values.
@@ -30,20 +30,20 @@ pub enum HashPart {
     Values,
 }
 
-/// Which elements of a row's list, set or sorted set are meant.
+/// The elements of a row's list, set or sorted set to return.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Elements {
-    /// Those of a list from one position up to another.
+    /// A range of list positions.
     Positions(Range<usize>),
     /// All members of a set.
     Members,
-    /// Members of a sorted set from one rank up to another.
+    /// A range of ranks in a sorted set.
     Ranks {
         /// The ranks, counted from the lowest score.
         ranks: Range<usize>,
-        /// The highest score first.
+        /// Whether the highest score comes first.
         reversed: bool,
-        /// Each with its score.
+        /// Whether each member is returned with its score.
         with_scores: bool,
     },
 }
@@ -74,11 +74,11 @@ pub enum Answer {
     Hash(Row, HashPart),
     /// Elements of the list, set or sorted set that a row holds.
     Elements(Row, Elements),
-    /// Values by name: a map; RESP2 gets an array of arrays of two.
+    /// Named values: a map in RESP3, an array of two-element arrays in RESP2.
     Named(Vec<(Reply, Reply)>),
     /// Any reply.
     Reply(Reply),
-    /// An error that repeats bytes of the request; line breaks become spaces.
+    /// An error that quotes bytes of the request. Line breaks are replaced by spaces.
     RawError(Vec<u8>),
     /// The server could not complete the command. The text begins with the error code.
     Failed(Failure, Box<str>),
@@ -86,11 +86,11 @@ pub enum Answer {
     WrongType,
     /// An array of answers.
     All(Vec<Answer>),
-    /// Several answers one behind the other, as `SUBSCRIBE` gives one for each channel.
+    /// Several consecutive replies. For example, `SUBSCRIBE` sends one per channel.
     Several(Vec<Answer>),
-    /// A push message as RESP2 has it, an array; its bytes are shared by all who get it.
+    /// A push message encoded as a RESP2 array. All recipients share its bytes.
     Message(Arc<[u8]>),
-    /// The answer of another node, in the client's protocol version.
+    /// A reply from another node, already encoded in the client's protocol version.
     Encoded(Vec<u8>),
 }
 
@@ -104,14 +104,14 @@ impl Answer {
     /// Null.
     pub const NULL: Self = Self::Reply(Reply::Null);
 
-    /// An error whose text is known beforehand.
+    /// An error with static text.
     #[must_use]
     pub const fn error(text: &'static str) -> Self {
         Self::Reply(Reply::Error(std::borrow::Cow::Borrowed(text)))
     }
 
-    /// An error; `text` begins with its code word. What a client sent may be in it, so it is cut to a length that
-    /// tells enough.
+    /// An error; `text` begins with its error code. The text is truncated because it may contain client
+    /// input.
     #[must_use]
     pub fn failure(text: String) -> Self {
         Self::Reply(Reply::Error(truncated(text).into()))
@@ -132,7 +132,7 @@ impl Answer {
         matches!(self, Self::Failed(Failure::Unknown, _))
     }
 
-    /// The refusal of an operation on a table.
+    /// The error reply for a failed table operation.
     #[must_use]
     pub fn refused(error: &TableError) -> Self {
         error_reply::of_table(error)
@@ -149,7 +149,7 @@ impl Answer {
         }
     }
 
-    /// Whether this is a push message, or several: those are told even to a client that wants no replies.
+    /// Whether this consists of push messages, which are sent even to a client that has turned replies off.
     #[must_use]
     pub fn is_push(&self) -> bool {
         match self {
@@ -159,7 +159,7 @@ impl Answer {
         }
     }
 
-    /// About how many bytes the answer will have; none are made. O(parts).
+    /// Estimates the encoded size in bytes without encoding. O(parts).
     #[must_use]
     pub fn weight(&self) -> usize {
         match self {
@@ -177,12 +177,12 @@ impl Answer {
             Self::All(answers) | Self::Several(answers) => {
                 answers.iter().fold(0, |sum, answer| sum.saturating_add(answer.weight()))
             }
-            // Such a reply owns its bytes, so that writing it at most doubles what is there already.
+            // These replies own their bytes, so writing them at most doubles the memory already in use.
             Self::Reply(_) | Self::Named(_) => 0,
         }
     }
 
-    /// Appends the answer as bytes. O(bytes).
+    /// Appends the encoded answer to `out`. O(bytes).
     #[inline]
     pub fn write(&self, version: Version, out: &mut Vec<u8>) {
         match self {
@@ -204,7 +204,7 @@ impl Answer {
         }
     }
 
-    /// The answer as bytes of its own; for tests and callers without a buffer.
+    /// Encodes the answer into a new vector, for tests and callers without a buffer.
     #[must_use]
     pub fn to_bytes(&self, version: Version) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.weight());
@@ -233,7 +233,7 @@ fn truncated(mut text: String) -> String {
     text
 }
 
-/// The forms of a push differ in their first byte.
+/// The RESP2 and RESP3 encodings of a push differ only in the first byte.
 pub(crate) fn write_message(bytes: &[u8], version: Version, out: &mut Vec<u8>) {
     out.reserve(bytes.len());
     match (version, bytes) {
@@ -291,7 +291,7 @@ fn write_named(pairs: &[(Reply, Reply)], version: Version, out: &mut Vec<u8>) {
     }
 }
 
-/// The share of a row's bytes that the elements have.
+/// Estimates the size of the selected elements as their share of the row's memory.
 fn weigh_elements(row: &Row, part: &Elements) -> usize {
     let count = match part {
         Elements::Members => return row.memory(),

@@ -1,81 +1,86 @@
-//! The bounds on what clients may use of a server, with their defaults. `docs/limits.md` lists them all.
+//! Limits on the server resources that clients may use, with their defaults. `docs/limits.md` lists them all.
 
 use mnemon_store::memory;
 
 use crate::memory::default_reserve;
 
-/// How much may wait to be read by a client, as Redis's `client-output-buffer-limit` has it. 0 switches a part off.
+/// A limit on a client's unread output, like Redis's `client-output-buffer-limit`. 0 disables a threshold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutputLimit {
-    /// With more bytes than this waiting, the client is cut off at once.
+    /// The client is disconnected as soon as more than this many bytes are pending.
     pub hard: usize,
-    /// With more bytes than this waiting for [`soft_seconds`](Self::soft_seconds) without a break, it is cut off.
+    /// The client is disconnected if more than this many bytes stay pending for
+    /// [`soft_seconds`](Self::soft_seconds).
     pub soft: usize,
     /// See [`soft`](Self::soft).
     pub soft_seconds: u64,
 }
 
-/// How much memory the buffers of all clients may take together, as Redis's `maxmemory-clients` has it.
+/// A limit on the total memory of all client buffers, like Redis's `maxmemory-clients`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientMemoryLimit {
-    /// So many bytes; 0: no bound.
+    /// A number of bytes; 0 means no limit.
     Bytes(u64),
-    /// So many hundredths of [`Bounds::max_memory`]; no bound while that has none.
+    /// A percentage of [`Bounds::max_memory`]. There is no limit while that is 0.
     PercentOfMaxMemory(u8),
 }
 
-/// What clients may use. Bounds with a name of Redis's can be changed while the server runs, by `CONFIG SET`.
+/// Resource limits for clients. Limits with a Redis parameter name can be changed at run time with
+/// `CONFIG SET`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bounds {
-    /// Connections that may be open at once; others are told so and closed (`maxclients`). Default 10,000, as in Redis.
+    /// Maximum number of open connections (`maxclients`). Further connections receive an error and are
+    /// closed. Default 10,000, as in Redis.
     pub max_clients: usize,
-    /// The most that `CONFIG SET maxclients` accepts: the file descriptors that the process can spare for clients. It is fixed at the
-    /// start. Default: no limit.
+    /// The number of file descriptors available for clients, which is the largest value that
+    /// `CONFIG SET maxclients` accepts. Fixed at startup. Default: no limit.
     pub client_descriptors: usize,
-    /// Seconds after which a client that says nothing is closed; 0: never (`timeout`). Subscribers are exempt, and clients that have not
-    /// taken all of an answer, for which `write_timeout_s` holds. Default 0, as in Redis. Short times free the places of
-    /// forgotten connections, and cost idle pools a reconnect.
+    /// Seconds after which an idle client is disconnected; 0 means never (`timeout`). Does not apply to
+    /// subscribers, or to clients with unread output, which are covered by `write_timeout_s`. Default 0, as
+    /// in Redis. A short timeout frees the slots of abandoned connections, but makes idle pools reconnect.
     pub idle_timeout_s: u64,
-    /// Seconds of silence after which the operating system asks whether the peer is still there; 0: it never does
-    /// (`tcp-keepalive`). A peer that does not answer is closed after twice this time. Default 300, as in Redis.
+    /// Idle seconds before the operating system sends TCP keepalive probes; 0 disables them
+    /// (`tcp-keepalive`). An unresponsive peer is disconnected after twice this time. Default 300, as in
+    /// Redis.
     pub tcp_keepalive_s: u64,
-    /// Seconds after which a client is cut off that takes nothing of the answers that wait for it; 0: never
+    /// Seconds after which a client that reads none of its pending output is disconnected; 0 means never
     /// (`client-write-timeout`). Default 60.
     pub write_timeout_s: u64,
-    /// What may wait for a client without subscriptions. A client that does not read is not served further, so this
-    /// bounds what a single answer may be. Default: 1 GiB, no soft limit.
+    /// Output limit for clients without subscriptions. The server stops running commands for a client that
+    /// does not read, so in effect this limits the size of a single reply. Default: 1 GiB, no soft limit.
     pub output_normal: OutputLimit,
-    /// What may wait for a client with subscriptions. Default: 32 MiB, and 8 MiB for 60 seconds, as in Redis.
+    /// Output limit for clients with subscriptions. Default: 32 MiB, or 8 MiB for 60 seconds, as in Redis.
     pub output_pubsub: OutputLimit,
     /// Longest argument in bytes (`proto-max-bulk-len`). Default 512 MiB, as in Redis.
     pub max_bulk_len: usize,
     /// Longest request in bytes, which bounds the read buffer of a client (`client-query-buffer-limit`). Default 1 GiB,
     /// as in Redis.
     pub max_request_len: usize,
-    /// Bytes of rows past which commands that need memory are refused; 0: no bound (`maxmemory`). Default 0. Looked at
-    /// ten times a second and after every mebibyte a thread has read, so that it may be passed by as much.
+    /// Row memory in bytes above which commands that allocate are rejected; 0 means no limit (`maxmemory`).
+    /// Default 0. Checked ten times per second and after each MiB that a thread reads, so usage may overshoot
+    /// by that much.
     pub max_memory: u64,
-    /// What clients have sent that has not run, and answers that they have not read, of all clients together
-    /// (`maxmemory-clients`). Past it the clients that hold most are sent away; not those that asked for `CLIENT NO-EVICT`.
-    /// Default: a quarter of the memory that the process may have; 0, no bound, where that is not known. Redis has no bound
-    /// by default.
+    /// Limit on the unprocessed input and unread output of all clients together (`maxmemory-clients`). Above
+    /// it, the clients with the largest buffers are disconnected, except those that set `CLIENT NO-EVICT`.
+    /// Default: a quarter of the process's memory limit, or 0 (no limit) if that is unknown. Redis has no
+    /// limit by default.
     pub max_client_memory: ClientMemoryLimit,
-    /// Bytes of the machine's memory, or of what a control group allows the process, that are left free: commands that need memory are
-    /// refused before (`memory-reserve`). 0: none. Looked at ten times a second and after every 16 MiB that have arrived. Default: a
-    /// twentieth, 32 MiB to 1 GiB.
+    /// Bytes of the machine's memory, or of the process's cgroup limit, to keep free (`memory-reserve`).
+    /// Commands that allocate are rejected before the reserve is used; 0 disables it. Checked ten times per
+    /// second and after every 16 MiB of input. Default: 5% of that memory, at least 32 MiB and at most 1 GiB.
     pub memory_reserve: u64,
-    /// Commands that take longer, in microseconds, enter the slow log; negative: none does (`slowlog-log-slower-than`).
-    /// Default 10,000, as in Redis.
+    /// Commands that take longer than this many microseconds are recorded in the slow log; a negative value
+    /// disables it (`slowlog-log-slower-than`). Default 10,000, as in Redis.
     pub slowlog_slower_than_us: i64,
-    /// Entries of the slow log (`slowlog-max-len`). Default 128, as in Redis.
+    /// Maximum number of slow log entries (`slowlog-max-len`). Default 128, as in Redis.
     pub slowlog_max_len: usize,
-    /// Commands of one client that run before others of its thread get their turn. Default 1,000. More of them make
-    /// long pipelines a little faster and everybody else's worst case slower.
+    /// Number of commands one client may run before yielding to other clients on its thread. Default 1,000. A
+    /// higher value speeds up long pipelines slightly and raises the worst-case latency of other clients.
     pub batch_commands: u64,
 }
 
 impl Bounds {
-    /// The bytes that the buffers of all clients may take; `None`: any number.
+    /// The limit on all client buffers in bytes; `None` if there is no limit.
     pub(crate) fn client_bytes(&self) -> Option<u64> {
         let bytes = match self.max_client_memory {
             ClientMemoryLimit::Bytes(bytes) => bytes,
@@ -84,7 +89,7 @@ impl Bounds {
         (bytes > 0).then_some(bytes)
     }
 
-    /// Sets a bound by the name and in the form that `CONFIG SET` has for it.
+    /// Sets a limit, using the parameter name and value syntax of `CONFIG SET`.
     ///
     /// ```
     /// let mut bounds = mnemon_resp::Bounds::default();
@@ -95,7 +100,7 @@ impl Bounds {
     /// ```
     ///
     /// # Errors
-    /// What is wrong with the name or the value.
+    /// Returns a message that describes the invalid name or value.
     pub fn set(&mut self, parameter: &str, value: &str) -> Result<(), String> {
         crate::command::set_bound(self, parameter, value)
     }

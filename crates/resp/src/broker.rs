@@ -1,8 +1,9 @@
-//! Publish and subscribe: who listens to which channels and patterns, and how a message reaches them.
+//! Publish/subscribe: tracks channel and pattern subscriptions and delivers messages.
 //!
-//! What must stay true: every subscriber gets the messages in one order, the order in which they were published; a
-//! message is encoded once for each channel or pattern, no matter who hears it; nobody is woken while the lock is held, and a
-//! publisher waits for no subscriber. Those who have to be woken get their turn in [`WakeupQueue`](crate::wakeup_queue::WakeupQueue).
+//! Invariants: every subscriber receives messages in the order in which they were published. A message is
+//! encoded once per channel or pattern, regardless of the number of subscribers. No task is woken while the
+//! lock is held, and a publisher never waits for a subscriber. Wakeups are scheduled through
+//! [`WakeupQueue`](crate::wakeup_queue::WakeupQueue).
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -15,18 +16,18 @@ use crate::client_handle::{ClientHandle, Message};
 use crate::glob;
 use crate::protocol::writer;
 
-/// What a subscription is to.
+/// The kind of a subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
-    /// A channel by its name.
+    /// A named channel.
     Channel,
     /// All channels that match a pattern.
     Pattern,
-    /// A channel of the kind that a cluster would keep on one shard.
+    /// A shard channel, which Redis Cluster would keep on one shard.
     Shard,
 }
 
-/// The subscribers of one channel or pattern, by their number.
+/// The subscribers of one channel or pattern, by client ID.
 type Listeners = BTreeMap<u64, Arc<ClientHandle>>;
 type SubscriberMap = HashMap<Box<[u8]>, Listeners>;
 
@@ -47,16 +48,17 @@ impl SubscriberMaps {
     }
 }
 
-/// All subscriptions to channels of a server.
+/// All channel subscriptions of a server.
 #[derive(Debug, Default)]
 pub(crate) struct Broker {
     subscriber_maps: Mutex<SubscriberMaps>,
-    /// Channels, patterns and shard channels that somebody listens to. While it is 0, publishing takes no lock.
+    /// Number of channels, patterns and shard channels with subscribers. While it is 0, publishing takes no
+    /// lock.
     listened: AtomicUsize,
 }
 
 impl Broker {
-    /// Adds a subscriber. One that is there already stays there once.
+    /// Adds a subscriber. Does nothing if the client is already subscribed.
     pub(crate) fn subscribe(&self, kind: Kind, name: &[u8], client: &Arc<ClientHandle>) {
         let mut subscriber_maps = self.subscriber_maps.lock();
         let book = subscriber_maps.of(kind);
@@ -81,8 +83,8 @@ impl Broker {
         }
     }
 
-    /// Gives a message to all who listen to a channel; how many times it was given, and who has to be woken for it. `kind` is
-    /// `Channel` or `Shard`. O(receivers + patterns).
+    /// Delivers a message to all subscribers of a channel. Returns the number of deliveries and the clients
+    /// to wake. `kind` is `Channel` or `Shard`. O(receivers + patterns).
     pub(crate) fn publish(
         &self,
         kind: Kind,
@@ -118,7 +120,7 @@ impl Broker {
         (receivers, asleep)
     }
 
-    /// The channels that match a pattern, in their order.
+    /// The channels that match a pattern, sorted by name.
     pub(crate) fn channels(&self, kind: Kind, pattern: Option<&[u8]>) -> Vec<Vec<u8>> {
         let mut subscriber_maps = self.subscriber_maps.lock();
         let names = subscriber_maps.of(kind).keys();
@@ -129,18 +131,18 @@ impl Broker {
         found
     }
 
-    /// How many clients listen to a channel by its name.
+    /// Number of clients subscribed to a channel by name.
     pub(crate) fn listeners(&self, kind: Kind, channel: &[u8]) -> usize {
         self.subscriber_maps.lock().of(kind).get(channel).map_or(0, BTreeMap::len)
     }
 
-    /// How many channels or patterns somebody listens to.
+    /// Number of channels or patterns that have subscribers.
     pub(crate) fn count(&self, kind: Kind) -> usize {
         self.subscriber_maps.lock().of(kind).len()
     }
 }
 
-/// An array of strings as RESP2 has it.
+/// Encodes an array of strings as RESP2.
 fn encode(parts: &[&[u8]]) -> Message {
     let mut bytes = Vec::with_capacity(parts.iter().map(|part| part.len() + 25).sum::<usize>() + 5);
     writer::write_array_header(&mut bytes, parts.len());

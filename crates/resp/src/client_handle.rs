@@ -1,7 +1,8 @@
-//! What the other threads of a server may know of a connected client, and ask of its connection.
+//! The shared state of a connected client, through which other threads inspect and signal its connection.
 //!
-//! The connection stays on its thread; others see it only through this. What must stay true: a command costs the client
-//! no lock here; who delivers or kills never waits for the client; what waits for a client that does not read is bounded.
+//! The connection stays on its own thread, and other threads access only this handle. Invariants: running a
+//! command takes no lock here; delivering to or killing a client never waits for it; the output queued for a
+//! client that does not read is bounded.
 
 mod client_registry;
 mod mailbox;
@@ -22,35 +23,36 @@ pub(crate) use memory::ClientMemory;
 
 use crate::bounds::OutputLimit;
 
-/// The connection is to end at once.
+/// Close the connection immediately.
 const KILL: u8 = 1;
-/// The client let too much pile up.
+/// The client exceeded its output limit.
 const OVERFLOW: u8 = 1 << 1;
-/// The client took nothing of what waits for it for too long.
+/// The client read none of its pending output for too long.
 const STALLED: u8 = 1 << 2;
-/// The client said nothing for too long.
+/// The client was idle for too long.
 const IDLE: u8 = 1 << 3;
-/// The connection is to end once what has arrived is answered. No order: it cuts nothing off.
+/// Close the connection after replying to the commands already received. Unlike an `Order`, this aborts
+/// nothing.
 const LEAVE: u8 = 1 << 4;
-/// The buffers of all clients took too much memory, and the client's the most.
+/// Client buffers exceeded their total limit, and this client's were the largest.
 const EVICT: u8 = 1 << 5;
 
-/// Why a connection is to end.
+/// The reason for closing a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// Another client, or an operator, wants it.
+    /// Another client or an operator requested it.
     Kill,
-    /// Too much waits to be read.
+    /// The output limit was exceeded.
     Overflow,
-    /// Nothing is read.
+    /// The client stopped reading.
     Stalled,
-    /// Nothing is said.
+    /// The idle timeout expired.
     Idle,
-    /// All clients together hold too much memory, and this one the most.
+    /// Client buffers exceeded their total limit, and this client's are the largest.
     Evict,
 }
 
-/// Subscriptions of a client, for others to see.
+/// A client's subscription counts, readable by other threads.
 #[derive(Debug, Default)]
 pub(crate) struct Subscribed {
     pub(crate) channels: AtomicU32,
@@ -60,21 +62,21 @@ pub(crate) struct Subscribed {
 }
 
 impl Subscribed {
-    /// Whether there are any.
+    /// Whether the client has any subscription.
     pub(crate) fn any(&self) -> bool {
         [&self.channels, &self.patterns, &self.shards, &self.tables].iter().any(|kind| kind.load(Relaxed) > 0)
     }
 }
 
-/// A connected client, as others see it.
+/// The state of a connected client that is shared with other threads.
 #[derive(Debug)]
 pub(crate) struct ClientHandle {
     pub(crate) id: u64,
-    /// The number of the I/O thread that serves it; `None`: it is served by the caller that has its session.
+    /// Index of the I/O thread that serves the client; `None` if the owner of the session drives it directly.
     pub(crate) thread: Option<usize>,
     /// The client's address.
     pub(crate) peer: String,
-    /// The address it has connected to.
+    /// The server address that the client connected to.
     pub(crate) local: String,
     pub(crate) born_ms: u64,
     name: Mutex<Arc<[u8]>>,
@@ -85,24 +87,25 @@ pub(crate) struct ClientHandle {
     pub(crate) queued: AtomicI64,
     pub(crate) watched: AtomicU32,
     pub(crate) resp3: AtomicBool,
-    /// The place of the last command in the command table.
+    /// Index of the last command in the command table.
     pub(crate) command: AtomicUsize,
-    /// When the client was last heard of, by the server's heartbeat.
+    /// Time of the client's last activity, on the server's heartbeat clock.
     pub(crate) active_ms: AtomicU64,
-    /// Bytes that have arrived and were not run.
+    /// Bytes received but not yet processed.
     pub(crate) unread: AtomicUsize,
-    /// Bytes of answers that wait to be written.
+    /// Reply bytes waiting to be written.
     pub(crate) pending: AtomicUsize,
-    /// Since when nothing of them was taken; 0: something was.
+    /// When the client stopped reading its pending output; 0 if it is making progress.
     pub(crate) stalled_since_ms: AtomicU64,
-    /// Waits for an answer of its own, or for the end of a pause.
+    /// Whether the client is waiting for a reply or for a pause to end.
     pub(crate) blocked: AtomicBool,
-    /// Waits for elements, and nothing of it is under way that could be lost.
+    /// Whether the client is blocked waiting for elements, with no operation in flight that unblocking could
+    /// lose.
     pub(crate) may_stop_waiting: AtomicBool,
-    /// Another client wants this one to wait no longer: 1 as if its time was up, 2 with an error.
+    /// An unblock request from another client: 1 to act as on timeout, 2 to return an error.
     pub(crate) unblocked: AtomicU8,
     pub(crate) no_evict: AtomicBool,
-    /// Bytes that the client's buffers take, once that is much.
+    /// Size of the client's buffers in bytes. Tracked only once they are large.
     pub(crate) buffers: AtomicUsize,
     mailbox: Mailbox,
     orders: AtomicU8,
@@ -110,7 +113,7 @@ pub(crate) struct ClientHandle {
 }
 
 impl ClientHandle {
-    /// `ends` are the client's address and the one it has connected to.
+    /// `ends` holds the client's address and the server address that it connected to.
     pub(crate) fn new(id: u64, thread: Option<usize>, ends: [String; 2], now_ms: u64) -> Self {
         let [peer, local] = ends;
         Self {
@@ -142,13 +145,13 @@ impl ClientHandle {
         }
     }
 
-    /// A client with nothing but a number, for tests.
+    /// A client with only an ID, for tests.
     #[cfg(test)]
     pub(crate) fn numbered(id: u64) -> Arc<Self> {
         Arc::new(Self::new(id, None, [String::new(), String::new()], 0))
     }
 
-    /// The name that the client gave itself; empty: none.
+    /// The name that the client set; empty if it has none.
     pub(crate) fn name(&self) -> Arc<[u8]> {
         self.name.lock().clone()
     }
@@ -166,12 +169,12 @@ impl ClientHandle {
         *self.user.lock() = user;
     }
 
-    /// Notes whom to wake when there is something for the connection to do.
+    /// Registers the waker to call when the connection has work to do.
     pub(crate) fn set_waker(&self, waker: &Waker) {
         *self.waker.lock() = Some(waker.clone());
     }
 
-    /// Wakes the connection. Holds no lock meanwhile.
+    /// Wakes the connection without holding the lock.
     pub(crate) fn wake(&self) {
         let waker = self.waker.lock().clone();
         if let Some(waker) = waker {
@@ -179,7 +182,7 @@ impl ClientHandle {
         }
     }
 
-    /// Has the connection ended; it notices soon.
+    /// Signals the connection to close. It closes asynchronously.
     pub(crate) fn order(&self, order: Order) {
         let bit = match order {
             Order::Kill => KILL,
@@ -192,19 +195,19 @@ impl ClientHandle {
         self.wake();
     }
 
-    /// Has the connection end once what has arrived is answered: the server stops.
+    /// Asks the connection to close after replying to the commands already received. Used at shutdown.
     pub(crate) fn ask_to_leave(&self) {
         self.orders.fetch_or(LEAVE, Relaxed);
         self.wake();
     }
 
-    /// Whether it was asked to.
+    /// Whether `ask_to_leave` was called.
     #[inline]
     pub(crate) fn is_to_leave(&self) -> bool {
         self.orders.load(Relaxed) & LEAVE != 0
     }
 
-    /// Why the connection is to end, if it is.
+    /// The reason the connection must close, if any.
     #[inline]
     pub(crate) fn ordered(&self) -> Option<Order> {
         match self.orders.load(Relaxed) & !LEAVE {
@@ -217,8 +220,8 @@ impl ClientHandle {
         }
     }
 
-    /// Puts a message into the mailbox; whether the connection has to be woken for it. The caller does so once it
-    /// holds no lock. A client that lets too much pile up is cut off instead.
+    /// Queues a message and returns whether the connection must be woken, which the caller does after
+    /// releasing its locks. A client that exceeds its output limit is disconnected instead.
     pub(crate) fn deliver(&self, message: &Message, limit: OutputLimit, now_ms: u64) -> bool {
         let delivery = self.mailbox.put(message, limit, self.pending.load(Relaxed), now_ms);
         match delivery {
@@ -231,27 +234,27 @@ impl ClientHandle {
         }
     }
 
-    /// The oldest message that was not taken.
+    /// Removes and returns the oldest queued message.
     pub(crate) fn take_message(&self) -> Option<Message> {
         self.mailbox.take()
     }
 
-    /// All messages that were not taken, unless they are more than `most` or take more than `most_bytes`.
+    /// Takes all queued messages, unless they exceed `most` messages or `most_bytes` bytes.
     pub(crate) fn take_messages(&self, most: usize, most_bytes: usize, into: &mut VecDeque<Message>) -> bool {
         self.mailbox.take_all(most, most_bytes, into)
     }
 
-    /// Bytes of messages that were not taken.
+    /// Bytes of queued messages.
     pub(crate) fn mail_bytes(&self) -> usize {
         self.mailbox.bytes()
     }
 
-    /// What the client has used and given up waiting for, whatever its kind: answers and messages.
+    /// Total bytes waiting for the client to read: replies and messages.
     pub(crate) fn waiting_bytes(&self) -> usize {
         self.pending.load(Relaxed).saturating_add(self.mail_bytes())
     }
 
-    /// Since when more waits than `limit` lets wait for long; `None`: it does not.
+    /// When the pending output rose above the soft limit; `None` if it is within the limit.
     pub(crate) fn over_soft_since(&self, limit: OutputLimit, now_ms: u64) -> Option<u64> {
         self.mailbox.over_soft_since(limit, self.pending.load(Relaxed), now_ms)
     }

@@ -1,38 +1,39 @@
-//! Interrupt coalescing, as network cards do it, for an I/O thread that many busy clients share.
+//! Wakeup coalescing for an I/O thread with many busy clients, similar to interrupt coalescing in network
+//! cards.
 //!
-//! A thread without work sleeps until one of its sockets has something. Being woken is dear, to the thread and, where it shares
-//! a machine with the client, to the client: it costs as much as a plain command. While many clients keep a thread busy, the
-//! next commands are on their way when it runs out of work; so it rests for some microseconds in which nobody wakes it, and
-//! then finds the commands of several.
+//! An idle thread sleeps until one of its sockets is ready. A wakeup costs about as much as a simple command,
+//! both for the thread and for a client on the same machine. When many clients keep a thread busy, more
+//! commands are already in flight when it runs out of work. The thread therefore rests for a few
+//! microseconds, during which it cannot be woken, and then handles the commands of several clients at once.
 //!
-//! What must stay true: nobody waits for nothing. A thread rests only when several clients have been served since it rested
-//! last, and these are at most a third of those that it serves lately: the others have read their answers, or will, and what they
-//! send next arrives during the rest. Few clients, and those that have all been answered, are served at once; and while answers
-//! wait for a sync, its end is not kept waiting.
+//! Invariant: a thread rests only when more work is expected. It must have served several clients since its
+//! last rest, and these must be at most a third of its recently active clients. The others have read their
+//! replies or soon will, and their next commands arrive during the rest. There is no rest if there are few
+//! clients, if all have just been served, or while replies are waiting for a sync.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// How long a rest is.
+/// Duration of a rest.
 const REST: Duration = Duration::from_micros(30);
-/// So many clients must have been served since the last rest or sleep.
+/// Minimum number of clients served since the last rest or sleep for the thread to rest.
 const LEAST: u64 = 4;
-/// And at most one in so many of those that the thread serves lately.
+/// The clients just served must be at most `1 / AMONG` of the recently active clients.
 const AMONG: u64 = 3;
-/// Rests and sleeps in which the clients that a thread serves lately are counted.
+/// Length, in rests and sleeps, of the window over which recently active clients are counted.
 const WINDOW: u64 = 64;
 
-/// What one I/O thread knows of its clients' arrivals. Only that thread writes it, so loads and stores are enough.
+/// Client activity on one I/O thread. Only that thread writes it, so plain loads and stores suffice.
 #[derive(Debug, Default)]
 pub(crate) struct Coalescing {
-    /// Batches of commands served since the thread ran out of work last.
+    /// Command batches served since the thread last ran out of work.
     served: AtomicU64,
-    /// Times it has run out of work.
+    /// Number of times the thread has run out of work.
     waits: AtomicU64,
-    /// Clients served in this window, and in the one before.
+    /// Clients served in the current window (`clients`) and in the previous one (`lately`).
     clients: AtomicU64,
     lately: AtomicU64,
-    /// Clients whose answers wait for another thread.
+    /// Number of clients whose replies are waiting for another thread.
     unresting: AtomicU64,
 }
 
@@ -47,11 +48,12 @@ impl Drop for Unresting<'_> {
 }
 
 impl Coalescing {
-    /// Notes that a client's commands were run; `seen` is the client's own, and says in which window it was seen last.
+    /// Records that a client's commands ran. `seen` is per-client state: the window in which it was last
+    /// counted.
     #[inline]
     pub(crate) fn serve(&self, seen: &mut u64) {
         add(&self.served);
-        // From 1 on, so that a new client has been seen in none.
+        // Windows are numbered from 1, so a new client has not been counted in any.
         let window = 1 + self.waits.load(Relaxed) / WINDOW;
         if *seen != window {
             *seen = window;
@@ -59,13 +61,13 @@ impl Coalescing {
         }
     }
 
-    /// Keeps the thread awake: another one is about to have something for it.
+    /// Prevents resting, because another thread is about to hand this one work.
     pub(crate) fn unresting(&self) -> Unresting<'_> {
         self.unresting.fetch_add(1, Relaxed);
         Unresting(self)
     }
 
-    /// Rests, if that pays, as the thread has run out of work and is about to sleep.
+    /// Called when the thread has run out of work and is about to sleep. Rests first if that is worthwhile.
     #[expect(
         clippy::disallowed_methods,
         reason = "nothing is waited for: that nobody can end it is what a rest is for"
@@ -93,9 +95,9 @@ fn add(counter: &AtomicU64) {
     counter.store(counter.load(Relaxed) + 1, Relaxed);
 }
 
-/// Lets short rests of the calling thread be as short as they are meant: by default Linux adds up to 50 µs to each.
+/// Reduces the calling thread's timer slack. By default Linux adds up to 50 µs to each sleep.
 pub(crate) fn rest_precisely() {
-    // Refused, rests are longer.
+    // If this fails, rests just take longer.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::set_current_timer_slack(std::num::NonZero::new(1));
 }
@@ -104,7 +106,7 @@ pub(crate) fn rest_precisely() {
 mod tests {
     use super::*;
 
-    /// Serves so many of `clients` clients in turn, rest by rest, and gives how many rests there were.
+    /// Serves `at_once` of `clients` clients per wait, round-robin, and returns the number of rests.
     fn rests(clients: usize, at_once: usize, waits: usize) -> usize {
         let coalescing = Coalescing::default();
         let mut seen = vec![0; clients];

@@ -1,8 +1,8 @@
-//! What a command is, and how it is found.
+//! Command definitions and lookup.
 //!
-//! A command is an entry of one static table ([`table::COMMANDS`]): name, arity, flags, keys, family, and what runs it.
-//! Commands that concern rows are functions from arguments to a [`Plan`]; they touch no row. Running plans is left to
-//! the session.
+//! A command is an entry in a static table ([`table::COMMANDS`]) with its name, arity, flags, keys, family
+//! and handler. Data commands are functions from arguments to a [`Plan`] and do not access rows. The session
+//! executes the plans.
 
 mod acl;
 pub(crate) mod argument;

@@ -1,8 +1,8 @@
-//! One client's socket: reads, runs what has arrived, writes the answers of a batch at once.
+//! A client connection: reads requests, runs them, and writes each batch of replies at once.
 //!
-//! What must stay true: answers leave in the order of their commands; a request that is alone costs one read and one
-//! write; a client that does not read is not read from either, and is cut off in the end; nobody holds the I/O thread for
-//! longer than a batch; a plain command costs no lock and no reading of the clock here.
+//! Invariants: replies are sent in command order. A single request costs one read and one write. If a client
+//! stops reading, the server stops reading from it and eventually disconnects it. No client occupies the I/O
+//! thread for longer than one batch. A simple command takes no lock and reads no clock here.
 
 mod command_timer;
 mod delivery;
@@ -37,15 +37,16 @@ use input::Input;
 use output::Output;
 use pipeline::Awaited;
 
-/// While more than this waits to be written, nothing more is run.
+/// No further commands run while more than this many bytes are waiting to be written.
 const OUTPUT_HIGH: usize = 1 << 20;
-/// Bytes that are read of one client before others of its thread get their turn: long requests come in many reads.
+/// Bytes read from one client before yielding to others on its thread. A long request takes many reads.
 const TURN_BYTES: usize = 1 << 20;
-/// From so many commands on, a batch takes long enough for its client to fall asleep.
+/// A batch of at least this many commands takes long enough for its client to go to sleep.
 const PIPELINE: u64 = 4;
 
-/// Goes behind the connections that are ready now, so that their answers leave together. To wake a client that sleeps costs as much as ten
-/// commands, and one that has many connections is then woken once. `yield_now` would wait for a look at all sockets.
+/// Yields to the connections that are ready now, so that their replies are sent together. Waking a sleeping
+/// client costs as much as ten commands, and this way a client with many connections is woken only once.
+/// `yield_now` would also wait for a poll of all sockets.
 async fn let_others_run() {
     let mut has_waited = false;
     poll_fn(|context| {
@@ -58,31 +59,31 @@ async fn let_others_run() {
     .await;
 }
 
-/// One client, over a socket or over TLS on a socket.
+/// A client connection over TCP or TLS.
 pub(crate) struct Connection<S> {
     stream: S,
     session: Session,
     parser: Parser,
     input: Input,
     output: Output,
-    /// Messages on their way from the mailbox to the output; empty between two looks.
+    /// Messages in transit from the mailbox to the output buffer. Empty between polls.
     messages: VecDeque<Message>,
     host: Arc<Host>,
     place: ConnectionSlot,
-    /// Clients must authenticate, so the parser has to know whether this one has.
+    /// Whether authentication is required, in which case the parser must track this client's state.
     guarded: bool,
     timer: CommandTimer,
     limits: Limits,
-    /// The bounds in force, as of `epoch`.
+    /// The current limits, as of `epoch`.
     bounds: Arc<Bounds>,
     epoch: u64,
-    /// Bytes read since memory was weighed.
+    /// Bytes read since the last memory check.
     unweighed: usize,
-    /// The client took nothing when it was written to last.
+    /// Whether the last write to the client would have blocked.
     stalled: bool,
-    /// What the client's buffers take, as it was noted last.
+    /// The last recorded size of the client's buffers.
     noted: usize,
-    /// When its thread has seen it last, for [`Coalescing`](crate::coalescing::Coalescing).
+    /// The window in which [`Coalescing`](crate::coalescing::Coalescing) last counted this client.
     seen: u64,
 }
 
@@ -94,35 +95,35 @@ impl<S> Drop for Connection<S> {
     }
 }
 
-/// Why a batch has ended.
+/// Why a batch ended.
 enum Turn {
-    /// The next command is not whole; so many bytes are worth reading.
+    /// The next command is incomplete. Holds a hint for how many bytes to read.
     Starved(usize),
-    /// It is somebody else's turn, or too much waits to be written.
+    /// The batch limit was reached, or too much output is pending.
     Pause,
-    /// Clients are to wait before they go on.
+    /// Clients are paused by `CLIENT PAUSE`.
     Paused,
-    /// A command waits for others.
+    /// A command's reply is pending.
     Later(Answering, Option<Slow>),
-    /// A command waits until there is something to take.
+    /// A command is blocked until an element is available.
     Waiting(Answering),
-    /// The next command reads rows that this node may lack.
+    /// The next command reads rows that this node may not have yet.
     Behind(CatchingUp),
-    /// The last answer takes long to be written.
+    /// The last reply is slow to encode.
     Long(Answer),
-    /// The connection ends once all is written.
+    /// The connection closes once all output is written.
     Close,
-    /// Too much waits for the client.
+    /// The output limit was exceeded.
     Overflow,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// The client takes this node for one of Redis Cluster.
+    /// Serves this client as a Redis Cluster node.
     pub(crate) fn speak_cluster(&mut self) {
         self.session.speak_cluster();
     }
 
-    /// `ends` are the client's address and the one it has connected to.
+    /// `ends` holds the client's address and the server address that it connected to.
     pub(crate) fn new(stream: S, ends: [String; 2], place: ConnectionSlot, limits: Limits) -> Self {
         let host = place.host.clone();
         let session = Session::between(host.clone(), place.client, Some(place.number), ends);
@@ -150,9 +151,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         connection
     }
 
-    /// Serves the client until it goes or is sent away.
+    /// Serves the client until it disconnects or is disconnected.
     pub(crate) async fn serve(mut self) {
-        // How it ended concerns nobody: the client sees it, and the operating system has no more to tell.
+        // The error is not logged: the client sees the disconnect, and the operating system gives no further
+        // detail.
         if self.turns().await.is_err() {
             self.hang_up().await;
         }
@@ -174,7 +176,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             match turn {
                 Turn::Starved(hint) => match poll_fn(|context| self.poll_arrival(context, hint)).await? {
                     None => return self.say_goodbye().await,
-                    // It may have ended its side alone, and still read.
+                    // The client may have half-closed the connection and still be reading.
                     Some(0) => return self.flush().await,
                     Some(count) => {
                         unshared += count;
@@ -213,7 +215,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                         let Some(first) = first.filter(|_| self.take_ready(&mut answers)) else {
                             return self.overflow();
                         };
-                        // They have looked at rows until now, whatever was durable when they began.
+                        // These commands read rows until now, so what was durable when they started is not
+                        // sufficient.
                         self.session.touch_rows();
                         if !self.wait_until_durable(first).await? {
                             return self.say_goodbye().await;
@@ -221,7 +224,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     }
                 }
                 Turn::Long(answer) => {
-                    // What it shows was durable before the last answers left.
+                    // The data in this reply was already durable before the preceding replies were sent.
                     if self.deliver(answer).await?.is_none() {
                         return self.overflow();
                     }
@@ -232,7 +235,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    /// Runs whole commands that have arrived, and counts them.
+    /// Runs the complete commands that have arrived, and counts them.
     fn run_batch(&mut self) -> (Turn, u64) {
         if self.epoch != self.host.tuning.epoch() {
             self.take_over_bounds();
@@ -253,7 +256,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 Ok(Progress::Command { consumed }) => {
                     let args = parser.args(unread);
                     if host.pause.is_on() && session.must_wait(args) {
-                        // The bytes stay, so that the command is found again.
+                        // The input is not consumed, so the command is parsed again later.
                         break Turn::Paused;
                     }
                     commands += 1;
@@ -261,13 +264,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     let timing = timer.begin(found, consumed, bounds);
                     let execution = session.execute_found(found, args);
                     if let Execution::Behind(caught_up) = execution {
-                        // The bytes stay, so that the command is found again.
+                        // The input is not consumed, so the command is parsed again later.
                         commands -= 1;
                         break Turn::Behind(caught_up);
                     }
                     let slow = timer.end(timing, session, args, &execution, stats, bounds);
                     match session.take_wish() {
-                        // Who has gone wants it no more.
+                        // If the receiver was dropped, the request is no longer needed.
                         Some(wish) => drop(wish.send(input.take(consumed))),
                         None => input.consume(consumed),
                     }
@@ -310,7 +313,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         (turn, commands)
     }
 
-    /// Takes over bounds that have changed.
+    /// Applies changed limits.
     #[cold]
     fn take_over_bounds(&mut self) {
         self.epoch = self.host.tuning.epoch();
@@ -321,7 +324,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.parser.set_authenticated(self.session.is_authenticated());
     }
 
-    /// Shows others how the client stands.
+    /// Publishes the client's state to its shared handle.
     fn show(&self) {
         self.session.show();
         let client_handle = self.session.client_handle();

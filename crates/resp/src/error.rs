@@ -1,11 +1,11 @@
-//! What can keep the server from running.
+//! Errors that prevent the server from running.
 
 use std::io;
 use std::net::SocketAddr;
 
 use mnemon_tls::TlsError;
 
-/// What to try when an address cannot be listened on.
+/// The advice to show when binding an address fails.
 fn bind_advice(cause: &io::Error) -> &'static str {
     match cause.kind() {
         io::ErrorKind::AddrInUse => "free the port or choose another one",
@@ -17,40 +17,40 @@ fn bind_advice(cause: &io::Error) -> &'static str {
     }
 }
 
-/// Why a server did not start or stop as asked.
+/// An error in starting or stopping a server.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RespError {
-    /// The address cannot be listened on.
+    /// Binding the address failed.
     #[error("cannot listen for RESP clients on {address}: {cause}; {advice}", advice = bind_advice(.cause))]
     Bind {
-        /// The address that was asked for.
+        /// The requested address.
         address: SocketAddr,
-        /// What the operating system said.
+        /// The operating system error.
         cause: io::Error,
     },
     /// A process of the server did not start.
     #[error("the RESP server's processes did not start: {0}")]
     Process(String),
-    /// An I/O thread or its runtime could not be made.
+    /// An I/O thread or its runtime could not be created.
     #[error(
         "cannot start the I/O thread {name}: {cause}; lower the number of threads or raise the process's limits"
     )]
     Thread {
         /// The thread's name.
         name: String,
-        /// What the operating system said.
+        /// The operating system error.
         cause: io::Error,
     },
-    /// TLS cannot be spoken.
+    /// TLS could not be set up.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// Threads were still busy when the deadline of a shutdown had passed.
+    /// Threads were still busy at the shutdown deadline.
     #[error(
         "{busy} I/O threads were still busy {deadline_ms} ms after the shutdown began; they end with the process"
     )]
     ShutdownTimeout {
-        /// How many.
+        /// The number of busy threads.
         busy: usize,
         /// The deadline in milliseconds.
         deadline_ms: u64,

@@ -1,4 +1,5 @@
-//! Errors as clients see them: an upper-case word, the cause, and what to try. Redis's own are to the letter.
+//! Error replies: an upper-case code, the cause, and advice. Errors that Redis also has match its text
+//! exactly.
 
 use mnemon_store::{OpError, StoreError};
 use mnemon_table::TableError;
@@ -13,7 +14,7 @@ pub(crate) const SYNTAX: Answer = Answer::error("ERR syntax error");
 pub(crate) const WRONG_PASSWORD: Answer =
     Answer::error("WRONGPASS invalid username-password pair or user is disabled.");
 
-/// What a string command answers to a refused operation.
+/// The error reply for a failed string operation.
 #[cold]
 pub(crate) fn of_string(error: OpError) -> Answer {
     match error {
@@ -27,7 +28,7 @@ pub(crate) fn of_string(error: OpError) -> Answer {
     }
 }
 
-/// What a hash command answers to a refused operation.
+/// The error reply for a failed hash operation.
 #[cold]
 pub(crate) fn of_hash(error: OpError) -> Answer {
     match error {
@@ -37,13 +38,13 @@ pub(crate) fn of_hash(error: OpError) -> Answer {
     }
 }
 
-/// What a `T.` command answers to a refused operation on `table`.
+/// The error reply for a failed operation of a `T.` command on `table`.
 #[cold]
 pub(crate) fn of_operation(table: &str, cause: OpError) -> Answer {
     of_table(&TableError::Refused { table: table.to_owned(), cause })
 }
 
-/// The one table of the catalog's errors.
+/// Maps catalog errors to error replies. This is the only such mapping.
 #[cold]
 pub(crate) fn of_table(error: &TableError) -> Answer {
     let word = match error {
@@ -77,7 +78,7 @@ pub(crate) fn of_table(error: &TableError) -> Answer {
         _ => "ERR",
     };
     let text = match error {
-        // The word says it already.
+        // The error code already names the kind of error.
         TableError::BadSchema(cause) | TableError::BadQuery(cause) => format!("{word} {cause}"),
         _ => format!("{word} {error}"),
     };
@@ -87,25 +88,25 @@ pub(crate) fn of_table(error: &TableError) -> Answer {
     }
 }
 
-/// Arguments that do not fit a command, in Redis's words.
+/// Redis's error for a wrong number of arguments.
 #[cold]
 pub(crate) fn arity(command: &str) -> Answer {
     Answer::failure(format!("ERR wrong number of arguments for '{command}' command"))
 }
 
-/// An option that stands among the others twice.
+/// The error for a repeated option.
 #[cold]
 pub(crate) fn twice(option: &[u8]) -> Answer {
     quoting("ERR the option '", option, "' is given twice; give it once")
 }
 
-/// An expiry that cannot be.
+/// The error for an invalid expiry time.
 #[cold]
 pub(crate) fn expire_time(command: &str) -> Answer {
     Answer::failure(format!("ERR invalid expire time in '{command}' command"))
 }
 
-/// An error that repeats what the client sent.
+/// An error that quotes the client's input.
 #[cold]
 pub(crate) fn quoting(before: &str, bytes: &[u8], after: &str) -> Answer {
     // Redis prints C strings of at most 128 bytes.

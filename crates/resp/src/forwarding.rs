@@ -1,7 +1,9 @@
-//! Commands on tables of which their client's node has no copy: a node that has one runs them and sends the answer.
+//! Forwards commands on tables with no local replica to a node that has one, which runs them and returns the
+//! reply.
 //!
-//! What must stay true: rights are checked where the client is connected. A command runs once, on a node that has a copy of all that it
-//! touches; one that needs a state of its own on that node, as a transaction does, is refused with the names of such nodes.
+//! Invariants: permissions are checked on the node that the client is connected to. A command runs once, on a
+//! node that has a replica of every table it accesses. A command that needs session state on that node, such
+//! as a transaction, is rejected with the names of suitable nodes.
 
 mod reply;
 
@@ -17,17 +19,18 @@ use crate::protocol::{Args, ArgsBuf, Limits, Parser, Progress, Reply, Version, w
 use crate::session::{Answering, Execution, Joined, Session, join_writes};
 pub use reply::ForwardedReply;
 
-/// A command for another node.
+/// A command to forward to another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forwarded {
     /// The group that has the tables.
     pub group: u32,
-    /// The database that the client has selected, or the table's number of a partition.
+    /// The client's selected database, or the number of a partition's table.
     database: u8,
     is_resp3: bool,
-    /// A table that it is about. Not sent: it tells the asking node when the group has it no more.
+    /// A table that the command accesses. Not sent; the sender uses it to detect that the table has left the
+    /// group.
     pub table: Option<String>,
-    /// The command as clients send it, or several of one client.
+    /// One or more commands from one client, encoded as RESP.
     request: Vec<u8>,
 }
 
@@ -54,14 +57,14 @@ impl Forwarded {
         Self { group, database, is_resp3: version == Version::Resp3, table: None, request }
     }
 
-    /// The command as nodes send it to each other.
+    /// Serializes the command for another node.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let Self { group, database, is_resp3, request, .. } = self;
         [&group.to_le_bytes()[..], &[*database, u8::from(*is_resp3)], request].concat()
     }
 
-    /// `None` for bytes that no node sends.
+    /// Deserializes a command. Returns `None` if the bytes are malformed.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (group, rest) = bytes.split_first_chunk()?;
@@ -72,11 +75,11 @@ impl Forwarded {
 }
 
 impl Session {
-    /// The answer to a command on tables that other nodes have and this one has not; `None`: it runs here.
+    /// Forwards a command on remote tables. Returns `None` if it should run locally.
     #[cold]
     pub(crate) fn forward(&mut self, command: &Command, args: Args<'_>) -> Option<Execution> {
         if matches!(command.name, "t.backup" | "t.conflicts") {
-            // The first names a backup, and the second asks for what this node has seen.
+            // `T.BACKUP`'s first argument is a backup name, and `T.CONFLICTS` reports on this node.
             return None;
         }
         let catalog = self.host().catalog.clone();
@@ -88,13 +91,13 @@ impl Session {
             .collect();
         let (first, group) = touched.iter().find_map(|(table, group)| Some((table, (*group)?)))?;
         if command.name == "t.drop" && (catalog.is_lost(first) || database_number(first).is_some()) {
-            // Nobody has its rows, or nobody may drop it.
+            // Either no node has the rows, or it is a database, which cannot be dropped.
             return None;
         }
         let refuse = |error: TableError| Some(Execution::Done(error_reply::of_table(&error)));
         let is_lasting = command.family == Family::Transactions || command.name == "t.subscribe";
         if self.is_on_partition() {
-            // It has just left this node. The node that has sent the command asks again.
+            // The partition has just left this node. The sending node will retry.
             return refuse(TableError::Transforming(first.clone()));
         }
         let is_divided = || match database_number(first) {
@@ -131,7 +134,8 @@ impl Session {
         }
     }
 
-    /// Has a node of the group run a command with this database selected. `None`: this node stops.
+    /// Sends a command to a node of the group, with this database selected. Returns `None` if this node is
+    /// stopping.
     fn send_on(
         &self,
         group: u32,
@@ -144,7 +148,7 @@ impl Session {
         Some(self.host().relay()?.forward(Forwarded { table, ..command }))
     }
 
-    /// Clears the databases that are here, and has other nodes clear theirs.
+    /// Clears the local databases and asks other nodes to clear theirs.
     fn flush_all(&mut self, args: Args<'_>, databases: &[(String, Option<u32>)]) -> Option<Execution> {
         let flush: ArgsBuf = ["FLUSHDB"].iter().collect();
         let elsewhere =
@@ -165,7 +169,8 @@ impl Session {
 }
 
 impl Host {
-    /// Runs a command of another node's client. `None`: this node has no copy of what it touches, and has done nothing.
+    /// Runs a command forwarded by another node. Returns `None`, without running it, if this node has no
+    /// replica of its tables.
     pub async fn run_forwarded(self: Arc<Self>, command: Forwarded) -> Option<ForwardedReply> {
         let mut parser = Parser::new(Limits::default());
         let Ok(Progress::Command { consumed }) = parser.advance(&command.request) else { return None };
@@ -190,12 +195,13 @@ impl Host {
             session.answer(args).await
         };
         if session.is_on_partition() && session.database().is_remote() && first.has(flag::READONLY) {
-            // It has left this node while it was read.
+            // The table left this node during the read.
             return None;
         }
         for args in &behind {
             if answer.is_error() {
-                // It says more than `EXECABORT` would, as that the partition has just moved.
+                // This error is more specific than `EXECABORT`; for example, it may say that the partition
+                // has just moved.
                 break;
             }
             answer = session.answer(args.as_args()).await;
@@ -209,7 +215,7 @@ pub(crate) fn find_forwarded(name: &[u8]) -> Option<&'static Command> {
     find(name).or_else(|| (name == START_IDS.name.as_bytes()).then_some(&START_IDS))
 }
 
-/// The commands that stand behind the first one; `None` for bytes that no node sends.
+/// Parses the commands after the first one. Returns `None` if the bytes are malformed.
 fn following(mut request: &[u8]) -> Option<Vec<ArgsBuf>> {
     let mut commands = Vec::new();
     while !request.is_empty() {

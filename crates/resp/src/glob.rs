@@ -1,20 +1,21 @@
-//! Shell patterns over bytes: `*`, `?`, classes such as `[a-c]`, `[^x]`, and a backslash before a byte that stands for
-//! itself. What Redis makes of unusual patterns, an open class say, holds here too.
+//! Glob patterns over bytes: `*`, `?`, classes such as `[a-c]` and `[^x]`, and backslash escapes. Unusual
+//! patterns, such as an unclosed class, behave as in Redis.
 
-/// Whether `text` matches `pattern`, letters in either case: for names of settings and commands.
-/// O(pattern × text), no recursion.
+/// Whether `text` matches `pattern`, ignoring case. Used for setting and command names. O(pattern × text), no
+/// recursion.
 pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
     search(pattern, text, true)
 }
 
-/// Whether `text` matches `pattern` byte by byte: for keys and channels. O(pattern × text), no recursion.
+/// Whether `text` matches `pattern`, case-sensitively. Used for keys and channels. O(pattern × text), no
+/// recursion.
 pub(crate) fn matches_exactly(pattern: &[u8], text: &[u8]) -> bool {
     search(pattern, text, false)
 }
 
 fn search(pattern: &[u8], text: &[u8], either_case: bool) -> bool {
     let (mut at, mut place) = (0, 0);
-    // Where to go on when the last star has to take one byte more.
+    // The backtracking point, where the last star consumes one more byte.
     let mut star: Option<(usize, usize)> = None;
     while place < text.len() {
         let rest = pattern.get(at..).unwrap_or_default();
@@ -36,10 +37,10 @@ fn search(pattern: &[u8], text: &[u8], either_case: bool) -> bool {
     pattern.get(at..).unwrap_or_default().iter().all(|&byte| byte == b'*')
 }
 
-/// What the head of a pattern says to one byte of the text.
+/// The result of matching the start of a pattern against one byte.
 enum Step {
     Star,
-    /// It fits; so much of the pattern is used up.
+    /// The byte matches, consuming this many bytes of the pattern.
     Same(usize),
     Different,
 }
@@ -63,8 +64,8 @@ fn fold(byte: u8, either_case: bool) -> u8 {
     if either_case { byte.to_ascii_lowercase() } else { byte }
 }
 
-/// Whether a byte is in the class whose text behind `[` begins `class`, and how long that text is. A class that is not
-/// closed ends with the pattern.
+/// Matches a byte against a class; `class` starts just after `[`. Also returns the length of the class. An
+/// unclosed class extends to the end of the pattern.
 fn in_class(class: &[u8], byte: u8, either_case: bool) -> (bool, usize) {
     let byte = fold(byte, either_case);
     let inverted = class.first() == Some(&b'^');

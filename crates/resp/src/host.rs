@@ -1,4 +1,4 @@
-//! What the sessions of one server share: the catalog, settings, clients, channels and counters.
+//! State shared by the sessions of one server: the catalog, settings, clients, channels and counters.
 
 mod clients;
 
@@ -31,20 +31,20 @@ use crate::users::{UserSpec, Users};
 
 pub use clients::ClientInfo;
 
-/// What sessions must know of the server's settings.
+/// The server settings that sessions need.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
-    /// The address that is listened on, as `INFO` and `CONFIG GET` show it.
+    /// The listen address, as shown by `INFO` and `CONFIG GET`.
     pub addr: SocketAddr,
-    /// The password of the user `default`; `None`: every client is trusted.
+    /// The password of the `default` user. With `None`, every client is trusted.
     pub password: Option<String>,
-    /// Users beside `default`.
+    /// Users other than `default`.
     pub users: Vec<UserSpec>,
-    /// I/O threads.
+    /// The number of I/O threads.
     pub threads: usize,
-    /// The bounds at the start.
+    /// The initial limits.
     pub bounds: Bounds,
-    /// The keyspace events that are told at the start.
+    /// The keyspace events that are initially enabled.
     pub keyspace_events: KeyspaceEvents,
 }
 
@@ -61,41 +61,42 @@ impl Default for Settings {
     }
 }
 
-/// Carries what clients publish to the other nodes.
+/// Sends published messages and forwarded commands to other nodes.
 pub trait Relay: Send + Sync + 'static {
-    /// Sends a message to the subscribers of the other nodes. Must not wait.
+    /// Sends a message to the subscribers on the other nodes. Must not block.
     fn publish(&self, is_shard: bool, channel: &[u8], text: &[u8]);
 
-    /// Has a node run a command that has copies of its tables, and gives its answer.
+    /// Runs a command on a node that has replicas of its tables, and returns the reply.
     fn forward(&self, command: Forwarded) -> Pin<Box<dyn Future<Output = Answer> + Send>>;
 
-    /// The nodes that clients of Redis Cluster may be sent to, and which of them have each of these tables.
+    /// The nodes that Redis Cluster clients can be redirected to, and which of them hold each of these
+    /// tables.
     fn map(&self, tables: &[String]) -> ClusterMap;
 }
 
 /// A cluster as its clients see it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterMap {
-    /// The nodes that can be reached and speak to such clients.
+    /// The reachable nodes that serve Redis Cluster clients.
     pub nodes: Vec<ClusterNode>,
-    /// For each table the places of the nodes that have it, the one first that clients are to ask.
+    /// For each table, the indexes of the nodes that hold it. The node that clients should use comes first.
     pub holders: Vec<Vec<usize>>,
 }
 
-/// A node that clients may be sent to.
+/// A node that clients can be redirected to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterNode {
-    /// 40 hexadecimal digits, which stay.
+    /// A stable ID of 40 hexadecimal digits.
     pub id: String,
     /// Its host, as other nodes reach it.
     pub host: String,
-    /// The port for such clients.
+    /// The port for Redis Cluster clients.
     pub port: u16,
-    /// Whether it is the one that was asked.
+    /// Whether this is the local node.
     pub is_this: bool,
 }
 
-/// What the sessions of one server share.
+/// State shared by the sessions of one server.
 pub struct Host {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) addr: SocketAddr,
@@ -111,24 +112,24 @@ pub struct Host {
     pub(crate) slowlog: SlowLog,
     pub(crate) pause: Pause,
     pub(crate) scripts: Scripts,
-    /// As all times here, by the clock that nobody sets: see [`Host::monotonic_ms`].
+    /// Measured on the monotonic clock, like all times here. See [`Host::monotonic_ms`].
     pub(crate) started_ms: u64,
     pub(crate) rng: RandomSource,
-    /// The time of the last heartbeat: good enough for idle times, and free to read.
+    /// The time of the last heartbeat: cheap to read, and precise enough for idle times.
     heartbeat_ms: AtomicU64,
     created: Instant,
     last_us: AtomicU64,
-    /// When the log was last seen to take commits, by the time that clients are told.
+    /// When the log was last seen to accept commits, in wall-clock time.
     saved_ms: AtomicU64,
-    /// What the process held when the host was made.
+    /// The process's memory usage when the host was created.
     pub(crate) startup_bytes: u64,
     memory: MemoryWatch,
     next_client: AtomicU64,
-    /// Told whenever the last client of a thread has gone.
+    /// Notified whenever a thread's last client disconnects.
     pub(crate) emptied: Notify,
-    /// The most that rows have taken when somebody looked.
+    /// The highest row memory usage sampled so far.
     peak_bytes: AtomicU64,
-    /// Forty hexadecimal digits that no other run of a server has.
+    /// Forty hexadecimal digits that are unique to this run of the server.
     pub(crate) run_id: String,
 }
 
@@ -175,23 +176,24 @@ impl Host {
         &self.stats
     }
 
-    /// The bounds in force.
+    /// The current limits.
     #[must_use]
     pub fn bounds(&self) -> Arc<Bounds> {
         self.tuning.bounds()
     }
 
-    /// A number that no other client of this server has had.
+    /// Allocates a client ID that is unique within this server.
     pub(crate) fn next_client(&self) -> u64 {
         self.next_client.fetch_add(1, Relaxed)
     }
 
-    /// The time that clients are told.
+    /// The wall-clock time reported to clients.
     pub(crate) fn now_ms(&self) -> u64 {
         self.catalog.now_ms()
     }
 
-    /// The same in microseconds, right to a millisecond. Who asks twice is not told an earlier time.
+    /// Like `now_ms`, in microseconds but accurate to a millisecond. The sub-millisecond part never makes it
+    /// go backwards.
     pub(crate) fn now_us(&self) -> u64 {
         let within_ms = u64::from(self.created.elapsed().subsec_micros() % 1_000);
         let (now, last) = (self.now_ms().saturating_mul(1_000) + within_ms, self.last_us.load(Relaxed));
@@ -200,7 +202,7 @@ impl Host {
         told
     }
 
-    /// What ages, timeouts and pauses are counted by.
+    /// The monotonic clock used for ages, timeouts and pauses.
     pub(crate) fn monotonic_ms(&self) -> u64 {
         self.catalog.monotonic_ms()
     }
@@ -218,24 +220,25 @@ impl Host {
         bytes
     }
 
-    /// The most that rows have taken when somebody looked, once a second at least.
+    /// The highest row memory usage sampled so far. Sampled at least once per second.
     pub(crate) fn peak_bytes(&self) -> u64 {
         self.peak_bytes.load(Relaxed)
     }
 
-    /// Whether commands that need memory are refused.
+    /// Whether commands that allocate are being rejected.
     #[inline]
     #[must_use]
     pub fn is_over_memory(&self) -> bool {
         self.memory.is_short()
     }
 
-    /// Why a command with so many bytes of arguments is refused that needs memory.
+    /// The out-of-memory error, if any, for a command that allocates and has `bytes` bytes of arguments.
     pub(crate) fn lacks_memory(&self, bytes: usize) -> Option<Answer> {
         self.memory.refusal(bytes)
     }
 
-    /// Whether an import may write so many bytes now, by the limits that hold for commands. A refusal is counted. O(tables).
+    /// Whether an import may write `bytes` bytes now, under the same limits as commands. Rejections are
+    /// counted. O(tables).
     #[must_use]
     pub fn admits_import(&self, bytes: usize) -> bool {
         self.note_arrival();
@@ -246,13 +249,13 @@ impl Host {
         !is_refused
     }
 
-    /// Looks whether rows take more than they may. O(tables) when there is a bound.
+    /// Checks whether rows exceed `maxmemory`. O(tables) if a limit is set.
     pub fn weigh(&self) {
         let max = self.bounds().max_memory;
         self.memory.note_rows(max > 0 && self.dataset_bytes() > max);
     }
 
-    /// A thread has read so much that memory may have become short.
+    /// Rechecks memory after a thread has read enough input to affect it.
     pub(crate) fn note_arrival(&self) {
         if self.bounds().max_memory > 0 {
             self.weigh();
@@ -262,17 +265,17 @@ impl Host {
         }
     }
 
-    /// Notes how much memory the process has left, as [`ProcessMemory::read`] tells it.
+    /// Records the process's available memory, as returned by [`ProcessMemory::read`].
     pub fn note_memory(&self, memory: Option<ProcessMemory>) {
         let reserve = self.bounds().memory_reserve;
-        // Rows are weighed only where it matters.
+        // Measure the rows only when free memory is low.
         if let Some(memory) = memory.filter(|memory| memory.free < reserve.saturating_mul(2)) {
             self.memory.note_held(self.dataset_bytes(), memory.held);
         }
         self.memory.note_machine(memory, reserve);
     }
 
-    /// What is to be done some ten times a second: the time is noted, and memory weighed.
+    /// Runs about ten times per second: records the time and checks memory.
     pub fn beat(&self) {
         self.heartbeat_ms.store(self.monotonic_ms(), Relaxed);
         if self.bounds().max_memory > 0 || self.is_over_memory() {
@@ -281,7 +284,8 @@ impl Host {
         self.note_memory(ProcessMemory::read());
     }
 
-    /// Up to when all commits on tables on disc are saved; without a data directory, when the node was started.
+    /// The time up to which all commits on disk tables are saved. Without a data directory, the node's start
+    /// time.
     pub(crate) fn saved_ms(&self) -> u64 {
         if self.catalog.has_place_for(Storage::Disc) && self.catalog.is_log_well() {
             self.saved_ms.store(self.now_ms(), Relaxed);
@@ -289,8 +293,8 @@ impl Host {
         self.saved_ms.load(Relaxed)
     }
 
-    /// What is to be done about once a second: clients that are idle, or read nothing, are sent away, and the
-    /// peak of memory is noted. O(clients + tables).
+    /// Runs about once per second: disconnects idle and stalled clients, and records peak memory. O(clients +
+    /// tables).
     pub fn check_clients(&self) {
         let (bounds, now_ms) = (self.bounds(), self.monotonic_ms());
         self.dataset_bytes();
@@ -314,15 +318,15 @@ impl Host {
         if client.over_soft_since(limit, now_ms).is_some_and(|since| longer(since, limit.soft_seconds)) {
             return Some(Order::Overflow);
         }
-        // The operating system takes a long answer in parts of up to megabytes, so one that is read slowly shows progress only now and
-        // then. The write timeout allows for that.
+        // The operating system accepts a long reply in chunks of up to several megabytes, so a slow reader
+        // shows progress only occasionally. The write timeout covers that case.
         let reads = bounds.write_timeout_s > 0 && stalled > 0;
         let waits = listens || reads || client.blocked.load(Relaxed);
         let silent = bounds.idle_timeout_s > 0 && !waits;
         (silent && longer(client.active_ms.load(Relaxed), bounds.idle_timeout_s)).then_some(Order::Idle)
     }
 
-    /// Sends clients away until the buffers of the others take no more than they may. O(clients).
+    /// Disconnects clients until the remaining buffers are within the limit. O(clients).
     #[cold]
     pub(crate) fn evict_clients(&self) {
         let Some(max) = self.bounds().client_bytes() else { return };
@@ -331,17 +335,17 @@ impl Host {
         }
     }
 
-    /// From here on, what clients publish goes to the other nodes of a cluster as well. Counts once.
+    /// Starts relaying published messages to the other nodes of a cluster. Only the first call has an effect.
     pub fn set_relay(&self, relay: Weak<dyn Relay>) {
         let _ = self.relay.set(relay);
     }
 
-    /// The way to the other nodes of a cluster.
+    /// The relay to the other nodes of a cluster.
     pub(crate) fn relay(&self) -> Option<Arc<dyn Relay>> {
         self.relay.get().and_then(Weak::upgrade)
     }
 
-    /// Gives a message to all who listen to a channel, on all nodes; how many times it was given here.
+    /// Publishes a message to a channel's subscribers on all nodes. Returns the number of local deliveries.
     pub(crate) fn publish(&self, kind: Kind, channel: &[u8], text: &[u8]) -> usize {
         if let Some(relay) = self.relay() {
             relay.publish(kind == Kind::Shard, channel, text);
@@ -349,12 +353,12 @@ impl Host {
         self.publish_here(kind, channel, text)
     }
 
-    /// Gives a message that was published on another node to all who listen here.
+    /// Delivers a message that was published on another node to local subscribers.
     pub fn take_published(&self, is_shard: bool, channel: &[u8], text: &[u8]) {
         self.publish_here(if is_shard { Kind::Shard } else { Kind::Channel }, channel, text);
     }
 
-    /// Gives a message to those who listen to a channel on this node; how many times it was given.
+    /// Delivers a message to a channel's subscribers on this node. Returns the number of deliveries.
     pub(crate) fn publish_here(&self, kind: Kind, channel: &[u8], text: &[u8]) -> usize {
         let limit = self.bounds().output_pubsub;
         let (receivers, asleep) = self.broker.publish(kind, channel, text, limit, self.heartbeat_ms());
@@ -362,7 +366,7 @@ impl Host {
         receivers
     }
 
-    /// Wakes clients that have mail.
+    /// Wakes clients that have queued messages.
     fn wake(&self, mut clients: Vec<Arc<ClientHandle>>) {
         clients.sort_by_key(|client| client.thread);
         while let Some(thread) = clients.last().map(|client| client.thread) {

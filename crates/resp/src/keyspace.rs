@@ -1,8 +1,9 @@
-//! Keyspace events: messages about keys that change, in the channels that Redis has for them.
+//! Keyspace events: notifications of key changes, published on the same channels as in Redis.
 //!
-//! A node follows the databases that it has copies of, and all partitioned ones, and tells its own subscribers what each commit has changed.
-//! So an event arrives once on each of these nodes, whichever node the command came to. An event is named by what changed, not by the
-//! command: every new value of a string is `set`.
+//! A node subscribes to the databases that it has replicas of, and to all partitioned ones, and notifies its
+//! own subscribers of each commit's changes. An event therefore arrives once on each of these nodes,
+//! regardless of which node received the command. Events are named after the change, not the command: every
+//! new string value is `set`.
 
 mod classes;
 mod naming;
@@ -22,29 +23,29 @@ pub use classes::KeyspaceEvents;
 use crate::broker::Kind;
 use crate::host::Host;
 
-/// Commits on one database that may wait to be told; of more at once some are not.
+/// Maximum number of commits queued for notification per database. Beyond this, events are dropped.
 const QUEUE: usize = 16_384;
-/// How soon databases are followed whose copies have come to this node.
+/// Interval between checks for databases whose replicas have moved to this node.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// Which events are wanted, and the databases that are followed for them.
+/// The enabled events, and the databases that are subscribed to for them.
 #[derive(Debug, Default)]
 pub(crate) struct Keyspace {
     following: Mutex<Following>,
-    /// Something of this is new.
+    /// Notified when `following` changes.
     changed: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Following {
     events: KeyspaceEvents,
-    /// Counts the times that events were switched on or off: a follower of an earlier time ends.
+    /// Incremented whenever events are switched on or off. Followers from an earlier epoch exit.
     epoch: u64,
     tables: BTreeSet<String>,
     new: Vec<Follower>,
 }
 
-/// A database, or a partition of one, that is followed.
+/// A subscription to a database or to one of its partitions.
 #[derive(Debug)]
 struct Follower {
     database: usize,
@@ -58,7 +59,7 @@ impl Keyspace {
         Self { following: Mutex::new(Following { events, ..Following::default() }), changed: Notify::new() }
     }
 
-    /// The events that are wanted.
+    /// The enabled events.
     pub(crate) fn events(&self) -> KeyspaceEvents {
         self.following.lock().events
     }
@@ -66,12 +67,12 @@ impl Keyspace {
 
 impl Following {
     fn follow(&mut self, database: usize, table: &Table) {
-        // What was followed before the database was partitioned is silent from then on.
+        // A subscription made before the database was partitioned receives no further events.
         let name = table.name() + if table.partitions().is_some() { " in partitions" } else { "" };
         if self.tables.contains(&name) {
             return;
         }
-        // A table that cannot be followed now, as while it moves, is asked again.
+        // If subscribing fails, for example while the table moves, it is retried later.
         if let Ok(subscription) = table.subscribe(Detail::Detailed, Some(QUEUE)) {
             self.tables.insert(name.clone());
             self.new.push(Follower { database, table: name, epoch: self.epoch, subscription });
@@ -80,7 +81,7 @@ impl Following {
 }
 
 impl Host {
-    /// From here on these events are told: of every write that begins later.
+    /// Sets the enabled events. Applies to every write that starts after this call.
     pub(crate) fn tell_keyspace_events(&self, events: KeyspaceEvents) {
         let mut following = self.keyspace.following.lock();
         if events.is_any() != following.events.is_any() {
@@ -94,7 +95,7 @@ impl Host {
         self.keyspace.changed.notify_one();
     }
 
-    /// Follows the databases that this node has copies of, if events are wanted.
+    /// Subscribes to the databases with replicas on this node, if any events are enabled.
     fn follow_databases(&self) {
         let mut following = self.keyspace.following.lock();
         if !following.events.is_any() {
@@ -115,7 +116,7 @@ impl Host {
         }
     }
 
-    /// Tells the subscribers what an event of a database says of its keys.
+    /// Publishes the keyspace notifications for one database event.
     fn tell_event(&self, events: KeyspaceEvents, database: usize, event: &Event) {
         naming::each(event, |class, name, key| {
             if !events.has(class) {
@@ -135,9 +136,9 @@ impl Host {
     }
 }
 
-/// Follows databases and tells their events while they are wanted. Ends with the server.
+/// Subscribes to databases and publishes their events while enabled. Runs until the server stops.
 pub(crate) async fn tell(host: Arc<Host>) {
-    // One that ran before has taken its followers along.
+    // The followers of a previous instance of this process ended with it.
     let mut epoch = {
         let mut following = host.keyspace.following.lock();
         following.tables.clear();
@@ -166,10 +167,10 @@ pub(crate) async fn tell(host: Arc<Host>) {
 }
 
 impl Follower {
-    /// Tells the events of a database until its table goes or nobody wants them any more.
+    /// Publishes a database's events until its table is removed or events are disabled.
     async fn run(mut self, host: Arc<Host>) {
         while let Some(event) = self.subscription.recv().await {
-            // Events that are there already come without a wait, and this thread serves clients.
+            // Queued events are returned without yielding, and this thread also serves clients.
             tokio::task::consume_budget().await;
             let (events, epoch) = {
                 let following = host.keyspace.following.lock();

@@ -1,16 +1,17 @@
-//! The Redis protocol as a front end of Mnemon: bytes to commands, commands to store operations, outcomes to replies.
+//! Mnemon's Redis protocol front end. It parses commands, turns them into store operations, and encodes the
+//! replies.
 //!
-//! | layer | owns |
+//! | layer | responsibility |
 //! |---|---|
-//! | [`protocol`] | bytes ↔ arguments and replies; pure |
-//! | `command` | one table of commands; each *plans* store operations and turns their outcomes into an [`Answer`] |
-//! | [`Session`] | the state of one client; runs commands and transactions; knows no socket |
-//! | `connection` | one socket: reads, executes, writes once for each batch |
+//! | [`protocol`] | bytes ↔ arguments and replies; no I/O |
+//! | `command` | the command table; each command *plans* store operations and turns their outcomes into an [`Answer`] |
+//! | [`Session`] | the state of one client; runs commands and transactions; independent of sockets |
+//! | `connection` | one socket: reads, executes, and writes once per batch |
 //! | [`Server`] | listener, I/O threads, limits, shutdown |
 //!
-//! What must stay true: a command never touches a row itself, it reaches rows only through operations of a table or of
-//! the catalog, so that `EXEC` is one commit; only the connection writes; input never makes the server panic, recurse or
-//! allocate from an announced length. Rows, schemas and transactions belong to the crates below.
+//! Invariants: a command accesses rows only through table or catalog operations, so that `EXEC` is one
+//! commit. Only the connection writes to the socket. No input can make the server panic, recurse, or allocate
+//! based on an announced length. Rows, schemas and transactions are implemented by the lower-level crates.
 
 mod answer;
 mod bounds;

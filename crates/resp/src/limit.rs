@@ -1,24 +1,24 @@
-//! What happens when a client meets a limit: it is counted, and told to the log once a second for each limit.
+//! Counts how often clients hit limits, and logs each limit at most once per second.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The limits that clients meet.
+/// The limits that clients can hit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Limit {
     /// Too many clients.
     Clients,
-    /// A request, an argument or an inline line that is too long, or no request at all.
+    /// A request, argument or inline line is too long, or the request is malformed.
     Request,
-    /// Too much waits for a client that does not read.
+    /// A client's unread output is too large.
     Output,
-    /// A client takes nothing of its answers.
+    /// A client has stopped reading its replies.
     Stalled,
-    /// A client says nothing.
+    /// A client has been idle for too long.
     Idle,
-    /// Rows take more memory than they may.
+    /// Rows exceed the memory limit.
     Memory,
-    /// The buffers of all clients take more memory than they may.
+    /// Client buffers exceed their total memory limit.
     ClientMemory,
 }
 
@@ -27,17 +27,17 @@ const COUNT: usize = 7;
 #[derive(Debug, Default)]
 struct Counter {
     hits: AtomicU64,
-    /// When it was last told.
+    /// When this limit was last logged.
     told_ms: AtomicU64,
     /// Hits since then.
     untold: AtomicU64,
 }
 
-/// How often each limit was met.
+/// The number of hits of each limit.
 #[derive(Debug, Default)]
 pub(crate) struct LimitCounters([Counter; COUNT]);
 
-/// How long a limit that was told is not told again.
+/// Minimum interval between log lines for the same limit.
 const TELL_EVERY_MS: u64 = 1_000;
 
 impl LimitCounters {
@@ -54,17 +54,17 @@ impl LimitCounters {
         }
     }
 
-    /// How often a limit was met.
+    /// The number of hits of a limit.
     pub(crate) fn hits(&self, limit: Limit) -> u64 {
         self.of(limit).hits.load(Relaxed)
     }
 
-    /// Forgets how often.
+    /// Resets the hit counts.
     pub(crate) fn reset(&self) {
         self.0.iter().for_each(|counter| counter.hits.store(0, Relaxed));
     }
 
-    /// Counts that `who` has met a limit, and tells the log unless it was told of the same limit just now.
+    /// Counts a hit by `who`, and logs it unless the same limit was logged recently.
     pub(crate) fn hit(&self, limit: Limit, who: &dyn std::fmt::Display, now_ms: u64) {
         let counter = self.of(limit);
         counter.hits.fetch_add(1, Relaxed);

@@ -1,5 +1,5 @@
-//! Whether there is memory for commands that need some: rows within `maxmemory`, and the machine's, of which the node leaves a reserve free so that the system
-//! does not end it.
+//! Decides whether commands that allocate may run. Rows must be within `maxmemory`, and the node keeps a
+//! reserve of system memory free so that the operating system does not kill it.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize};
@@ -10,13 +10,13 @@ use crate::answer::Answer;
 
 const ROWS: u8 = 1;
 const MACHINE: u8 = 2;
-/// A command with as many bytes is looked at by itself.
+/// Commands of at least this many bytes are checked individually.
 pub(crate) const LARGE: usize = 16 << 20;
-/// The system is asked whenever clients have sent so many times as much as makes them look at the rows.
+/// System memory is checked once per this many input-triggered checks of row memory.
 const ARRIVALS: usize = 16;
-/// How often a value is in memory while it is written: as it has arrived, and as a row; on its way to the disc twice more.
+/// Copies of a value in memory during a write: the request and the row, plus two more on its way to disk.
 const COPIES: u64 = 3;
-/// What part of its memory a node must hold to be what uses it up.
+/// The node counts as the cause of a shortage only if it holds at least `1 / OWN_PART` of its memory limit.
 const OWN_PART: u64 = 4;
 
 const OVER_MAX: Answer = Answer::error("OOM command not allowed when used memory > 'maxmemory'.");
@@ -24,15 +24,15 @@ const NO_RESERVE: Answer = Answer::error(
     "OOM command not allowed: it would take the last memory of the machine or of the node's control group; delete something, or give the node more",
 );
 
-/// What is known of the memory.
+/// The last known memory state.
 pub(crate) struct MemoryWatch {
     short: AtomicU8,
-    /// What may be taken beyond the reserve.
+    /// Free bytes in excess of the reserve.
     room: AtomicU64,
     arrivals: AtomicUsize,
-    /// The most that rows have taken, and what the process held then.
+    /// Peak row memory, and the process's memory at that time.
     most: [AtomicU64; 2],
-    /// What rows have left and the allocator keeps: the next ones get it.
+    /// Memory that rows have freed but the allocator retains. New rows will reuse it.
     kept: AtomicU64,
 }
 
@@ -50,7 +50,7 @@ impl MemoryWatch {
         self.short.load(Relaxed) != 0
     }
 
-    /// Why a command with so many bytes of arguments is refused that needs memory; `None`: it is not.
+    /// The out-of-memory error, if any, for a command that allocates and has `bytes` bytes of arguments.
     pub(crate) fn refusal(&self, bytes: usize) -> Option<Answer> {
         let short = self.short.load(Relaxed);
         let takes = if bytes < LARGE { 0 } else { (bytes as u64).saturating_mul(COPIES - 1) };
@@ -61,17 +61,17 @@ impl MemoryWatch {
         }
     }
 
-    /// Counts a mebibyte that has arrived; whether the system is to be asked.
+    /// Counts one MiB of input, and returns whether system memory should be checked.
     pub(crate) fn note_arrival(&self) -> bool {
         self.arrivals.fetch_add(1, Relaxed).is_multiple_of(ARRIVALS)
     }
 
-    /// Whether rows take more than they may.
+    /// Records whether rows exceed `maxmemory`.
     pub(crate) fn note_rows(&self, are_over: bool) {
         self.set(ROWS, are_over);
     }
 
-    /// Notes what rows take, and the process with them.
+    /// Records the memory used by rows and by the whole process.
     pub(crate) fn note_held(&self, rows: u64, held: u64) {
         let [most_rows, held_then] = &self.most;
         if rows >= most_rows.load(Relaxed) {
@@ -83,17 +83,19 @@ impl MemoryWatch {
         self.kept.store(left.saturating_sub(returned), Relaxed);
     }
 
-    /// Notes what the system tells. `reserve`: bytes that are to stay free; 0: none.
+    /// Records the system's memory state. `reserve` is the number of bytes to keep free; 0 disables the
+    /// check.
     pub(crate) fn note_machine(&self, memory: Option<ProcessMemory>, reserve: u64) {
-        // Where others use the memory up, refusing writes frees none.
+        // If other processes are using up the memory, rejecting writes would not help.
         let own = memory.filter(|memory| reserve > 0 && memory.held >= memory.limit / OWN_PART);
         let room_with =
             |kept| own.map_or(u64::MAX, |memory| memory.free.saturating_add(kept).saturating_sub(reserve));
         self.room.store(room_with(0), Relaxed);
-        // Small values go where rows have been. Should there be less than it seems, a quarter of the reserve stays free.
+        // Small values reuse memory freed by rows. In case that is overestimated, a quarter of the reserve
+        // stays free.
         let kept = own.filter(|memory| memory.free > reserve / 4).map_or(0, |_| self.kept.load(Relaxed));
         let room = room_with(kept);
-        // Not on and off with each row that goes.
+        // Hysteresis, so that the state does not flip with every deleted row.
         let was_short = self.short.load(Relaxed) & MACHINE != 0;
         self.set(MACHINE, room == 0 || was_short && room < reserve / 4);
     }
@@ -109,7 +111,7 @@ impl MemoryWatch {
     }
 }
 
-/// What is left free of so much memory unless somebody says otherwise: a twentieth, within bounds.
+/// The default reserve for a memory limit: 5%, clamped to a fixed range.
 pub(crate) fn default_reserve(limit: u64) -> u64 {
     (limit / 20).clamp(32 << 20, 1 << 30).min(limit / 4)
 }

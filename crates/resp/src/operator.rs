@@ -1,4 +1,4 @@
-//! Commands of operators, who have no connection of their own: one at a time, with the rights of a user.
+//! Runs single commands for operators, who have no RESP connection, with the permissions of a user.
 
 use std::sync::Arc;
 
@@ -9,8 +9,8 @@ use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, DecodeLimits, Reply, Version, decode};
 use crate::session::Session;
 
-/// Commands without keys that change nothing, with those of their subcommands that do not; an empty list is all of them. What is not here, and not known
-/// to read rows only, counts as a change.
+/// Keyless commands that change nothing, each with its read-only subcommands; an empty list means all. Any
+/// other command counts as a change unless it is flagged read-only.
 const READING: &[(&str, &[&str])] = &[
     ("acl", &[]),
     ("client", &["getname", "getredir", "help", "id", "info", "list", "trackinginfo"]),
@@ -33,18 +33,19 @@ const READING: &[(&str, &[&str])] = &[
     ("wait", &[]),
 ];
 
-/// The longest name of a table that is told.
+/// Maximum length of a table name that is reported.
 const NAME_MAX: usize = 128;
 
 impl Host {
-    /// Runs one command with this database selected, as the user `default`. What needs a connection of its own, as subscriptions and `MULTI` do, is
-    /// refused.
+    /// Runs one command on the given database as the `default` user. Commands that need a connection, such as
+    /// subscriptions and `MULTI`, are rejected.
     pub async fn run_for_operator(self: &Arc<Self>, database: usize, words: &[impl AsRef<[u8]>]) -> Reply {
         self.run(Session::forwarded(self, database, Version::Resp3), words).await
     }
 
-    /// The same with the rights on tables of this user. `administers`: also commands that concern the server or other clients, but none
-    /// that tells what was written to all tables, or gives the rights of another user.
+    /// Like `run_for_operator`, with the table permissions of `user`. `administers` also allows commands that
+    /// affect the server or other clients, except those that reveal data written to any table or grant
+    /// another user's permissions.
     pub async fn run_for_user(
         self: &Arc<Self>,
         user: &str,
@@ -68,7 +69,8 @@ impl Host {
         decoded(&session.answer(args).await)
     }
 
-    /// What a command would change: its name and the tables, never what is written. `None`: it only reads, or there is no such command.
+    /// Describes the change that a command would make: its name and tables, but never the data. Returns
+    /// `None` for read-only and unknown commands.
     #[must_use]
     pub fn change_by(self: &Arc<Self>, database: usize, words: &[impl AsRef<[u8]>]) -> Option<String> {
         let args: ArgsBuf = words.iter().collect();
@@ -103,13 +105,13 @@ fn reads(command: &Command, args: Args<'_>) -> bool {
         })
 }
 
-/// Whether this may be a table's name, and no record that was written in its place.
+/// Whether this looks like a table name rather than a record passed in its position.
 fn is_name(text: &str) -> bool {
     let fits = |char: char| char.is_alphanumeric() || "_-.:@".contains(char);
     !text.is_empty() && text.len() <= NAME_MAX && text.chars().all(fits)
 }
 
-/// An answer as a value, wherever it is from.
+/// Decodes a local or forwarded answer into a `Reply`.
 pub(crate) fn decoded(answer: &Answer) -> Reply {
     match decode(&answer.to_bytes(Version::Resp3), &DecodeLimits::default()) {
         Ok(Some((reply, _))) => reply,

@@ -1,32 +1,32 @@
-//! `CLIENT PAUSE`: a time in which clients wait, all of them or those that write.
+//! `CLIENT PAUSE`: suspends all commands, or only writes, for a period.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-/// What is paused, and until when.
+/// The scope and end time of a pause.
 #[derive(Debug, Default)]
 pub(crate) struct Pause {
-    /// By the clock that nobody sets; 0: nothing is paused.
+    /// On the monotonic clock; 0 if there is no pause.
     until_ms: AtomicU64,
     everything: AtomicBool,
     changed: Notify,
 }
 
 impl Pause {
-    /// Whether there may be a pause. One load.
+    /// Whether a pause may be active. Costs one atomic load.
     #[inline]
     pub(crate) fn is_on(&self) -> bool {
         self.until_ms.load(Ordering::Relaxed) != 0
     }
 
-    /// Whether commands wait that do not write.
+    /// Whether the pause also applies to commands that do not write.
     pub(crate) fn is_of_everything(&self) -> bool {
         self.everything.load(Ordering::Relaxed)
     }
 
-    /// Pauses. Of two pauses at once the longer and the stricter holds, as in Redis.
+    /// Starts a pause. If pauses overlap, the later end and the stricter mode apply, as in Redis.
     pub(crate) fn begin(&self, until_ms: u64, everything: bool) {
         self.everything.fetch_or(everything, Ordering::Relaxed);
         self.until_ms.fetch_max(until_ms, Ordering::Relaxed);
@@ -40,7 +40,7 @@ impl Pause {
         self.changed.notify_waiters();
     }
 
-    /// Milliseconds to go. A pause whose time is over ends with this call.
+    /// Milliseconds remaining. Also ends a pause that has expired.
     pub(crate) fn left_ms(&self, now_ms: u64) -> u64 {
         let until_ms = self.until_ms.load(Ordering::Relaxed);
         if until_ms == 0 {
@@ -55,9 +55,9 @@ impl Pause {
         left
     }
 
-    /// Ends when the pause has been changed.
+    /// Completes when the pause changes.
     ///
-    /// A change counts from the call on, not from the first poll.
+    /// Changes are detected from the time of this call, not from the first poll.
     pub(crate) fn changed(&self) -> Notified<'_> {
         self.changed.notified()
     }

@@ -1,10 +1,11 @@
-//! The Redis protocol as pure code: request bytes become arguments, replies become bytes, and back.
+//! The Redis protocol without I/O: parses requests into arguments, and encodes and decodes replies.
 //!
-//! A connection owns a read buffer, a [`Parser`] and an output buffer. It feeds the first to the second, hands the
-//! [`Args`] of each command to the caller that runs it, and lets [`writer::write()`] turn the [`Reply`] into bytes. What must stay
-//! true: nothing here panics on input, recurses on input, or allocates from a length that was only announced.
+//! A connection owns a read buffer, a [`Parser`] and an output buffer. It feeds the read buffer to the
+//! parser, passes the [`Args`] of each command to the code that runs it, and encodes the [`Reply`] with
+//! [`writer::write()`]. Invariant: no input can cause a panic, recursion, or an allocation based on an
+//! announced length.
 //!
-//! Sockets, authentication and the meaning of commands are left to others.
+//! Sockets, authentication and command semantics are handled elsewhere.
 //!
 //! ```
 //! use mnemon_resp::protocol::{Parser, Progress, Reply, Version, writer};

@@ -1,6 +1,6 @@
-//! Random numbers for commands that choose something at random.
+//! Random numbers for commands that choose at random.
 //!
-//! One sequence a server, from a seed that nobody can guess; what it decides never enters a commit.
+//! Each server has one sequence with an unpredictable seed. The generator's state is never part of a commit.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,7 +23,7 @@ impl RandomSource {
     }
 }
 
-/// The number at a place of the sequence that begins with `seed`.
+/// The number at index `place` in the sequence for `seed`.
 pub(crate) fn nth(seed: u64, place: u64) -> u64 {
     mixed(seed.wrapping_add(place.wrapping_mul(0x9E37_79B9_7F4A_7C15)))
 }

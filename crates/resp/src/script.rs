@@ -1,7 +1,8 @@
-//! Scripts: those that are known, who runs them, and how one that runs is stopped.
+//! Scripts: the script cache, the interpreter pool, and stopping of running scripts.
 //!
-//! A script runs on an overlay (see [`workspace`]) and becomes one commit. If another client changes a row that it
-//! read, it runs again. After repeated conflicts, writers of those rows wait for it (see [`mnemon_table::Contender`]).
+//! A script runs on an overlay (see [`workspace`]) and becomes one commit. If another client changes a row
+//! that it read, it runs again. After repeated conflicts, writers of those rows wait for it (see
+//! [`mnemon_table::Contender`]).
 
 mod pending_commit;
 pub(crate) mod reply;
@@ -15,18 +16,18 @@ use std::sync::atomic::AtomicBool;
 use mnemon_script::{Interpreter, Limits, Script, ScriptError, Signals};
 use parking_lot::Mutex;
 
-/// Scripts that `EVAL` has brought and that are still known.
+/// Maximum number of scripts cached by `EVAL`.
 const PASSING: usize = 1_000;
-/// Interpreters that are kept for the next scripts.
+/// Maximum number of pooled interpreters.
 const IDLE: usize = 64;
-/// Bytes that one of them may hold.
+/// Maximum memory of a pooled interpreter in bytes.
 const KEPT_BYTES: usize = 8 << 20;
 
-/// A script that is known.
+/// A cached script.
 #[derive(Debug)]
 pub(crate) struct Known {
     pub(crate) script: Script,
-    /// It took so long that others should not wait for it.
+    /// Whether its last run was too slow for an I/O thread.
     pub(crate) is_long: AtomicBool,
 }
 
@@ -42,12 +43,13 @@ pub(crate) struct Scripts {
 #[derive(Debug, Default)]
 struct Library {
     by_digest: BTreeMap<Vec<u8>, Arc<Known>>,
-    /// Those that nobody has loaded, the oldest first.
+    /// Digests of the scripts that were not added by `SCRIPT LOAD`, oldest first.
     passing: VecDeque<String>,
 }
 
 impl Scripts {
-    /// The script of this text, which is known from now on. `lasts`: until all are forgotten; else until there are many others.
+    /// Compiles and caches a script. With `lasts` it stays until the cache is flushed; otherwise newer
+    /// scripts may evict it.
     pub(crate) fn learn(&self, text: &[u8], lasts: bool) -> Result<Arc<Known>, ScriptError> {
         let script = Script::new(text)?;
         if let Some(known) = self.find(script.digest().as_bytes()) {
@@ -74,19 +76,19 @@ impl Scripts {
         Ok(known)
     }
 
-    /// The script with this digest, whose letters may be large or small.
+    /// Finds a script by its digest, ignoring case.
     pub(crate) fn find(&self, digest: &[u8]) -> Option<Arc<Known>> {
         let library = self.known.lock();
         library.by_digest.get(digest).or_else(|| library.by_digest.get(&digest.to_ascii_lowercase())).cloned()
     }
 
-    /// Forgets all scripts.
+    /// Clears the script cache.
     pub(crate) fn forget(&self) {
         *self.known.lock() = Library::default();
         self.idle.lock().clear();
     }
 
-    /// Stops the scripts that run aside; whether there are any.
+    /// Stops the scripts that run on blocking threads. Returns whether there were any.
     pub(crate) fn kill(&self) -> bool {
         let running = self.running.lock();
         running.iter().for_each(|signals| signals.kill());
@@ -100,7 +102,7 @@ impl Scripts {
 
     fn give_back(&self, interpreter: Box<Interpreter>) {
         let mut idle = self.idle.lock();
-        // One that has much garbage would have too little room for the next script.
+        // An interpreter with a lot of garbage would leave too little memory for the next script.
         if idle.len() < IDLE && interpreter.used_memory() < KEPT_BYTES {
             idle.push(interpreter);
         }

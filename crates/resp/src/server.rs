@@ -1,8 +1,8 @@
-//! The server: a listener, I/O threads, limits, shutdown.
+//! The server: a listener, I/O threads, limits and shutdown.
 //!
-//! It is made of supervised processes ([`tree`] draws them). One accepts, and gives each socket a process on the thread that
-//! has the fewest. A connection stays on its thread, so that its commands run where its bytes arrive and nothing of it is
-//! shared.
+//! It consists of supervised processes, shown in [`tree`]. One accepts connections and starts a process for
+//! each on the thread with the fewest. A connection stays on its thread, so its commands run where its bytes
+//! arrive and its state is not shared.
 
 mod acceptor;
 mod connection_slot;
@@ -32,34 +32,34 @@ use acceptor::Transport;
 pub(crate) use connection_slot::ConnectionSlot;
 use tree::Plan;
 
-/// Connections that may wait to be accepted.
+/// The listen backlog.
 const BACKLOG: i32 = 1024;
 /// How long the processes may take to start.
 const START_WITHIN: Duration = Duration::from_secs(10);
 /// How long a shutdown waits for the I/O threads.
 const SHUTDOWN_WITHIN: Duration = Duration::from_secs(5);
 
-/// How a server is set up.
+/// Server configuration.
 #[derive(Debug, Clone)]
 pub struct ServerConfig {
     /// Where to listen; port 0 takes a free one. Default 127.0.0.1:7070.
     pub addr: SocketAddr,
-    /// I/O threads. More of them serve more clients at once and leave less processor time to the rest of the process.
-    /// Default: half the cores, at least one.
+    /// The number of I/O threads. More threads serve more clients in parallel and leave less CPU time for the
+    /// rest of the process. Default: half the cores, at least one.
     pub threads: usize,
     /// The password of the user `default`. Default none: every client is trusted, so listen on loopback only.
     pub password: Option<String>,
-    /// Where clients connect that speak to clusters of Redis. Default none.
+    /// The address for Redis Cluster clients. Default none.
     pub cluster_addr: Option<SocketAddr>,
-    /// Users beside `default`. Default none.
+    /// Users other than `default`. Default none.
     pub users: Vec<UserSpec>,
     /// TLS. Default none.
     pub tls: Option<TlsSettings>,
-    /// What clients may use.
+    /// Resource limits for clients.
     pub bounds: Bounds,
-    /// The keyspace events that are told, which `CONFIG SET notify-keyspace-events` changes. Default none.
+    /// The enabled keyspace events, which `CONFIG SET notify-keyspace-events` can change. Default none.
     pub keyspace_events: KeyspaceEvents,
-    /// What one request may ask; lengths of arguments and requests are among the bounds.
+    /// Limits for one request. Argument and request lengths are taken from `bounds`.
     pub limits: Limits,
 }
 
@@ -110,7 +110,7 @@ pub struct Server {
     host: Arc<Host>,
     stop: watch::Sender<bool>,
     threads: Vec<std::thread::JoinHandle<()>>,
-    /// Ends when the last thread does.
+    /// Closed when the last thread exits.
     ended: mpsc::Receiver<()>,
     plan: Arc<Plan>,
 }
@@ -128,12 +128,12 @@ impl Drop for Server {
 }
 
 impl Server {
-    /// Listens, starts the I/O threads, which are named `resp-0`, `resp-1`, …, and the processes on them, in a system of
-    /// their own.
+    /// Binds the listeners and starts the I/O threads (named `resp-0`, `resp-1`, …) and their processes in a
+    /// new process system.
     ///
     /// # Errors
-    /// `Bind` when an address cannot be listened on, `Tls` when certificate or key cannot be used, `Thread` when a
-    /// thread cannot be made, `Process` when a process does not start.
+    /// Returns `Bind` if an address cannot be bound, `Tls` if the certificate or key is unusable, `Thread` if
+    /// a thread cannot be created, and `Process` if a process does not start.
     pub fn bind(config: ServerConfig, catalog: Arc<Catalog>) -> Result<Self, RespError> {
         let server = Self::listen(config, catalog)?;
         let Some(runtime) = server.plan.runtimes.first() else {
@@ -189,7 +189,7 @@ impl Server {
         let open_listeners = Mutex::new(open_listeners);
         let plan = Arc::new(Plan { host: host.clone(), limits, tls, runtimes, open_listeners, stopped });
         for given in plans {
-            // A thread that has ended already is noticed by `is_serving`.
+            // `is_serving` detects a thread that has already exited.
             drop(given.send(plan.clone()));
         }
         Ok(Self { addr, tls_addr, cluster_addr, host, stop, threads, ended, plan })
@@ -202,31 +202,31 @@ impl Server {
         ChildSpec::supervisor("resp", self.plan.spec())
     }
 
-    /// The address that is listened on.
+    /// The listen address.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.addr
     }
 
-    /// The address at which TLS is spoken, if it is.
+    /// The TLS address, if TLS is enabled.
     #[must_use]
     pub fn tls_addr(&self) -> Option<SocketAddr> {
         self.tls_addr
     }
 
-    /// Where clients connect that speak to clusters of Redis, if they can.
+    /// The address for Redis Cluster clients, if enabled.
     #[must_use]
     pub fn cluster_addr(&self) -> Option<SocketAddr> {
         self.cluster_addr
     }
 
-    /// Whether all its threads run; one that has ended panicked.
+    /// Whether all I/O threads are running. A thread exits early only by panicking.
     #[must_use]
     pub fn is_serving(&self) -> bool {
         !self.threads.iter().any(std::thread::JoinHandle::is_finished)
     }
 
-    /// What the sessions share: settings and counters.
+    /// The state shared by the sessions, including settings and counters.
     #[must_use]
     pub fn host(&self) -> &Arc<Host> {
         &self.host
@@ -247,18 +247,19 @@ impl Server {
             return Err(RespError::ShutdownTimeout { busy, deadline_ms });
         }
         for thread in self.threads.drain(..) {
-            // All that is left of it is its return. A panic has been reported by the panic hook.
+            // The thread is about to return. The panic hook has already reported any panic.
             let _ = thread.join();
         }
         Ok(())
     }
 }
 
-/// A listener, and the address it has got.
+/// Opens a listener and returns it with its bound address.
 fn listen(addr: SocketAddr) -> Result<(TcpListener, SocketAddr), RespError> {
     let open = || {
         let socket = Socket::new(Domain::for_address(addr), Type::STREAM, Some(Protocol::TCP))?;
-        // A restarted server must not wait for its old connections to be forgotten. Windows would let others listen too.
+        // A restarted server must not wait for its old connections to leave `TIME_WAIT`. On Windows this
+        // option would also let other processes bind the port.
         #[cfg(unix)]
         socket.set_reuse_address(true)?;
         socket.bind(&addr.into())?;

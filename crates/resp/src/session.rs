@@ -1,7 +1,7 @@
-//! The state of one client, and how its commands run. Knows no socket: a test needs none.
+//! The state of one client and the execution of its commands. Independent of sockets, so tests need none.
 //!
-//! What must stay true: a command outside `MULTI` that needs one operation allocates nothing but its row; inside `MULTI`
-//! nothing runs before `EXEC`, and `EXEC` is one commit; nothing here waits, what must wait is handed out as a future.
+//! Invariants: a single-operation command outside `MULTI` allocates nothing but its row. Inside `MULTI` nothing runs before
+//! `EXEC`, which is one commit. Nothing here blocks; work that must wait is returned as a future.
 
 mod aside;
 mod authorization;
@@ -70,20 +70,20 @@ pub(crate) use split::{Joined, join_writes};
 pub(crate) use waiting::wait_of;
 use watching::Watches;
 
-/// An answer under way; needs nothing of the session.
+/// A pending reply. It does not borrow the session.
 pub type Answering = Pin<Box<dyn Future<Output = Answer> + Send>>;
 
-/// What a command has come to.
+/// The result of executing a command.
 pub enum Execution {
-    /// It is done.
+    /// The command has completed.
     Done(Answer),
-    /// It waits for others. Commands behind it must wait too, so that answers keep their order. To be awaited inside a
-    /// tokio runtime.
+    /// The reply is pending. Later commands must wait too, so that replies stay in order. Must be awaited inside a tokio
+    /// runtime.
     Later(Answering),
-    /// It waits for something to take, perhaps without a limit; to be dropped when the client goes. Else as `Later`.
+    /// Like `Later`, but blocked on an element, possibly without a timeout. Drop it if the client disconnects.
     Waiting(Answering),
-    /// Nothing was done yet: this node may lack rows that others have. To be run again once this has come, and was given to
-    /// [`Session::caught_up`].
+    /// The command has not run, because this node may be missing rows. Await the future, pass its result to
+    /// [`Session::caught_up`], and run the command again.
     Behind(CatchingUp),
 }
 
@@ -123,54 +123,54 @@ impl std::fmt::Debug for Execution {
 #[derive(Debug)]
 pub struct Session {
     host: Arc<Host>,
-    /// What others may know of the client.
+    /// The client state that is shared with other threads.
     client_handle: Arc<ClientHandle>,
     user: Arc<User>,
-    /// The user may run commands that concern the server or other clients, whatever its rights on tables are.
+    /// Whether the user may run commands that affect the server or other clients, regardless of table permissions.
     administers: bool,
     number: usize,
     database: Arc<Table>,
-    /// The partition of a database that is selected instead, for a command that was sent to it.
+    /// The partition selected in place of the database, for a command that was sent to that partition.
     partition: Option<Arc<str>>,
     in_flight: InFlight,
-    /// Another node has sent the commands, which may be on partitions of tables.
+    /// Whether the commands come from another node, in which case they may address table partitions.
     serves_node: bool,
-    /// The client takes this node for one of Redis Cluster.
+    /// Whether the client is using the Redis Cluster protocol.
     speaks_cluster: bool,
     version: Version,
     authenticated: bool,
-    /// Commands must be looked at before they run: see [`Self::intercept`].
+    /// Whether commands need extra checks before they run. See [`Self::intercept`].
     special: bool,
     queue: Option<Box<Queue>>,
-    /// The database and the client name to go back to if the last transaction was refused, and whether it was.
+    /// The database and client name to restore if the last transaction was rejected, and whether it was.
     return_to: Option<(usize, Arc<[u8]>, Arc<AtomicBool>)>,
     watches: Watches,
     follows: Vec<Follow>,
     listening: Listening,
     reply_mode: ReplyMode,
-    /// The place of the last command in the command table, and that of its subcommand behind it.
+    /// The index of the last command in the command table, and the index of its subcommand.
     last: (usize, Option<usize>),
     /// The last command did not run.
     refused: bool,
-    /// Who is woken for this client now.
+    /// The waker currently registered for this client.
     waker: Option<Waker>,
     closing: bool,
     cached_clock: CachedClock,
     lookups: Lookups,
-    /// A table was read or written whose commits must be durable before they are told of.
+    /// Whether a table was accessed whose commits must be durable before replies are sent.
     touched: bool,
-    /// The last command's commit is under way and keeps its place before later ones.
+    /// Whether the last command's commit is in flight and ordered before later ones.
     proposed: bool,
     freshness: Freshness,
-    /// The client is content with what this node has.
+    /// Whether the client accepts possibly stale local reads.
     reads_here: bool,
-    /// There is a client that can wait for elements to arrive.
+    /// Whether blocking commands may block, which requires a client.
     may_wait: bool,
-    /// The command at hand has waited for its turn.
+    /// Whether the current command has already waited for its turn.
     has_waited: bool,
-    /// Who wants the bytes of the last command.
+    /// The task waiting for the bytes of the last command.
     wish: Option<Wish>,
-    /// Copies of the selected database have to agree, although this node is in no cluster: so it is in tests.
+    /// Whether the selected database commits asynchronously although this node is in no cluster, as happens in tests.
     is_late: bool,
 }
 
@@ -183,8 +183,8 @@ impl Session {
         Self::between(host, id, None, [peer.into(), local])
     }
 
-    /// The same for the client with this number at the first address, which has connected to the second and is served by an I/O
-    /// thread.
+    /// Like `new`, with a given client ID and I/O thread. `ends` holds the client's address and the server address that it
+    /// connected to.
     pub(crate) fn between(host: Arc<Host>, id: u64, thread: Option<usize>, ends: [String; 2]) -> Self {
         let authenticated = !host.users.need_password();
         let client_handle = Arc::new(ClientHandle::new(id, thread, ends, host.monotonic_ms()));
@@ -228,12 +228,12 @@ impl Session {
         }
     }
 
-    /// Commands that have arrived together begin to run. Until the next batch they may share readings of the clock.
+    /// Starts a batch of commands that arrived together. They may share clock readings until the next batch.
     pub(crate) fn begin_batch(&mut self) {
         self.cached_clock.begin_batch();
     }
 
-    /// Runs one command. An empty one answers nothing.
+    /// Runs one command. An empty command produces no reply.
     pub fn execute(&mut self, args: Args<'_>) -> Execution {
         self.execute_found(command::find_place(args.name()), args)
     }
@@ -293,7 +293,7 @@ impl Session {
         self.run_anywhere(command, args)
     }
 
-    /// Runs a command where its rows are.
+    /// Runs a command on the node that has its rows, allowing for tables that are moving.
     #[inline]
     fn run_anywhere(&mut self, command: &'static Command, args: Args<'_>) -> Execution {
         if self.host.catalog.has_groups() && self.is_on_moving_table(command, args) {
@@ -302,7 +302,7 @@ impl Session {
         self.run_where_it_is(command, args)
     }
 
-    /// Runs a command where its rows are now.
+    /// Runs a command at the current location of its rows.
     #[inline]
     fn run_where_it_is(&mut self, command: &'static Command, args: Args<'_>) -> Execution {
         if self.host.catalog.has_remote_tables()
@@ -322,7 +322,7 @@ impl Session {
         self.run_here(command, args)
     }
 
-    /// Runs a command on what this node has.
+    /// Runs a command on this node's data.
     #[inline]
     pub(crate) fn run_here(&mut self, command: &Command, args: Args<'_>) -> Execution {
         match command.run {
@@ -334,7 +334,8 @@ impl Session {
                 if let Execution::Done(answer) = &execution
                     && answer.rejection() == Some(Rejection::DiscFull)
                 {
-                    // It shows no row. Commits before it may wait for the disc until somebody who hears this has made room.
+                    // This error exposes no row. Earlier commits may be waiting for disk space that is freed only after a
+                    // client sees it.
                     self.touched = touched;
                 }
                 execution
@@ -350,8 +351,8 @@ impl Session {
         }
     }
 
-    /// What a client hears whose command must not run now: it has to authenticate, is in subscriber mode or builds a
-    /// transaction.
+    /// The reply for a command that must not run now, because the client is unauthenticated, in subscriber mode, or queuing
+    /// a transaction.
     #[cold]
     fn intercept(&mut self, command: &'static Command, args: Args<'_>) -> Option<Answer> {
         self.return_if_refused();
@@ -391,22 +392,22 @@ impl Session {
         self.enqueue(command, args)
     }
 
-    /// How often keys were found, since it was last taken.
+    /// The key hit and miss counts since they were last taken.
     pub(crate) fn lookups(&mut self) -> &mut Lookups {
         &mut self.lookups
     }
 
-    /// Whether commands since the last call have shown or made what must be durable before it is told.
+    /// Whether commands since the last call read or wrote data that must be durable before their replies are sent.
     pub(crate) fn take_touched(&mut self) -> bool {
         std::mem::take(&mut self.touched)
     }
 
-    /// Notes that an answer shows rows that must be durable before it is told.
+    /// Records that a reply contains rows that must be durable before it is sent.
     pub(crate) fn touch_rows(&mut self) {
         self.touched = true;
     }
 
-    /// Notes the tables of a plan.
+    /// Records whether a plan accesses synced tables.
     #[inline]
     fn touch(&mut self, plan: &Plan<'_>) {
         self.touched |= match plan {
@@ -414,12 +415,12 @@ impl Session {
             Plan::One(Target::Database, ..) | Plan::Many(Target::Database, ..) => self.database.is_synced(),
             Plan::Read(..) | Plan::Guarded(..) => self.database.is_synced(),
             Plan::One(Target::Table(table), ..) | Plan::Many(Target::Table(table), ..) => table.is_synced(),
-            // What they read stands in them; to wait once too often costs little.
+            // The tables are stored inside these plans, and an unnecessary wait is cheap.
             Plan::Across(..) | Plan::Query(_) => true,
         };
     }
 
-    /// Runs a plan outside of a transaction, made in that schema epoch.
+    /// Runs a plan outside a transaction. `epoch` is the schema epoch in which it was built.
     #[inline]
     fn run(&mut self, plan: Plan<'_>, args: Args<'_>, epoch: u64) -> Execution {
         self.touch(&plan);
@@ -432,7 +433,8 @@ impl Session {
             plan
         };
         match plan {
-            // All rows that this node may show are here, so a read is a look at the row: no commit and no clock.
+            // All rows that this node may return are local, so a read is a direct lookup with no commit and no clock
+            // reading.
             Plan::One(Target::Database, Op::Get { key }, finish) => {
                 let row = self.database.get(&key);
                 self.lookups.note(row.is_some());
@@ -488,7 +490,7 @@ impl Session {
     }
 }
 
-/// What planners may look at while this database is selected.
+/// The planning context for the selected database.
 pub(crate) fn context<'s>(host: &'s Host, database: &'s Arc<Table>) -> Context<'s> {
     Context { catalog: &host.catalog, database, rng: &host.rng, schema_epoch: Cell::new(u64::MAX) }
 }

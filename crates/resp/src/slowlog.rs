@@ -1,6 +1,7 @@
-//! The slow log: the last commands that took long, shortened as Redis shortens them.
+//! The slow log: recent slow commands, abbreviated as in Redis.
 //!
-//! What must stay true: it is bounded in entries, and an entry in arguments and bytes; passwords do not enter it.
+//! Invariants: the number of entries is bounded, as are the arguments and bytes per entry. Passwords are
+//! never logged.
 
 use std::collections::VecDeque;
 
@@ -8,12 +9,12 @@ use parking_lot::Mutex;
 
 use crate::protocol::{Args, Reply};
 
-/// Arguments of an entry, the last of which may tell how many more there were.
+/// Maximum number of arguments per entry. The last may state how many were omitted.
 const MAX_ARGS: usize = 32;
-/// Bytes of an argument.
+/// Maximum number of bytes kept per argument.
 const MAX_ARG_LEN: usize = 128;
 
-/// A command that took long.
+/// A slow command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Entry {
     id: u64,
@@ -25,7 +26,7 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    /// As `SLOWLOG GET` shows it.
+    /// Formats the entry for `SLOWLOG GET`.
     pub(crate) fn reply(self) -> Reply {
         let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
         Reply::Array(vec![
@@ -46,12 +47,12 @@ struct Entries {
     next_id: u64,
 }
 
-/// The commands that took long, the newest first.
+/// The slow commands, newest first.
 #[derive(Debug, Default)]
 pub(crate) struct SlowLog(Mutex<Entries>);
 
 impl SlowLog {
-    /// Adds a command; of more than `max_len` entries the oldest are dropped.
+    /// Adds a command, and drops the oldest entries beyond `max_len`.
     pub(crate) fn add(
         &self,
         args: Vec<Vec<u8>>,
@@ -89,7 +90,7 @@ impl SlowLog {
     }
 }
 
-/// The arguments of a command as an entry keeps them.
+/// Abbreviates and redacts a command's arguments for an entry.
 pub(crate) fn shorten(args: Args<'_>) -> Vec<Vec<u8>> {
     let secret_from = secret_from(args);
     let shown = if args.len() > MAX_ARGS { MAX_ARGS - 1 } else { args.len() };

@@ -1,5 +1,5 @@
-//! Counters of what the server does, one set a thread, so that counting shares no cache line between threads. Beside them stands
-//! what the clients of a thread have in common.
+//! Server counters, with one set per thread so that threads share no cache line. Each set also holds the
+//! state that the thread's clients share.
 
 mod commands;
 mod errors;
@@ -20,7 +20,7 @@ use errors::ErrorCounts;
 pub use latency::FamilyLatency;
 use latency::Latencies;
 
-/// The counters of one I/O thread, and what its clients have in common. Padded to lines of their own.
+/// The counters and shared client state of one I/O thread, padded to separate cache lines.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub(crate) struct ThreadStats {
@@ -51,11 +51,11 @@ pub struct Stats {
     threads: Box<[ThreadStats]>,
     pub(crate) limits: LimitCounters,
     pub(crate) errors: ErrorCounts,
-    /// When rates were last asked for, what there was then, and the rates.
+    /// The time of the last sample, the totals at that time, and the computed rates.
     sampled: Mutex<(u64, Rates, Rates)>,
 }
 
-/// What happens in a second.
+/// Rates per second.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Rates {
     pub(crate) commands: u64,
@@ -76,23 +76,23 @@ pub struct Totals {
     pub bytes_in: u64,
     /// Bytes written to clients.
     pub bytes_out: u64,
-    /// Reads of a key that was there.
+    /// Reads of a key that existed.
     pub hits: u64,
-    /// Reads of a key that was not.
+    /// Reads of a key that did not exist.
     pub misses: u64,
-    /// Clients that were cut off because too much waited for them.
+    /// Clients disconnected for exceeding their output limit.
     pub overflowed: u64,
-    /// Clients that were cut off because they took nothing of what waited for them.
+    /// Clients disconnected because they stopped reading.
     pub stalled: u64,
-    /// Clients that were closed because they said nothing.
+    /// Clients disconnected by the idle timeout.
     pub idle: u64,
-    /// Clients that were sent away because the buffers of all took too much memory, and theirs the most.
+    /// Clients evicted because total client memory exceeded its limit and their buffers were the largest.
     pub evicted: u64,
     /// Connections refused because there were too many.
     pub rejected: u64,
-    /// Clients that were closed because of a request that is too large or no request.
+    /// Clients disconnected for an oversized or malformed request.
     pub bad_requests: u64,
-    /// Commands refused because rows take more memory than they may.
+    /// Commands rejected because memory was short.
     pub out_of_memory: u64,
 }
 
@@ -108,7 +108,7 @@ impl Stats {
         }
     }
 
-    /// The counters of the thread of this number; of the first one when there is none.
+    /// The counters of the thread with this index, or of the first thread if the index is out of range.
     pub(crate) fn thread(&self, number: usize) -> &ThreadStats {
         self.threads.get(number).or(self.threads.first()).expect("there is at least one")
     }
@@ -117,7 +117,7 @@ impl Stats {
         &self.threads
     }
 
-    /// The sums. O(threads); the counters go on meanwhile.
+    /// The totals. O(threads); not an atomic snapshot.
     #[must_use]
     pub fn totals(&self) -> Totals {
         let mut totals = Totals {
@@ -159,7 +159,7 @@ impl Stats {
         Latencies::sum(self.threads.iter().map(|thread| &thread.latencies))
     }
 
-    /// Forgets what `INFO` counts since the start; what is connected stays.
+    /// Resets the cumulative `INFO` counters. The count of open connections is kept.
     pub(crate) fn reset(&self) {
         self.limits.reset();
         self.errors.reset();
@@ -170,7 +170,7 @@ impl Stats {
         }
     }
 
-    /// What has happened in a second since the last call that was at least 100 ms ago.
+    /// Per-second rates since the previous sample. Samples are at least 100 ms apart.
     pub(crate) fn rates(&self, now_ms: u64) -> Rates {
         let Totals { commands, bytes_in, bytes_out, .. } = self.totals();
         let now = Rates { commands, bytes_in, bytes_out };

@@ -1,10 +1,10 @@
-//! One wait for the disc for all clients of an I/O thread.
+//! Shares one wait for a disk sync among all clients of an I/O thread.
 //!
-//! To wake a task of another thread costs a system call, and clients that write come in crowds. So one of them, who leads, waits
-//! for the log, and wakes the others, which costs next to nothing on their common thread.
+//! Waking a task on another thread costs a system call, and many writers usually wait at once. One client,
+//! the leader, therefore waits for the log and then wakes the others, which is cheap on the same thread.
 //!
-//! What must stay true: while anybody waits, somebody leads. Who leads and ends, whatever the reason, wakes all others: one of
-//! those that have to wait on leads next.
+//! Invariant: there is a leader whenever a client is waiting. When the leader finishes for any reason, it
+//! wakes all the others, and one of those still waiting becomes the next leader.
 
 use std::future::Future;
 use std::pin::pin;
@@ -31,18 +31,18 @@ impl Drop for Lead<'_> {
 }
 
 impl Syncing {
-    /// Waits for it, and answers as it does.
+    /// Waits for `synced` and returns its result.
     pub(crate) async fn wait(&self, synced: Synced) -> <Synced as Future>::Output {
         loop {
             let mut ended = pin!(self.ended.notified());
-            // From here on no end is missed.
+            // Register before checking, so that no notification is missed.
             ended.as_mut().enable();
             if synced.is_durable() {
                 return Ok(());
             }
             if !self.led.swap(true, SeqCst) {
                 let _lead = Lead(self);
-                // What has arrived of the other clients is run before, and shares the sync.
+                // Let other clients run their received commands first, so that they share this sync.
                 tokio::task::yield_now().await;
                 return synced.await;
             }
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
     use crate::wakeup_counter::WakeupCounter;
 
-    /// A client that waits for an entry of its own.
+    /// A client that waits for its own log entry.
     struct Client<'s> {
         waiting: Pin<Box<dyn Future<Output = Result<(), DiscError>> + 's>>,
         wakeups: Arc<WakeupCounter>,
@@ -85,7 +85,7 @@ mod tests {
             self.waiting.as_mut().poll(&mut Context::from_waker(&self.wakeups.waker()))
         }
 
-        /// Polls as often as it asks for by itself; whether it waits then.
+        /// Polls until the future stops waking itself. Returns whether it is still pending.
         fn waits(&mut self) -> bool {
             let mut waits = self.poll().is_pending();
             while waits && self.woken() > 0 {
@@ -99,7 +99,7 @@ mod tests {
         }
     }
 
-    /// A log without threads: a test takes its steps.
+    /// A log without threads, which the test steps manually.
     fn log(disc: &FaultyDisc) -> Opened {
         let monotonic_clock = Box::new(SystemMonotonicClock::new());
         let place = LogPlace {

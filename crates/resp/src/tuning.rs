@@ -1,6 +1,6 @@
-//! The bounds in force, which `CONFIG SET` changes while clients are served.
+//! The current limits, which `CONFIG SET` can change while clients are being served.
 //!
-//! A connection keeps the bounds it has seen last and looks for others once a batch, which costs one load.
+//! A connection caches the limits and checks for changes once per batch, which costs one atomic load.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::bounds::Bounds;
 
-/// The bounds in force.
+/// The current limits.
 #[derive(Debug)]
 pub(crate) struct Tuning {
     current: ArcSwap<Bounds>,
@@ -24,21 +24,21 @@ impl Tuning {
         Self { current: ArcSwap::from_pointee(bounds), epoch: AtomicU64::new(0), changing: Mutex::new(()) }
     }
 
-    /// The bounds now.
+    /// The current limits.
     pub(crate) fn bounds(&self) -> Arc<Bounds> {
         self.current.load_full()
     }
 
-    /// How often they have changed.
+    /// The number of changes so far.
     #[inline]
     pub(crate) fn epoch(&self) -> u64 {
         self.epoch.load(Ordering::Acquire)
     }
 
-    /// Changes all at once or, when `change` refuses, nothing.
+    /// Applies `change` atomically. Nothing changes if it fails.
     ///
     /// # Errors
-    /// What `change` says.
+    /// Returns the error from `change`.
     pub(crate) fn change<E>(&self, change: impl FnOnce(&mut Bounds) -> Result<(), E>) -> Result<(), E> {
         let _changing = self.changing.lock();
         let mut bounds = Bounds::clone(&self.current.load());

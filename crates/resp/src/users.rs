@@ -1,9 +1,11 @@
-//! Users: their passwords, and which tables they may read and write.
+//! Users, their passwords, and the tables they may read and write.
 //!
-//! The user `default` is who has not said a name; it may do everything, and without a password everybody is it. Named
-//! users are given at the start; each may read or write tables whose names match its patterns (`db0`…`db15` are tables
-//! too). Commands that administer the server are for `default`, and over HTTP for those whose role allows it. What must stay true: a password is kept as its SHA-256
-//! only, and compared in a time that tells nothing of it.
+//! A client that has not given a user name is `default`. That user may do everything, and if it has no
+//! password, every client is authenticated as it. Named users are configured at startup. Each may read or
+//! write the tables whose names match its patterns (`db0`…`db15` count as tables). Administrative commands
+//! are restricted to `default` and, over HTTP, to users whose role allows them.
+//!
+//! Invariant: a password is stored only as its SHA-256 digest and is compared in constant time.
 
 mod grant;
 
@@ -14,14 +16,14 @@ use sha2::{Digest, Sha256};
 
 pub use grant::{Grant, UserSpec};
 
-/// The name of the user that needs none.
+/// The name of the default user.
 const DEFAULT: &str = "default";
 
 /// A user.
 #[derive(Debug, Clone)]
 pub(crate) struct User {
     name: Arc<str>,
-    /// `None`: any password is right.
+    /// With `None`, any password is accepted.
     secret: Option<[u8; 32]>,
     /// `None`: everything is allowed.
     grants: Option<Vec<Grant>>,
@@ -50,7 +52,7 @@ impl User {
         self.grants.as_ref().is_none_or(|grants| grants.iter().any(|grant| grant.lets_write(table)))
     }
 
-    /// The rights, for those who list them; `None`: everything.
+    /// The user's grants, for listing; `None` if everything is allowed.
     pub(crate) fn grants(&self) -> Option<&[Grant]> {
         self.grants.as_deref()
     }
@@ -60,7 +62,7 @@ impl User {
         self.secret.map(|secret| secret.iter().map(|byte| format!("{byte:02x}")).collect())
     }
 
-    /// Whether this is the password. Takes the same time whatever it is, for texts of one length.
+    /// Checks a password. The time taken depends only on its length.
     fn accepts(&self, password: &[u8]) -> bool {
         let Some(secret) = &self.secret else { return true };
         let given = digest(password);
@@ -92,7 +94,7 @@ impl Users {
         Self { default: ArcSwap::from_pointee(User::default_with(password)), named: named.collect() }
     }
 
-    /// The user of a client that has not said who it is.
+    /// The user of a client that has not authenticated as another.
     pub(crate) fn default_user(&self) -> Arc<User> {
         self.default.load_full()
     }
@@ -102,12 +104,12 @@ impl Users {
         self.default.load().secret.is_some()
     }
 
-    /// Gives the user `default` another password; an empty one: none. Clients that are there stay what they are.
+    /// Sets the password of `default`; an empty string removes it. Connected clients stay authenticated.
     pub(crate) fn set_password(&self, password: &str) {
         self.default.store(Arc::new(User::default_with(Some(password))));
     }
 
-    /// The user of this name and password.
+    /// The user with this name, if the password is correct.
     pub(crate) fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
         match self.find(name) {
             Some(user) => user.accepts(password).then_some(user),
@@ -127,7 +129,7 @@ impl Users {
         self.named.iter().find(|user| user.name.as_bytes() == name).cloned()
     }
 
-    /// All users by their names.
+    /// All users, sorted by name.
     pub(crate) fn all(&self) -> Vec<Arc<User>> {
         let mut all: Vec<Arc<User>> = self.named.iter().cloned().chain([self.default_user()]).collect();
         all.sort_unstable_by(|one, other| one.name.cmp(&other.name));

@@ -1,4 +1,4 @@
-//! Counts how often somebody was woken, for tests.
+//! Counts wakeups, for tests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -13,7 +13,7 @@ impl WakeupCounter {
         Waker::from(self.clone())
     }
 
-    /// The wake-ups since the last look.
+    /// The number of wakeups since the last call.
     pub(crate) fn take(&self) -> usize {
         self.0.swap(0, SeqCst)
     }

@@ -1,12 +1,12 @@
-//! The clients of an I/O thread that have mail and do not know yet.
+//! The clients of an I/O thread that have queued messages and have not been woken yet.
 //!
-//! To wake a client of another thread costs a system call, and a message to many wakes many. So who publishes leaves a list with each
-//! thread, and wakes one process there; it tells the clients, on their own thread, some at a time. In between, the thread looks what
-//! has arrived: its other clients' commands do not wait for all of an audience, and what is published meanwhile leaves with
-//! what waits already.
+//! Waking a client on another thread costs a system call, and one message may have many recipients. The
+//! publisher therefore adds them to a queue per thread and wakes one process there, which wakes the clients
+//! in batches on their own thread. Between batches the thread polls its sockets, so other clients' commands
+//! do not wait for a whole fan-out, and newly published messages are sent together with those already queued.
 //!
-//! What must stay true: a client that was put here is woken; in the order in which they came; commands and mail keep
-//! each other waiting for a while, never forever.
+//! Invariants: every queued client is woken, in FIFO order. Commands and messages may delay each other, but
+//! neither is starved.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,15 +16,16 @@ use tokio::sync::Notify;
 
 use crate::client_handle::ClientHandle;
 
-/// Clients that are told at once, at least.
+/// Minimum number of clients woken per batch.
 const LEAST: usize = 8;
-/// And of those that wait, one in so many: however many they are, the first hears again after so many turns, so no more than
-/// what arrives in these piles up.
+/// Each batch also wakes at least `1 / AMONG` of the queue. However long the queue is, a client is therefore
+/// woken again within about `AMONG` batches, which bounds its backlog.
 const AMONG: usize = 8;
-/// Clients for which an empty list keeps room.
+/// Capacity that an empty queue retains.
 pub(crate) const KEPT_ROOM: usize = 1_024;
 
-/// The list of one thread. All threads write it, so it lies apart from what only its own does.
+/// The queue of one thread. All threads write it, so it is kept apart from data that only its own thread
+/// writes.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub(crate) struct WakeupQueue {
@@ -33,12 +34,12 @@ pub(crate) struct WakeupQueue {
 }
 
 impl WakeupQueue {
-    /// Sees to it that clients are told that they have mail.
+    /// Schedules wakeups for clients with queued messages.
     pub(crate) fn put(&self, clients: impl ExactSizeIterator<Item = Arc<ClientHandle>>) {
         let mut waiting = self.waiting.lock();
         let first = waiting.is_empty();
         if first && clients.len() == 1 {
-            // One alone needs no detour.
+            // A single client is woken directly.
             drop(waiting);
             return clients.for_each(|client| client.wake());
         }
@@ -49,8 +50,8 @@ impl WakeupQueue {
         }
     }
 
-    /// Moves those who are to be told next into an empty list; whether others wait on. `commands` have been run since it was asked
-    /// last: as many clients may be told.
+    /// Moves the next batch into the empty `next`, and returns whether more clients remain. `commands` is the
+    /// number of commands run since the last call; the batch may be as large as that.
     pub(crate) fn take(&self, commands: usize, next: &mut Vec<Arc<ClientHandle>>) -> bool {
         let mut waiting = self.waiting.lock();
         let count = LEAST.max(waiting.len() / AMONG).max(commands).min(waiting.len());
@@ -61,7 +62,7 @@ impl WakeupQueue {
         !waiting.is_empty()
     }
 
-    /// Waits until somebody is put here; at once, if it has happened since the last wait.
+    /// Waits until a client is queued. Returns immediately if one was queued since the last wait.
     pub(crate) async fn arrival(&self) {
         self.arrived.notified().await;
     }
@@ -79,7 +80,7 @@ mod tests {
         wakeup_queue.put(ids.map(ClientHandle::numbered).collect::<Vec<_>>().into_iter());
     }
 
-    /// The numbers of those who are told next, and whether others wait on.
+    /// The IDs of the next batch, and whether more clients remain.
     fn take(wakeup_queue: &WakeupQueue, commands: usize) -> (Vec<u64>, bool) {
         let mut next = Vec::new();
         let more = wakeup_queue.take(commands, &mut next);
@@ -102,7 +103,7 @@ mod tests {
         let wakeup_queue = WakeupQueue::default();
         put(&wakeup_queue, 0..10_000);
         for turn in 0..8 {
-            // What is published meanwhile puts those who were told behind the others.
+            // New messages requeue the woken clients after the others.
             let (told, more) = take(&wakeup_queue, 1);
             assert!(told.len() >= 1_000 && more, "{turn}");
             put(&wakeup_queue, told[0]..told[0] + told.len() as u64);

@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 
 use crate::client_handle::ClientHandle;
 
-/// Clients that are looked at while the lock is held.
+/// Number of clients visited per lock acquisition.
 const PAGE: usize = 256;
 
-/// The connected clients, by number.
+/// The connected clients, by ID.
 #[derive(Debug, Default)]
 pub(crate) struct ClientRegistry(Mutex<BTreeMap<u64, Arc<ClientHandle>>>);
 
@@ -32,12 +32,13 @@ impl ClientRegistry {
         self.0.lock().len()
     }
 
-    /// All clients in the order of their numbers. Those that come and go meanwhile may be among them or not.
+    /// Iterates over all clients in ID order. Clients that connect or disconnect concurrently may be missed
+    /// or included.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Arc<ClientHandle>> {
         self.iter_after(0)
     }
 
-    /// As `iter`, the clients with larger numbers only.
+    /// Like `iter`, but only for IDs greater than `after`.
     pub(crate) fn iter_after(&self, after: u64) -> impl Iterator<Item = Arc<ClientHandle>> {
         let mut last = after;
         let mut page = Vec::new().into_iter();

@@ -1,7 +1,7 @@
-//! Messages on their way to one client.
+//! The queue of messages for one client.
 //!
-//! What must stay true: messages come out in the order in which they went in; their bytes are shared with all other
-//! receivers; what waits is bounded, and past the bound the mailbox is emptied and closed.
+//! Invariants: the queue is FIFO, and message bytes are shared with all other recipients. Its size is
+//! bounded; on overflow the mailbox is emptied and closed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,24 +10,24 @@ use parking_lot::Mutex;
 
 use crate::bounds::OutputLimit;
 
-/// A message as RESP2 has it; in RESP3 its first byte is another.
+/// A message encoded as RESP2. The RESP3 encoding differs only in the first byte.
 pub(crate) type Message = Arc<[u8]>;
 
-/// What a message costs beside its bytes.
+/// Per-message overhead in bytes.
 const OVERHEAD: usize = 32;
-/// Messages for which an empty queue keeps room: a burst does not leave a large one behind.
+/// Capacity that an empty queue retains, so that a burst does not leave a large allocation behind.
 pub(crate) const KEPT_ROOM: usize = 64;
 
-/// What became of a message.
+/// The result of queuing a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Delivery {
-    /// It is the only one, so the client does not know yet.
+    /// The queue was empty, so the client must be woken.
     First,
-    /// It stands behind others.
+    /// The message was queued behind others.
     Queued,
-    /// With it there was too much; nothing is kept.
+    /// The message exceeded the limit, and the queue was discarded.
     Overflow,
-    /// There had been too much before.
+    /// The mailbox was closed by an earlier overflow.
     Closed,
 }
 
@@ -35,17 +35,17 @@ pub(super) enum Delivery {
 struct Contents {
     messages: VecDeque<Message>,
     bytes: usize,
-    /// Since when there is more than may wait for long.
+    /// When the size rose above the soft limit.
     over_soft_since_ms: Option<u64>,
     closed: bool,
 }
 
-/// The messages that one client has not taken.
+/// The undelivered messages of one client.
 #[derive(Debug, Default)]
 pub(super) struct Mailbox(Mutex<Contents>);
 
 impl Mailbox {
-    /// Adds a message. `pending` is what waits behind the mailbox, in the buffer that is being written.
+    /// Adds a message. `pending` is the number of bytes already in the connection's write buffer.
     pub(super) fn put(&self, message: &Message, limit: OutputLimit, pending: usize, now_ms: u64) -> Delivery {
         let mut contents = self.0.lock();
         if contents.closed {
@@ -73,8 +73,8 @@ impl Mailbox {
         Some(message)
     }
 
-    /// Takes all messages, unless they are more than `most` or take more than `most_bytes`; into a queue that is empty, which the
-    /// mailbox goes on with. O(1): the caller that delivers does not wait while they are written.
+    /// Takes all messages by swapping the queue with `into`, which must be empty, unless they exceed `most`
+    /// messages or `most_bytes` bytes. O(1), so publishers do not wait while the messages are written.
     pub(super) fn take_all(&self, most: usize, most_bytes: usize, into: &mut VecDeque<Message>) -> bool {
         let mut contents = self.0.lock();
         if contents.messages.len() > most || contents.bytes > most_bytes || !into.is_empty() {
@@ -89,7 +89,7 @@ impl Mailbox {
         self.0.lock().bytes
     }
 
-    /// Since when more than the soft limit waits, as seen by those who look from time to time.
+    /// When the size rose above the soft limit. Used by periodic checks.
     pub(super) fn over_soft_since(&self, limit: OutputLimit, pending: usize, now_ms: u64) -> Option<u64> {
         let mut contents = self.0.lock();
         let total = contents.bytes.saturating_add(pending);
@@ -99,7 +99,7 @@ impl Mailbox {
 }
 
 impl Contents {
-    /// Whether more than the soft limit has waited for as long as it allows.
+    /// Whether the soft limit has been exceeded for longer than allowed.
     fn is_over_soft(&mut self, limit: OutputLimit, total: usize, now_ms: u64) -> bool {
         if limit.soft == 0 || total <= limit.soft {
             self.over_soft_since_ms = None;
@@ -137,7 +137,7 @@ mod tests {
         let message: Message = Arc::from(vec![b'x'; 90]);
         assert_eq!(mailbox.put(&message, limit, 0, 1_000), Delivery::First);
         assert_eq!(mailbox.put(&message, limit, 0, 3_000), Delivery::Queued);
-        // Below the limit for a moment: the time begins anew.
+        // Dropping below the limit resets the timer.
         mailbox.take();
         mailbox.take();
         assert_eq!(mailbox.over_soft_since(limit, 0, 3_100), None);

@@ -1,4 +1,4 @@
-//! Memory that the buffers of all clients take together, and who goes when it is too much.
+//! Tracks the total memory of client buffers and selects clients to evict when it exceeds the limit.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -7,25 +7,25 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::{ClientHandle, ClientRegistry};
 
-/// The bytes of all buffers that take much; small ones are not counted.
+/// Total bytes of large buffers. Small buffers are not counted.
 #[derive(Debug, Default)]
 pub(crate) struct ClientMemory(AtomicUsize);
 
 impl ClientMemory {
-    /// The bytes of all.
+    /// The total in bytes.
     pub(crate) fn held(&self) -> usize {
         self.0.load(Relaxed)
     }
 
-    /// Notes what a client's buffers take from now on.
+    /// Records the new size of a client's buffers.
     pub(crate) fn note(&self, client: &ClientHandle, bytes: usize) {
         let before = client.buffers.swap(bytes, Relaxed);
-        // Wraps around when it shrinks, and so does the addition.
+        // If the size shrinks, the difference wraps around, and so does the addition.
         self.0.fetch_add(bytes.wrapping_sub(before), Relaxed);
     }
 
-    /// The clients that must go, those that hold most first, so that the others hold at most `max`. Who is about to go
-    /// already counts as gone: its memory is free as soon as its task has run.
+    /// Selects clients to evict, largest first, so that the rest use at most `max` bytes. Clients that are
+    /// already closing are not counted, because their memory is freed as soon as their task runs.
     pub(crate) fn too_much(&self, clients: &ClientRegistry, max: u64) -> Vec<Arc<ClientHandle>> {
         let held = |client: &Arc<ClientHandle>| client.buffers.load(Relaxed) as u64;
         let mut large: Vec<(u64, Arc<ClientHandle>)> =

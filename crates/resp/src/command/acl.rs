@@ -1,4 +1,5 @@
-//! `ACL`: who the client is, and what the users may do. Users are settings; no command makes or changes them.
+//! `ACL`: reports the current user and user permissions. Users come from the configuration; no command
+//! changes them.
 
 use crate::answer::Answer;
 use crate::command::argument::{arg, is};
@@ -51,7 +52,7 @@ pub(super) fn acl(session: &mut Session, args: Args<'_>) -> Answer {
     channel::help(HELP)
 }
 
-/// What a user may do, in Redis's words where Redis has some; rights on tables as settings write them.
+/// A user's permissions, in Redis's notation where one exists. Table grants use the configuration syntax.
 fn commands(user: &User) -> &'static str {
     if user.grants().is_none() { "+@all" } else { "+@all -@admin" }
 }

@@ -1,4 +1,4 @@
-//! Arguments as numbers, keys and options.
+//! Parsing of arguments as numbers, keys and options.
 
 use std::borrow::Cow;
 
@@ -10,33 +10,33 @@ use crate::answer::Answer;
 use crate::error_reply;
 use crate::protocol::Args;
 
-/// The argument at a place that the command's arity vouches for; empty past the end.
+/// The argument at an index that the command's arity guarantees; empty if out of range.
 #[inline]
 pub(crate) fn arg(args: Args<'_>, place: usize) -> &[u8] {
     args.get(place).unwrap_or_default()
 }
 
-/// The same as an operation carries it.
+/// Like `arg`, in the form that operations take.
 #[inline]
 pub(crate) fn bytes(args: Args<'_>, place: usize) -> Cow<'_, [u8]> {
     Cow::Borrowed(arg(args, place))
 }
 
-/// An integer in the one spelling that Redis takes.
+/// Parses an integer in the canonical form that Redis requires.
 #[inline]
 pub(crate) fn integer(text: &[u8]) -> Option<i64> {
     decimal::parse_integer(text)
 }
 
-/// A count, a size or a time of the `T.` commands: a decimal number from 0.
+/// Parses a count, size or time for the `T.` commands: a non-negative decimal integer.
 pub(crate) fn natural(text: &[u8]) -> Option<u64> {
     integer(text).and_then(|number| u64::try_from(number).ok())
 }
 
-/// The number of a database, in the words of `SELECT`.
+/// Parses a database number, with the error messages of `SELECT`.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(crate) fn database(text: &[u8]) -> Result<usize, Answer> {
     let number = integer(text).ok_or(error_reply::NOT_AN_INTEGER)?;
     if i32::try_from(number).is_err() {
@@ -47,15 +47,15 @@ pub(crate) fn database(text: &[u8]) -> Result<usize, Answer> {
     number.ok_or(Answer::error("ERR DB index is out of range"))
 }
 
-/// The options met so far in a list where each may stand once.
+/// The options seen so far, for commands that allow each option only once.
 #[derive(Default)]
 pub(crate) struct Once<'a>(Vec<&'a [u8]>);
 
 impl<'a> Once<'a> {
-    /// Notes an option.
+    /// Records an option.
     ///
     /// # Errors
-    /// The refusal to answer when it was there before.
+    /// Returns an error reply if the option was already given.
     pub(crate) fn meet(&mut self, option: &'a [u8]) -> Result<(), Answer> {
         if self.0.iter().any(|met| met.eq_ignore_ascii_case(option)) {
             return Err(error_reply::twice(option));
@@ -64,13 +64,13 @@ impl<'a> Once<'a> {
         Ok(())
     }
 
-    /// Whether an option was noted.
+    /// Whether an option was given.
     pub(crate) fn has_met(&self, name: &str) -> bool {
         self.0.iter().any(|met| is(name, met))
     }
 }
 
-/// Whether an argument is this word, in whatever case.
+/// Whether an argument equals `word`, ignoring ASCII case.
 #[inline]
 pub(crate) fn is(word: &str, text: &[u8]) -> bool {
     text.eq_ignore_ascii_case(word.as_bytes())

@@ -15,7 +15,8 @@ use crate::protocol::Args;
 
 const BAD_OFFSET: Answer = Answer::error("ERR bit offset is not an integer or out of range");
 
-/// A bit's place in a string of at most 512 MiB. `#n`, where it is allowed, counts fields of `bits`.
+/// Parses a bit offset into a string of at most 512 MiB. Where allowed, `#n` means the nth field of width
+/// `bits`.
 fn offset(text: &[u8], bits: Option<u8>) -> Result<u64, Answer> {
     let (text, unit) = match (text, bits) {
         ([b'#', rest @ ..], Some(bits)) => (rest, i64::from(bits)),
@@ -87,7 +88,7 @@ impl Combine {
         names.into_iter().find(|(word, _)| is(word, name)).map(|(_, combine)| combine)
     }
 
-    /// Strings are as long as the longest: what they lack is zeros.
+    /// The result is as long as the longest input. Shorter inputs are padded with zeros.
     fn combine(self, bodies: &[&[u8]]) -> Vec<u8> {
         let len = bodies.iter().map(|body| body.len()).max().unwrap_or_default();
         let Some((first, rest)) = bodies.split_first() else { return Vec::new() };
@@ -133,7 +134,7 @@ fn decide_bitop<'a>(_: &Table, args: Args<'a>, rows: &[Option<Row>]) -> Decision
             Answer::ZERO
         });
     }
-    // The length is told by reading it back: a finishing function knows outcomes only.
+    // Read the value back to get its length, because a finish function sees only outcomes.
     let put = Op::Put {
         key: key.clone(),
         body: combined.into(),

@@ -1,4 +1,5 @@
-//! Publish and subscribe: `SUBSCRIBE`, `PUBLISH`, `PUBSUB` and their kin. Who hears what is the broker's business.
+//! Publish/subscribe commands: `SUBSCRIBE`, `PUBLISH`, `PUBSUB` and related ones. The broker handles
+//! delivery.
 
 use crate::answer::Answer;
 use crate::broker::Kind;
@@ -45,14 +46,14 @@ fn confirmation(word: &'static str, name: Option<&[u8]>, left: usize) -> Answer 
     Reply::Push(vec![Reply::StaticBulk(word), name, Reply::Int(count(left))]).into()
 }
 
-/// The message for a client that listened to the events of a table which was dropped.
+/// The message sent to a client that was subscribed to the event channel of a dropped table.
 pub(crate) fn channel_ended(channel: &[u8], left: usize) -> Answer {
     confirmation("unsubscribe", Some(channel), left)
 }
 
 fn join(session: &mut Session, kind: Kind, word: &'static str, names: Args<'_>) -> Answer {
     if !session.may_listen(kind, names) {
-        // One error for the whole command: clients take an error for the end of its replies.
+        // Send one error for the whole command, because clients treat an error as its last reply.
         return Answer::error(
             "TOOLARGE too many subscriptions of one client; use a pattern or another connection",
         );
@@ -66,7 +67,8 @@ fn join(session: &mut Session, kind: Kind, word: &'static str, names: Args<'_>) 
     Answer::Several(names.iter().map(confirm).collect())
 }
 
-/// Follows the tables whose events some of the channels carry. All or none: the command has one error.
+/// Subscribes to the tables behind any table event channels. All or nothing, because the command can return
+/// only one error.
 fn follow_tables(session: &mut Session, channels: Args<'_>) -> Result<(), Answer> {
     let tables = channels.iter().filter_map(|channel| Some((channel, table_of_channel(channel)?)));
     let found = tables.map(|(channel, name)| Ok((channel, session.followable(name)?)));
@@ -77,13 +79,13 @@ fn follow_tables(session: &mut Session, channels: Args<'_>) -> Result<(), Answer
 }
 
 fn part(session: &mut Session, kind: Kind, word: &'static str, names: Args<'_>) -> Answer {
-    // Without names, all are left.
+    // Without names, unsubscribe from everything.
     let all = if names.is_empty() { session.listened(kind) } else { Vec::new() };
     let mut leave = |name: Option<&[u8]>| {
         let left = session.ignore(kind, name.unwrap_or_default());
         confirmation(word, name, left)
     };
-    // What was published before must be told before the confirmation, and nothing behind it.
+    // Messages published earlier must be sent before the confirmation, and none after it.
     let farewells: Vec<Answer> = match &*all {
         [] if names.is_empty() => vec![leave(None)],
         [] => names.iter().map(|name| leave(Some(name))).collect(),
@@ -159,7 +161,7 @@ pub(super) fn pubsub(host: &Host, args: Args<'_>) -> Answer {
     Reply::Array(pairs.collect()).into()
 }
 
-/// What `HELP` answers: a line each.
+/// The reply to `HELP`: one element per line.
 pub(super) fn help(lines: &[&'static str]) -> Answer {
     Reply::Array(lines.iter().map(|line| Reply::simple(*line)).collect()).into()
 }

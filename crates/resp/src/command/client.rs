@@ -1,4 +1,4 @@
-//! `CLIENT`: what is known of connections, and what one client may ask of others.
+//! `CLIENT`: inspects and controls connections.
 
 mod kill;
 mod listing;
@@ -84,10 +84,10 @@ const HELP: &[&str] = &[
     "    Prints this help.",
 ];
 
-/// A name is printable ASCII without blanks.
+/// Checks that a name is printable ASCII without spaces.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(super) fn check_name(name: &[u8]) -> Result<(), Answer> {
     if name.iter().all(u8::is_ascii_graphic) {
         return Ok(());
@@ -137,7 +137,7 @@ fn set_name(session: &mut Session, name: &[u8]) -> Answer {
     }
 }
 
-/// What libraries tell of themselves is checked and not kept: nothing shows it.
+/// Library information is validated but not stored, because nothing displays it.
 fn set_info(attribute: &[u8], value: &[u8]) -> Answer {
     if !is("LIB-NAME", attribute) && !is("LIB-VER", attribute) {
         return error_reply::quoting("ERR Unrecognized option '", attribute, "'");
@@ -196,7 +196,7 @@ fn pause(host: &Host, args: Args<'_>) -> Answer {
     Answer::OK
 }
 
-/// Ends the wait of a client for elements.
+/// Unblocks a client that is waiting for elements.
 fn unblock(host: &Host, args: Args<'_>) -> Answer {
     match args.get(1) {
         Some(reason) if args.len() > 2 || !(is("TIMEOUT", reason) || is("ERROR", reason)) => {

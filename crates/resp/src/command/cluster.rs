@@ -1,4 +1,4 @@
-//! Commands of a client that talks to one node of several, or to all as to a cluster of Redis.
+//! Cluster commands, for clients of a single cluster node and for Redis Cluster clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,8 @@ use crate::session::Session;
 
 const DISABLED: Answer = Answer::error("ERR This instance has cluster support disabled");
 
-/// `WAIT numreplicas timeout-ms`: how many other nodes have on disc what was written before; 0 outside of a cluster.
+/// `WAIT numreplicas timeout-ms`: returns how many other nodes have the preceding writes on disk; 0 outside a
+/// cluster.
 pub(super) fn wait(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let wanted = integer(arg(args, 1)).ok_or(error_reply::NOT_AN_INTEGER)?;
     let timeout_ms = match integer(arg(args, 2)) {
@@ -31,7 +32,7 @@ pub(super) fn wait(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture
     Ok(Box::pin(async move { Answer::Int(i64::try_from(copied.await).unwrap_or(i64::MAX)) }))
 }
 
-/// `READONLY`: reads are answered from what this node has, without asking the others.
+/// `READONLY`: serves reads from the local replica without contacting other nodes.
 pub(super) fn read_only(session: &mut Session, _: Args<'_>) -> Answer {
     session.read_here(true);
     Answer::OK
@@ -58,18 +59,18 @@ pub(super) const SUBCOMMANDS: &[Subcommand] = &[
     Subcommand { name: "slots", arity: 2 },
 ];
 
-/// Slots that follow one another, and the node that is asked for them. Other copies are not named: clients know a node as either a primary or a
-/// replica, and leave replicas out when they scan or flush.
+/// A contiguous range of slots and the node that serves it. Other replicas are not listed, because clients
+/// treat a node as either a primary or a replica, and skip replicas when they scan or flush.
 struct Range<'m> {
     first: usize,
     last: usize,
     node: &'m ClusterNode,
 }
 
-/// The slots in ranges, partitions with the same node together.
+/// The slot ranges. Adjacent partitions on the same node are merged.
 fn ranges<'m>(of: &Partitioned, map: &'m ClusterMap) -> Vec<Range<'m>> {
     let count = of.names().len();
-    // The first slot that this partition has.
+    // The first slot of a partition.
     let begin = |partition: usize| (partition * usize::from(SLOTS)).div_ceil(count);
     let mut ranges: Vec<Range<'m>> = Vec::new();
     for (partition, holders) in map.holders.iter().enumerate() {
@@ -139,7 +140,8 @@ fn shard(&Range { first, last, node }: &Range<'_>) -> Reply {
     Reply::Map(vec![(Reply::StaticBulk("slots"), slots), (Reply::StaticBulk("nodes"), Reply::Array(nodes))])
 }
 
-/// A line a node. All are masters: each may have slots of which it is asked first.
+/// One line per node. All nodes are reported as masters, because any of them may be the first choice for some
+/// slots.
 fn nodes(ranges: &[Range<'_>], map: &ClusterMap) -> String {
     let line = |node: &ClusterNode| {
         let own = ranges.iter().filter(|range| range.node == node);

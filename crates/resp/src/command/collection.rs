@@ -1,4 +1,4 @@
-//! What commands on lists, sets, sorted sets and hashes have in common: reading a collection of one type, and options.
+//! Code shared by the list, set, sorted set and hash commands: typed collection reads and option parsing.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use crate::protocol::Args;
 
 const NOT_POSITIVE: Answer = Answer::error("ERR value is out of range, must be positive");
 
-/// The collection that a row holds; `None` without a row.
+/// The collection in a row; `None` if there is no row.
 ///
 /// # Errors
-/// The refusal to answer when the value is of another type.
+/// Returns `WRONGTYPE` if the value has another type.
 pub(super) fn of_row<T: CollectionType>(row: Option<&Row>) -> Result<Option<&T>, Answer> {
     let Some(row) = row else { return Ok(None) };
     match row.as_collection().and_then(|collection| T::of(collection)) {
@@ -26,7 +26,7 @@ pub(super) fn of_row<T: CollectionType>(row: Option<&Row>) -> Result<Option<&T>,
     }
 }
 
-/// Reads the collection under a key and answers about it.
+/// Reads the collection at a key and computes the reply from it.
 pub(super) fn read<T: CollectionType>(
     key: &[u8],
     answer: impl FnOnce(Option<&T>) -> Answer + Send + 'static,
@@ -34,7 +34,7 @@ pub(super) fn read<T: CollectionType>(
     Plan::Read(key, Box::new(move |row| of_row(row.as_ref()).map_or_else(|refusal| refusal, answer)))
 }
 
-/// The same for answers that hold the row; they are made only when there is one, else `absent` is the answer.
+/// Like `read`, for replies that reference the row. Replies with `absent` if there is no row.
 pub(super) fn read_shared<T: CollectionType>(
     key: &[u8],
     absent: Answer,
@@ -52,7 +52,7 @@ pub(super) fn read_shared<T: CollectionType>(
     )
 }
 
-/// Reads the collections under several keys in one state, and answers about them by the arguments.
+/// Reads several keys atomically and computes the reply with `finish`.
 pub(super) fn read_all<'a>(
     context: &Context<'_>,
     keys: impl Iterator<Item = &'a [u8]>,
@@ -61,18 +61,18 @@ pub(super) fn read_all<'a>(
     Plan::all_on_database(context, keys.map(|key| Op::Get { key: key.into() }), finish)
 }
 
-/// The rows that several reads have given.
+/// The rows returned by several reads.
 pub(super) fn rows(outcomes: &mut Outcomes<'_>) -> Vec<Option<Row>> {
     let row = |outcome| if let Ok(Outcome::Row(row)) = outcome { row } else { None };
     outcomes.map(row).collect()
 }
 
-/// A size as an answer.
+/// A size as an integer reply.
 pub(super) fn number(count: usize) -> Answer {
     Answer::Int(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
-/// Answers with the number that an operation gave.
+/// Replies with the integer that an operation returned.
 pub(super) fn finish_int(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Answer {
     match outcome {
         Ok(Outcome::Int(number)) => Answer::Int(number),
@@ -81,7 +81,7 @@ pub(super) fn finish_int(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpErro
     }
 }
 
-/// What a refused change of a list, set or sorted set is answered.
+/// The error reply for a failed list, set or sorted set operation.
 #[cold]
 pub(super) fn refused(error: OpError) -> Answer {
     match error {
@@ -92,27 +92,27 @@ pub(super) fn refused(error: OpError) -> Answer {
     }
 }
 
-/// A count of what is to be taken, from 0.
+/// Parses a non-negative count of elements to pop.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(super) fn count_taken(text: &[u8]) -> Result<u64, Answer> {
     integer(text).and_then(|count| u64::try_from(count).ok()).ok_or(NOT_POSITIVE)
 }
 
-/// How many keys a command says that it has.
+/// Parses a `numkeys` argument.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(super) fn key_count(text: &[u8]) -> Result<usize, Answer> {
     let count = integer(text).and_then(|count| usize::try_from(count).ok()).filter(|count| *count > 0);
     count.ok_or(Answer::error("ERR numkeys should be greater than 0"))
 }
 
-/// The keys of a command that says first how many there are, and the arguments behind them.
+/// Splits the arguments after `numkeys` into the keys and the rest.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(super) fn counted_keys(args: Args<'_>, at: usize) -> Result<(Args<'_>, Args<'_>), Answer> {
     let count = key_count(arg(args, at))?;
     let keys = args.skip(at + 1);
@@ -122,7 +122,7 @@ pub(super) fn counted_keys(args: Args<'_>, at: usize) -> Result<(Args<'_>, Args<
     Ok((keys.first(count), keys.skip(count)))
 }
 
-/// The size of the collection that the last of some operations has read, as the answer to a command that has written it.
+/// Builds the reply of a command that stores a collection: the size read by its last operation.
 pub(super) fn finish_written(_: &Table, _: Args<'_>, outcomes: &mut Outcomes<'_>) -> Answer {
     let size = |row: &Row| row.as_collection().map_or(0, |collection| collection.len());
     match outcomes.last() {
@@ -131,7 +131,8 @@ pub(super) fn finish_written(_: &Table, _: Args<'_>, outcomes: &mut Outcomes<'_>
     }
 }
 
-/// The operations that put a collection under a key, or delete the key when it is empty, and tell its size (see [`finish_written`]).
+/// Operations that store a collection at a key (or delete the key if it is empty) and read back its size. See
+/// [`finish_written`].
 pub(super) fn written<T: CollectionType>(key: &[u8], collection: T) -> Vec<Op<'_>> {
     let collection = Arc::new(collection.into_collection());
     let put = Op::PutCollection { key: key.into(), collection, expiry: Expiry::Never };

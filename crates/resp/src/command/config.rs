@@ -1,4 +1,4 @@
-//! `CONFIG`: what can be asked and changed of a running server. The parameters stand in `config/parameter.rs`.
+//! `CONFIG`: reads and changes the settings of a running server. The parameters are in `config/parameter.rs`.
 
 mod parameter;
 mod value;
@@ -66,10 +66,10 @@ fn get(host: &Host, patterns: Args<'_>) -> Answer {
     Reply::Map(pairs.collect()).into()
 }
 
-/// Why nothing was set: the place of the parameter, and the reason.
+/// The index of the rejected parameter, and the reason.
 type Failure = (usize, String);
 
-/// What is no bound, and is changed when nothing else of the command was refused.
+/// Settings outside `Bounds`. They are applied only if the rest of the command is accepted.
 #[derive(Default)]
 struct Others {
     password: Option<String>,
@@ -80,7 +80,7 @@ fn find(name: &[u8]) -> Option<&'static Parameter> {
     PARAMETERS.iter().find(|parameter| is(parameter.name, name))
 }
 
-/// Sets several parameters at once, or none.
+/// Sets several parameters atomically.
 fn set(host: &Host, pairs: Args<'_>) -> Answer {
     if !pairs.len().is_multiple_of(2) {
         return error_reply::SYNTAX;
@@ -148,10 +148,10 @@ fn apply(
     }
 }
 
-/// Sets a bound by its name.
+/// Sets a limit by name.
 ///
 /// # Errors
-/// What is wrong with the name or the value.
+/// Returns a message that describes the invalid name or value.
 pub(crate) fn set_bound(bounds: &mut Bounds, name: &str, value: &str) -> Result<(), String> {
     match find(name.as_bytes()).map(|parameter| parameter.set) {
         Some(Setter::Bound(set)) => set(bounds, value),

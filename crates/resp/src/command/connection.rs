@@ -1,4 +1,4 @@
-//! The connection itself: greeting, authentication, the selected database, the end.
+//! Connection commands: handshake, authentication, database selection and closing.
 
 use crate::answer::Answer;
 use crate::command::argument::{self, arg, integer, is};
@@ -7,7 +7,7 @@ use crate::error_reply;
 use crate::protocol::{Args, Reply, Version};
 use crate::session::{Execution, Session};
 
-/// The version of Redis whose commands and texts this server speaks.
+/// The Redis version whose commands and messages this server implements.
 pub(crate) const REDIS_VERSION: &str = "7.0.15";
 
 /// `PING [message]`
@@ -32,7 +32,7 @@ pub(super) fn echo(_: &mut Session, args: Args<'_>) -> Answer {
 /// The database that `SELECT` names.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(crate) fn selected(args: Args<'_>) -> Result<usize, Answer> {
     argument::database(arg(args, 1))
 }
@@ -49,7 +49,7 @@ pub(super) fn select(session: &mut Session, args: Args<'_>) -> Answer {
     }
 }
 
-/// What `HELLO` was asked.
+/// The parsed arguments of `HELLO`.
 #[derive(Default)]
 struct Greeting<'a> {
     version: Option<Version>,
@@ -150,8 +150,8 @@ pub(super) fn reset(session: &mut Session, _: Args<'_>) -> Execution {
     Execution::Done(Answer::Static(b"+RESET\r\n"))
 }
 
-/// Whether the name is what a browser sends that was tricked into talking to this port. The rest of its request may
-/// hold commands, so nothing of it must be read.
+/// Whether the command name indicates an HTTP request, as sent by a browser in a cross-protocol attack. The
+/// rest of the request may contain commands and must not be read.
 pub(crate) fn is_http(name: &[u8]) -> bool {
     is("POST", name) || is("Host:", name)
 }

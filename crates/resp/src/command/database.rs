@@ -1,4 +1,4 @@
-//! Whole databases: their sizes, and emptying them.
+//! Commands on whole databases: size, flush and swap.
 
 use mnemon_store::{Op, TableOp};
 use mnemon_table::TableError;
@@ -15,7 +15,8 @@ pub(super) fn dbsize<'a>(_: &Context<'_>, _: Args<'a>) -> Plan<'a> {
     Plan::on_database(Op::Count, finish_int)
 }
 
-/// Whether the one option is `ASYNC` or `SYNC`; both empty at once and free memory behind the commit.
+/// Whether the arguments are valid: none, `ASYNC` or `SYNC`. Both options clear immediately and free memory
+/// after the commit.
 fn takes_option(args: Args<'_>) -> bool {
     args.len() == 1 || (args.len() == 2 && (is("ASYNC", arg(args, 1)) || is("SYNC", arg(args, 1))))
 }
@@ -28,7 +29,7 @@ pub(super) fn flushdb<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     Plan::on_database(Op::Clear, |_, _, outcome| outcome.map_or_else(error_reply::of_string, |_| Answer::OK))
 }
 
-/// `SWAPDB index1 index2`: the two databases exchange all they hold, in O(1).
+/// `SWAPDB index1 index2`: swaps the contents of two databases in O(1).
 pub(super) fn swapdb<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     const FIRST: Answer = Answer::error("ERR invalid first DB index");
     const SECOND: Answer = Answer::error("ERR invalid second DB index");
@@ -52,12 +53,12 @@ pub(super) fn swapdb<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     })
 }
 
-/// `FLUSHALL [ASYNC|SYNC]`: all numbered databases, not the tables of their own.
+/// `FLUSHALL [ASYNC|SYNC]`: clears all numbered databases, but not named tables.
 pub(super) fn flushall<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     if !takes_option(args) {
         return error_reply::SYNTAX.into();
     }
-    // The others are cleared by the nodes that have them.
+    // Remote databases are cleared by the nodes that host them.
     let here = context.catalog.databases().map(|(_, table)| table);
     let here = here.filter(|table| context.catalog.remote_group(&table.name()).is_none());
     let clear = here.map(|table| TableOp { table: table.id(), op: Op::Clear });

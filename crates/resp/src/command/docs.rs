@@ -1,6 +1,7 @@
-//! `docs/commands.md`: the page of all commands, made of the command table and a text by hand. Test code only.
+//! Generates `docs/commands.md` from the command table and a guide. Test code only.
 //!
-//! `MNEMON_BLESS=1 cargo test -p mnemon-resp docs` writes the page; without it the test fails when the page is stale.
+//! `MNEMON_BLESS=1 cargo test -p mnemon-resp docs` writes the page. Without the variable, the test fails if
+//! the page is stale.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -8,10 +9,10 @@ use std::path::Path;
 use crate::command::entry::{Command, Family};
 use crate::command::table::COMMANDS;
 
-/// The hand-written part: tables' commands in full, databases, transactions, events, errors.
+/// The part that is not generated: table commands in detail, databases, transactions, events and errors.
 const GUIDE: &str = include_str!("docs/guide.md");
 
-/// Commands of Redis 7.0 that are not supported, where others of their family are.
+/// Unsupported Redis 7.0 commands from families that are otherwise supported.
 const ABSENT: &[(Family, &[&str])] = &[
     (Family::Generic, &["migrate", "restore-asking"]),
     (

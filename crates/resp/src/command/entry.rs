@@ -1,4 +1,4 @@
-//! An entry of the command table: what a command is called, takes and is.
+//! An entry of the command table: a command's name, arguments and properties.
 
 use crate::command::argument::{arg, integer, is};
 use crate::command::plan::{Context, Plan};
@@ -23,11 +23,11 @@ pub(crate) mod flag {
     pub(crate) const PUBSUB: u32 = 1 << 4;
     /// Not for scripts.
     pub(crate) const NOSCRIPT: u32 = 1 << 5;
-    /// Allowed while data are loaded.
+    /// Allowed while data is loading.
     pub(crate) const LOADING: u32 = 1 << 6;
     /// Allowed on stale replicas.
     pub(crate) const STALE: u32 = 1 << 7;
-    /// Not for the slow log.
+    /// Not recorded in the slow log.
     pub(crate) const SKIP_SLOWLOG: u32 = 1 << 8;
     /// O(1) or O(log n).
     pub(crate) const FAST: u32 = 1 << 9;
@@ -35,9 +35,9 @@ pub(crate) mod flag {
     pub(crate) const NO_AUTH: u32 = 1 << 10;
     /// Allowed while a script runs.
     pub(crate) const ALLOW_BUSY: u32 = 1 << 11;
-    /// Waits until there is something to take.
+    /// Blocks until an element is available.
     pub(crate) const BLOCKING: u32 = 1 << 16;
-    /// The keys stand behind their number.
+    /// Key positions depend on the arguments, such as `numkeys`.
     pub(crate) const MOVABLE_KEYS: u32 = 1 << 17;
     /// The flags that are shown, with their names.
     pub(crate) const NAMES: [(u32, &str); 14] = [
@@ -62,11 +62,11 @@ pub(crate) mod flag {
     pub(crate) const SUBSCRIBER: u32 = 1 << 13;
     /// Of the category `@dangerous`. Not shown.
     pub(crate) const DANGEROUS: u32 = 1 << 14;
-    /// Of constant cost, although Redis does not call it fast; timed as seldom as those. Not shown.
+    /// Constant cost, although Redis does not flag it as fast. Timed as rarely as fast commands. Not shown.
     pub(crate) const BRISK: u32 = 1 << 15;
 }
 
-/// What a command is about: the file it stands in, its group and its category.
+/// A command's family, which determines its source file, group and category.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Family {
     String,
@@ -86,7 +86,7 @@ pub(crate) enum Family {
 }
 
 impl Family {
-    /// All of them, in the order of their numbers.
+    /// All families, in discriminant order.
     pub(crate) const ALL: [Self; 14] = [
         Self::String,
         Self::Bitmap,
@@ -104,7 +104,7 @@ impl Family {
         Self::Table,
     ];
 
-    /// The name, as `COMMAND DOCS` and the metrics have it.
+    /// The name used in `COMMAND DOCS` and in metrics.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::String => "string",
@@ -130,39 +130,39 @@ impl Family {
 pub(crate) struct Subcommand {
     /// Lower case.
     pub(crate) name: &'static str,
-    /// As of a command; the command's own name counts.
+    /// Same as a command's arity. The command name is included in the count.
     pub(crate) arity: i16,
 }
 
-/// Keys whose places depend on the arguments.
+/// Keys whose positions depend on the arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Movable {
     /// There are none.
     None,
-    /// Behind their number, which stands at this place.
+    /// The keys follow a `numkeys` argument at this index.
     Counted(usize),
-    /// The first half of what stands behind the word `STREAMS`.
+    /// The first half of the arguments after `STREAMS`.
     Streams,
-    /// The one that `SORT` stores its result under.
+    /// The destination key of `SORT … STORE`.
     Stored,
 }
 
-/// What runs a command.
+/// A command's handler.
 #[derive(Clone, Copy)]
 pub(crate) enum Run {
-    /// Reads or writes rows: makes a plan.
+    /// Reads or writes rows by building a plan.
     Data(for<'a> fn(&Context<'_>, Args<'a>) -> Plan<'a>),
-    /// Concerns the session or the server; answers at once, also inside `EXEC`.
+    /// Acts on the session or the server. Replies immediately, also inside `EXEC`.
     Session(fn(&mut Session, Args<'_>) -> crate::Answer),
-    /// Concerns the server; answers at once, inside `EXEC` once the transaction stands.
+    /// Acts on the server. Replies immediately; inside `EXEC` it runs once the transaction has committed.
     Host(fn(&Host, Args<'_>) -> crate::Answer),
-    /// Governs the session; never queued.
+    /// Controls the session. Never queued.
     Control(fn(&mut Session, Args<'_>) -> Execution),
-    /// Runs a script; inside `MULTI` with the other commands.
+    /// Runs a script. Inside `MULTI` it runs together with the other commands.
     Script(fn(&mut Session, Args<'_>) -> Execution),
-    /// Reads keys that depend on what it has read, in steps that become one commit.
+    /// Reads keys that depend on earlier reads, in steps that form one commit.
     Stepwise(fn(&mut Workspace<'_>, Args<'_>) -> crate::Answer),
-    /// Changes what tables there are, or waits; refused inside `MULTI`, but for `WAIT`.
+    /// Changes the schema, or waits. Rejected inside `MULTI`, except for `WAIT`.
     Schema(fn(&Context<'_>, Args<'_>) -> Result<SchemaFuture, crate::Answer>),
 }
 
@@ -170,21 +170,22 @@ pub(crate) enum Run {
 pub(crate) struct Command {
     /// Lower case.
     pub(crate) name: &'static str,
-    /// Arguments with the name: exactly so many, or, negative, at least so many.
+    /// Number of arguments including the name. A negative value `-n` means at least `n`.
     pub(crate) arity: i16,
-    /// Of [`flag`].
+    /// A combination of [`flag`] bits.
     pub(crate) flags: u32,
-    /// Places of the keys: the first, the last (from the end when negative) and the step; 0: no keys.
+    /// Key positions: first, last (counted from the end if negative) and step. 0 means no keys.
     pub(crate) keys: (i16, i16, i16),
-    /// Keys that do not stand at the same places each time.
+    /// Keys whose positions vary.
     pub(crate) movable: Movable,
-    /// Where the time-out of a command stands that waits for elements, from the end when negative; 0: it does not wait.
+    /// Position of a blocking command's timeout, counted from the end if negative. 0 means it does not block.
     pub(crate) waits: i16,
     pub(crate) family: Family,
     pub(crate) summary: &'static str,
-    /// Time by the size of what is concerned, as `COMMAND DOCS` gives it.
+    /// Time complexity, as reported by `COMMAND DOCS`.
     pub(crate) complexity: &'static str,
-    /// How it differs from Redis's command of this name; empty when it does not, or there is none.
+    /// Differences from the Redis command of the same name. Empty if it is identical or Redis has no such
+    /// command.
     pub(crate) differs: &'static str,
     pub(crate) subcommands: &'static [Subcommand],
     pub(crate) run: Run,
@@ -204,7 +205,7 @@ impl Run {
 }
 
 impl Command {
-    /// Whether the command takes so many arguments, its name included.
+    /// Whether the command accepts `count` arguments, including its name.
     #[inline]
     pub(crate) fn takes(&self, count: usize) -> bool {
         fits(self.arity, count)
@@ -215,7 +216,7 @@ impl Command {
         self.flags & flag != 0
     }
 
-    /// The places of the keys among the arguments.
+    /// The indexes of the keys among the arguments.
     pub(crate) fn key_places(&self, args: Args<'_>) -> impl Iterator<Item = usize> + Clone + use<> {
         let (first, last, step) = self.keys;
         let place = |number: i16| usize::from(number.unsigned_abs());

@@ -1,4 +1,5 @@
-//! Expiry options of `SET`, `GETEX` and the commands of the `EXPIRE` family, checked in Redis's order and words.
+//! Expiry options of `SET`, `GETEX` and the `EXPIRE` family, validated in Redis's order and with its
+//! messages.
 
 use mnemon_store::{ExpireWhen, Expiry, When};
 use mnemon_table::Table;
@@ -22,10 +23,10 @@ pub(crate) enum From {
     Epoch,
 }
 
-/// The time at which a value shall expire, as `SET` and `GETEX` take it: it must be positive.
+/// Parses the expiry time of `SET` or `GETEX`, which must be positive.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(crate) fn value_expiry(
     table: &Table,
     command: &str,
@@ -44,10 +45,10 @@ pub(crate) fn value_expiry(
     u64::try_from(at_ms).map_err(|_| refused())
 }
 
-/// The time that a command of the `EXPIRE` family names; one before the epoch is 0.
+/// Parses the time of an `EXPIRE`-family command. Times before the epoch become 0.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(crate) fn key_expiry(
     table: &Table,
     command: &str,
@@ -70,16 +71,16 @@ fn signed(ms: u64) -> i64 {
 /// The condition of a command of the `EXPIRE` family.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Condition {
-    /// One that the store checks.
+    /// A condition that the store checks.
     When(ExpireWhen),
-    /// `XX LT`: only a row that has an expiry, and a later one.
+    /// `XX LT`: applies only if the row already has a later expiry.
     Shorten,
 }
 
-/// Reads `NX`, `XX`, `GT` and `LT` behind the time.
+/// Parses the `NX`, `XX`, `GT` and `LT` options after the time.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(crate) fn expire_condition(options: Args<'_>) -> Result<Condition, Answer> {
     let (mut nx, mut xx, mut gt, mut lt) = (false, false, false, false);
     for option in options {
@@ -103,7 +104,7 @@ pub(crate) fn expire_condition(options: Args<'_>) -> Result<Condition, Answer> {
     }
     Ok(match (nx, xx, gt, lt) {
         (true, ..) => Condition::When(ExpireWhen::None),
-        // A row without expiry never expires later, so `XX` adds nothing to `GT`.
+        // `GT` never matches a row without an expiry, so `XX` is redundant.
         (_, _, true, _) => Condition::When(ExpireWhen::Later),
         (_, true, _, true) => Condition::Shorten,
         (_, false, _, true) => Condition::When(ExpireWhen::Earlier),
@@ -112,14 +113,14 @@ pub(crate) fn expire_condition(options: Args<'_>) -> Result<Condition, Answer> {
     })
 }
 
-/// What `SET` or `GETEX` was asked besides key and value.
+/// The options of `SET` or `GETEX`.
 pub(crate) struct ValueOptions<'a> {
     pub(crate) when: When,
-    /// `GET`: answer what stood there.
+    /// `GET`: return the previous value.
     pub(crate) get: bool,
     /// `KEEPTTL`: leave the expiry as it is.
     keep: bool,
-    /// `PERSIST`: take the expiry away.
+    /// `PERSIST`: remove the expiry.
     pub(crate) persist: bool,
     time: Option<(Time, &'a [u8])>,
 }
@@ -130,10 +131,10 @@ impl ValueOptions<'_> {
         self.time.is_some()
     }
 
-    /// The expiry that the options ask for.
+    /// The expiry that the options specify.
     ///
     /// # Errors
-    /// The refusal to answer when the time cannot be.
+    /// Returns an error reply if the time is invalid.
     pub(crate) fn expiry(&self, table: &Table, command: &str) -> Result<Expiry, Answer> {
         Ok(match self.time {
             Some((time, text)) => Expiry::At(value_expiry(table, command, text, time.unit(), time.from())?),
@@ -143,7 +144,7 @@ impl ValueOptions<'_> {
     }
 }
 
-/// Which command's options are read.
+/// The command whose options are being parsed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Of {
     Set,
@@ -173,10 +174,10 @@ impl Time {
     }
 }
 
-/// Reads the options of `SET` or `GETEX`; the time is looked at only when it is needed.
+/// Parses the options of `SET` or `GETEX`. The time is validated later, when it is needed.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(crate) fn value_options<'a>(of: Of, options: Args<'a>) -> Result<ValueOptions<'a>, Answer> {
     let (mut nx, mut xx) = (false, false);
     let mut read = ValueOptions { when: When::Always, get: false, keep: false, persist: false, time: None };

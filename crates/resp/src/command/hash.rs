@@ -34,7 +34,7 @@ pub(super) fn hash(row: &Row) -> Option<&Hash> {
     }
 }
 
-/// Answers about the hash that was read; `of` gets `None` when there is no row.
+/// Computes the reply from the hash that was read. `of` receives `None` if there is no row.
 pub(super) fn about(outcome: Result<Outcome, OpError>, of: impl FnOnce(Option<&Hash>) -> Answer) -> Answer {
     match found(outcome) {
         Ok(row) => of(row.as_ref().and_then(hash)),

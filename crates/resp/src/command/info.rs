@@ -14,7 +14,7 @@ use crate::host::Host;
 use crate::protocol::{Args, Reply};
 use crate::session::Session;
 
-/// A section: its name, whether `INFO` shows it unasked, and what writes its lines.
+/// A section: its name, whether `INFO` shows it by default, and the function that writes it.
 type Section = (&'static str, bool, fn(&Host, &mut Lines));
 
 const SECTIONS: [Section; 14] = [
@@ -56,7 +56,7 @@ pub(super) fn info(session: &mut Session, args: Args<'_>) -> Answer {
     Reply::text(text.0).into()
 }
 
-/// The text so far, and whether the client takes this node for one of Redis Cluster.
+/// The text so far, and whether the client is using the Redis Cluster protocol.
 struct Lines(String, bool);
 
 impl Lines {
@@ -115,7 +115,7 @@ fn memory(host: &Host, lines: &mut Lines) {
     if let Some(resident) = kilobytes_in("/proc/self/status", "VmRSS:") {
         lines.put("used_memory_rss", resident);
         lines.put("used_memory_rss_human", human(resident));
-        // Of a small node most is the program itself.
+        // On a small node, most of the memory is the program itself.
         let ratio = resident as f64 / (used + host.startup_bytes).max(1) as f64;
         lines.put("mem_fragmentation_ratio", format_args!("{ratio:.2}"));
     }
@@ -132,14 +132,14 @@ fn memory(host: &Host, lines: &mut Lines) {
 }
 
 fn persistence(host: &Host, lines: &mut Lines) {
-    // Clients look at this to learn whether they may begin.
+    // Clients check this to see whether the server is ready.
     lines.put("loading", u8::from(host.catalog.is_loading()));
     lines.put("damaged_tables", host.catalog.damaged().len());
     for name in ["async_loading", "rdb_changes_since_last_save", "rdb_bgsave_in_progress"] {
         lines.put(name, 0);
     }
     lines.put("aof_enabled", u8::from(host.catalog.has_place_for(Storage::Disc)));
-    // The log has all commits a second later at most, which is what saving is here.
+    // Every commit reaches the log within a second, which is the equivalent of a save here.
     let status = if host.catalog.is_log_well() { "ok" } else { "err" };
     lines.put("rdb_last_save_time", host.saved_ms() / 1000);
     lines.put("rdb_last_bgsave_status", status);
@@ -212,7 +212,8 @@ fn replication(host: &Host, lines: &mut Lines) {
     lines.put("role", "master");
     lines.put("connected_slaves", 0);
     lines.put("master_failover_state", "no-failover");
-    // Tools tell servers apart by it; it changes with each run, as there is no history that another could share.
+    // Tools use this to distinguish servers. It changes on each start, because there is no shared replication
+    // history.
     lines.put("master_replid", &host.run_id);
     lines.put("master_repl_offset", 0);
     lines.put("second_repl_offset", -1);
@@ -234,7 +235,7 @@ fn keyspace(host: &Host, lines: &mut Lines) {
             lines.put(&format!("db{number}"), facts);
         }
     }
-    // Of a partitioned one what this node has, as a node of Redis Cluster tells.
+    // For a partitioned database, report only this node's keys, as a Redis Cluster node does.
     for (number, of) in &*host.catalog.all_partitioned() {
         let here = of.names().iter().filter_map(|name| host.catalog.partition_here(name));
         let (keys, expiring) = here
@@ -246,8 +247,9 @@ fn keyspace(host: &Host, lines: &mut Lines) {
     }
 }
 
-/// The name of a table is a value, as the address of a replica is in Redis's `slave0:ip=…`. As a field it would be taken for the
-/// server's own: clients look for `loading`, `role` and others wherever they stand.
+/// The table name is written as a value, like a replica's address in Redis's `slave0:ip=…`. As a field name
+/// it could be mistaken for a server field, because clients look for `loading`, `role` and others in any
+/// section.
 fn tables(host: &Host, lines: &mut Lines) {
     let user_tables = host.catalog.user_tables();
     let shown = user_tables.iter().filter(|table| !table.is_database());
@@ -266,19 +268,19 @@ fn tables(host: &Host, lines: &mut Lines) {
     }
 }
 
-/// Seconds of processor time in user and system mode, where the operating system tells.
+/// User and system CPU time in seconds, if the operating system reports it.
 fn cpu_seconds() -> Option<(f64, f64)> {
     /// Linux counts these in hundredths of a second on every platform it runs on today.
     const TICKS_PER_SECOND: f64 = 100.0;
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The second field is the program's name in parentheses and may hold blanks.
+    // The second field is the program name in parentheses and may contain spaces.
     let (_, behind_name) = stat.rsplit_once(')')?;
     let mut fields = behind_name.split_ascii_whitespace().skip(11);
     let mut seconds = || fields.next()?.parse::<f64>().ok().map(|ticks| ticks / TICKS_PER_SECOND);
     Some((seconds()?, seconds()?))
 }
 
-/// Bytes as Redis prints them for people.
+/// Formats a byte count in Redis's human-readable form.
 fn human(bytes: u64) -> String {
     let units = [(1_u64 << 40, "T"), (1 << 30, "G"), (1 << 20, "M"), (1 << 10, "K")];
     match units.into_iter().find(|(unit, _)| bytes >= *unit) {

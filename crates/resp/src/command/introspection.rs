@@ -50,7 +50,7 @@ fn number(value: i16) -> Reply {
 fn entry(command: &Command) -> Reply {
     let (name, arity) = (Reply::StaticBulk(command.name), command.arity);
     let subcommands = command.subcommands.iter().map(|sub| subentry(command, sub)).collect();
-    // The keys of a command of two words belong to its subcommands.
+    // For a command with subcommands, the keys are reported on the subcommands.
     let keys = if command.subcommands.is_empty() { command.keys } else { (0, 0, 0) };
     described(command, name, arity, keys, subcommands)
 }
@@ -65,7 +65,7 @@ fn named_entry(name: &[u8]) -> Option<Reply> {
     }
 }
 
-/// The entry of a subcommand that has enough arguments to have the command's keys.
+/// The entry of a subcommand. It has the command's keys if its arity is large enough.
 fn subentry(command: &Command, sub: &Subcommand) -> Reply {
     let keys = if has_keys(command, sub) { command.keys } else { (0, 0, 0) };
     described(command, Reply::Bulk(whole_name(command, sub)), sub.arity, keys, Vec::new())
@@ -140,7 +140,7 @@ fn categories(command: &Command) -> impl Iterator<Item = &'static str> {
     .map(|(name, _)| name)
 }
 
-/// Where the keys stand, in the form of Redis 7.
+/// Key specifications in the Redis 7 format.
 fn key_specs(command: &Command, keys: (i16, i16, i16)) -> Vec<Reply> {
     let (first, last, step) = keys;
     if first == 0 {
@@ -150,7 +150,7 @@ fn key_specs(command: &Command, keys: (i16, i16, i16)) -> Vec<Reply> {
         Reply::Map(pairs.into_iter().map(|(name, value)| (Reply::StaticBulk(name), value)).collect())
     };
     let access = if command.has(flag::WRITE) { ["RW", "update"] } else { ["RO", "access"] };
-    // Relative to the first key, as these specifications count.
+    // Key specifications count relative to the first key.
     let last = if last < 0 { last } else { last - first };
     vec![map(vec![
         ("flags", Reply::Set(access.into_iter().map(Reply::simple).collect())),
@@ -171,13 +171,13 @@ fn key_specs(command: &Command, keys: (i16, i16, i16)) -> Vec<Reply> {
     ])]
 }
 
-/// Where the keys stand whose number stands before them.
+/// The key specification for keys that follow a `numkeys` argument.
 fn counted_spec(command: &Command) -> Option<Reply> {
     let Movable::Counted(place) = command.movable else { return None };
     let map = |pairs: Vec<(&'static str, Reply)>| {
         Reply::Map(pairs.into_iter().map(|(name, value)| (Reply::StaticBulk(name), value)).collect())
     };
-    // Where others are written, these are read.
+    // If the command also has a fixed destination key, these keys are only read.
     let writes = command.has(flag::WRITE) && command.keys.0 == 0;
     let access = if writes { ["RW", "update"] } else { ["RO", "access"] };
     let index = Reply::Int(i64::try_from(place).unwrap_or_default());
@@ -241,7 +241,7 @@ fn keys(request: Args<'_>) -> Answer {
     Reply::Array(command.key_places(request).map(|place| Reply::bulk(arg(request, place))).collect()).into()
 }
 
-/// Whether a command is wanted under this name: its own, or that of one of its subcommands.
+/// A filter on a command and a name, which is either its own or that of a subcommand.
 type Wanted<'a> = Box<dyn Fn(&Command, &[u8]) -> bool + 'a>;
 
 /// `COMMAND LIST [FILTERBY MODULE name|ACLCAT category|PATTERN pattern]`

@@ -90,7 +90,7 @@ fn finish_changed(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> 
     matches!(outcome, Ok(Outcome::Changed(true))).into()
 }
 
-/// Decides `XX LT`: the row must have an expiry, and a later one.
+/// Evaluates `XX LT`: the row must already have a later expiry.
 fn shorten(unit: Unit, from: From) -> crate::command::plan::Decide {
     match (unit, from) {
         (Unit::Seconds, From::Now) => {
@@ -155,7 +155,8 @@ pub(super) fn persist<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     Plan::on_database(op, finish_changed)
 }
 
-/// -2 without a row, -1 without an expiry, else what `of` makes of the expiry and the present time, in milliseconds.
+/// Returns -2 if there is no row, -1 if it has no expiry, and otherwise `of(expiry, now)` with both in
+/// milliseconds.
 fn time_of(table: &Table, outcome: Result<Outcome, OpError>, of: fn(u64, u64) -> u64) -> Answer {
     match found(outcome).map(|row| row.expires_at()) {
         None => Answer::Int(-2),

@@ -1,4 +1,4 @@
-//! Lists: elements in the order in which they were put.
+//! Lists: elements in insertion order.
 
 pub(in crate::command) mod transfer;
 
@@ -67,7 +67,7 @@ fn pop<'a>(args: Args<'a>, end: End) -> Plan<'a> {
     })
 }
 
-/// Elements that were taken, as an array.
+/// Popped elements as an array reply.
 pub(super) fn bulks(elements: Vec<Box<[u8]>>) -> Reply {
     Reply::Array(elements.into_iter().map(|element| Reply::Bulk(element.into())).collect())
 }
@@ -121,7 +121,7 @@ fn finish_ok(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Answe
 /// `LSET key index element`
 pub(super) fn lset<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     let Some(position) = integer(arg(args, 2)) else {
-        // Redis looks for the list first.
+        // Redis checks for the list first.
         return read(arg(args, 1), |list: Option<&List>| {
             if list.is_some() { error_reply::NOT_AN_INTEGER } else { refused(OpError::Missing) }
         });
@@ -153,14 +153,14 @@ pub(super) fn lrem<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     Plan::on_database(change(args, ListStep::Remove { count, element: bytes(args, 3) }), finish_int)
 }
 
-/// What `LPOS` looks for.
+/// The arguments of `LPOS`.
 struct Search {
     element: Vec<u8>,
-    /// Which match is the first that counts; negative: from the tail.
+    /// The first match to return. Negative values search from the tail.
     rank: i64,
-    /// How many are wanted; `None`: one, as it is. 0: all.
+    /// Number of matches to return; 0 means all. `None` returns one match, not wrapped in an array.
     count: Option<u64>,
-    /// How many elements are looked at; 0: all.
+    /// Maximum number of elements to examine; 0 means all.
     longest: u64,
 }
 

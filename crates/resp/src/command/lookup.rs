@@ -1,9 +1,9 @@
-//! Finds commands by name: a hash table that the compiler fills, asked without allocation.
+//! Command lookup by name, in a hash table built at compile time. Lookups do not allocate.
 
 use crate::command::entry::Command;
 use crate::command::table::COMMANDS;
 
-/// Slots; a power of two, sparse enough that most names are found at the first.
+/// Number of slots: a power of two, large enough that most names are found on the first probe.
 const SLOTS: usize = 512;
 const SHIFT: u32 = 64 - SLOTS.trailing_zeros();
 /// The longest name.
@@ -12,7 +12,7 @@ const EMPTY: u8 = u8::MAX;
 
 const _: () = assert!(COMMANDS.len() < EMPTY as usize, "an index must fit a byte");
 
-/// Names as numbers: upper case in the first bytes, zeros behind.
+/// Names packed into integers: upper case in the low bytes, padded with zeros.
 static NAMES: [u128; COMMANDS.len()] = names();
 static INDEX: [u8; SLOTS] = index();
 
@@ -46,8 +46,8 @@ const fn index() -> [u8; SLOTS] {
     index
 }
 
-/// The name as a number. Its ends are read as words that overlap: a loop over the bytes would cost as much as a read of
-/// the row.
+/// Packs a name into an integer using two overlapping word reads. A loop over the bytes would cost as much as
+/// reading the row.
 #[inline]
 const fn pack(name: &[u8]) -> u128 {
     let len = name.len();
@@ -66,19 +66,19 @@ const fn pack(name: &[u8]) -> u128 {
     upper_case(first | last)
 }
 
-/// Sixteen bytes in upper case, all at once.
+/// Converts sixteen bytes to upper case at once (SWAR).
 #[inline]
 const fn upper_case(bytes: u128) -> u128 {
     /// The same byte sixteen times.
     const fn each(byte: u8) -> u128 {
         u128::from_le_bytes([byte; 16])
     }
-    // Each sum has the byte's highest bit if the byte is at least that letter; none carries into the next byte.
+    // Each sum sets a byte's top bit if the byte is at least that letter. No sum carries into the next byte.
     let low = bytes & each(0x7f);
     let from_a = low + each(0x80 - b'a');
     let past_z = low + each(0x80 - b'z' - 1);
     let letters = from_a & !past_z & !bytes & each(0x80);
-    // The highest bit, two places lower, is what tells the cases apart.
+    // The top bit shifted right by two is the ASCII case bit.
     bytes ^ (letters >> 2)
 }
 
@@ -89,16 +89,16 @@ const fn slot_of(packed: u128) -> usize {
     (folded.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> SHIFT) as usize
 }
 
-/// The command of this name, in whatever case. O(length of the name).
+/// Finds a command by name, ignoring case. O(length of the name).
 #[inline]
 pub(crate) fn find(name: &[u8]) -> Option<&'static Command> {
     find_place(name).map(|(_, command)| command)
 }
 
-/// A command and its place in the command table, if there is one.
+/// A command and its index in the command table, if found.
 pub(crate) type Found = Option<(usize, &'static Command)>;
 
-/// As [`find`], with the command's place.
+/// Like [`find`], but also returns the command's index.
 #[inline]
 pub(crate) fn find_place(name: &[u8]) -> Found {
     if name.len() > LONGEST {
@@ -109,7 +109,7 @@ pub(crate) fn find_place(name: &[u8]) -> Found {
     loop {
         let at = usize::from(*INDEX.get(slot)?);
         if *NAMES.get(at)? == packed {
-            // A name that ends in NUL bytes packs like the one without.
+            // Trailing NUL bytes do not change the packed value, so compare the lengths too.
             let command = COMMANDS.get(at).filter(|command| command.name.len() == name.len())?;
             return Some((at, command));
         }

@@ -1,6 +1,6 @@
-//! Plans: what a command wants of the store, as data, and how outcomes become its answer.
+//! Plans: a command's store operations as data, with a function that turns their outcomes into the reply.
 //!
-//! Planning apart from running is what lets `EXEC` make one commit of many commands.
+//! Separating planning from execution lets `EXEC` combine many commands into one commit.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -14,14 +14,14 @@ use crate::command::request::Request;
 use crate::protocol::Args;
 use crate::random_source::RandomSource;
 
-/// What a planner may look at.
+/// The state available to a planner.
 pub(crate) struct Context<'s> {
     pub(crate) catalog: &'s Arc<Catalog>,
     /// The selected database.
     pub(crate) database: &'s Arc<Table>,
-    /// Where random numbers come from.
+    /// The source of random numbers.
     pub(crate) rng: &'s RandomSource,
-    /// The schema epoch before the planner looked at the schema of a table; the databases have none.
+    /// The schema epoch from before the planner first read a table's schema. Databases have no schema.
     pub(crate) schema_epoch: Cell<u64>,
 }
 
@@ -34,16 +34,16 @@ impl Context<'_> {
 
 /// The outcomes of a plan's operations, in order.
 pub(crate) type Outcomes<'o> = dyn Iterator<Item = Result<Outcome, OpError>> + 'o;
-/// Makes the answer of one outcome. Gets the table the operation ran on and the command's arguments.
+/// Builds the reply from one outcome, the table that the operation ran on, and the command's arguments.
 pub(crate) type FinishOne = fn(&Table, Args<'_>, Result<Outcome, OpError>) -> Answer;
-/// Makes the answer of several outcomes; must take as many as there were operations.
+/// Builds the reply from several outcomes. Must consume one outcome per operation.
 pub(crate) type FinishMany = fn(&Table, Args<'_>, &mut Outcomes<'_>) -> Answer;
-/// Decides on the present rows of the keys that were asked for.
+/// Decides what to do, given the current rows of the requested keys.
 pub(crate) type Decide = for<'a> fn(&Table, Args<'a>, &[Option<Row>]) -> Decision<'a>;
 
-/// The same for keys of several tables; each key comes with its table.
+/// Like `Decide`, for keys in several tables. Each key is paired with its table.
 pub(crate) type DecideAcross = for<'a> fn(&[TableKey<'a>], Args<'a>, &[Option<Row>]) -> Decision<'a>;
-/// Makes the answer from the row under one key.
+/// Builds the reply from the row at one key.
 pub(crate) type FinishRead = Box<dyn FnOnce(Option<Row>) -> Answer + Send>;
 /// A key of a table.
 pub(crate) type TableKey<'a> = (Arc<Table>, Cow<'a, [u8]>);
@@ -56,32 +56,32 @@ pub(crate) enum Target {
     Table(Arc<Table>),
 }
 
-/// What a command wants of the store.
+/// The store operations that a command needs.
 pub(crate) enum Plan<'a> {
-    /// Nothing: it is answered.
+    /// No operation; the reply is already known.
     Answered(Answer),
     /// One operation.
     One(Target, Op<'a>, FinishOne),
-    /// A read of one row of the selected database, for answers that need more than the arguments tell.
+    /// A read of one row in the selected database, for replies that need state beyond the arguments.
     Read(&'a [u8], FinishRead),
     /// Operations that must be applied together.
     Many(Target, Vec<TableOp<'a>>, FinishMany),
-    /// Operations on the selected database that depend on rows: read these keys, decide, and commit under the
-    /// condition that they have not changed.
+    /// Operations on the selected database that depend on rows: read these keys, decide, and commit only if
+    /// they are unchanged (optimistic concurrency control).
     Guarded(Vec<&'a [u8]>, Decide),
-    /// The same with keys of several databases.
+    /// Like `Guarded`, with keys in several databases.
     Across(Vec<TableKey<'a>>, DecideAcross),
     /// A read of several rows of a table.
     Query(Box<Request>),
 }
 
-/// What is to be done about the rows that a guarded plan asked for.
+/// The decision of a guarded plan after reading its rows.
 pub(crate) enum Decision<'a> {
-    /// Nothing: it is answered.
+    /// No operation; the reply is already known.
     Answered(Answer),
-    /// These operations on the selected database.
+    /// Commit these operations on the selected database.
     Commit(Vec<Op<'a>>, FinishMany),
-    /// These operations.
+    /// Commit these operations on their tables.
     CommitAcross(Vec<TableOp<'a>>, FinishMany),
 }
 

@@ -1,5 +1,5 @@
-//! Taking elements off the first of several keys that has some: `LMPOP`, `BLPOP`, `ZMPOP`, `BZPOPMIN` and the like. Those that wait
-//! are tried once here.
+//! Pops from the first non-empty key of several: `LMPOP`, `BLPOP`, `ZMPOP`, `BZPOPMIN` and similar. For
+//! blocking commands this is a single attempt.
 
 use mnemon_store::collection::{CollectionType, End};
 use mnemon_store::{Op, Outcome, Row};
@@ -11,22 +11,22 @@ use crate::command::plan::{Decision, FinishMany, Outcomes, Plan};
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
 
-/// A collection whose elements are in an order, so that it has two ends.
+/// An ordered collection, which has two ends.
 pub(super) trait Ordered: CollectionType {
-    /// What clients call the first end and the last one.
+    /// The protocol's names for the first and last end.
     const ENDS: [&'static str; 2];
 
-    /// The operation that takes so many elements off an end.
+    /// The operation that pops `count` elements from one end.
     fn popped(key: &[u8], end: End, count: u64) -> Op<'_>;
 
-    /// The elements that such an operation has taken, each in the parts that clients get of it; `None`: there was nothing.
+    /// The popped elements, each as a list of reply parts; `None` if there were none.
     fn taken(outcome: Outcome) -> Option<Vec<Vec<Reply>>>;
 }
 
-/// An end by its name.
+/// Parses the name of an end.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(super) fn end<T: Ordered>(text: &[u8]) -> Result<End, Answer> {
     match T::ENDS.iter().position(|name| is(name, text)) {
         Some(0) => Ok(End::First),
@@ -35,15 +35,15 @@ pub(super) fn end<T: Ordered>(text: &[u8]) -> Result<End, Answer> {
     }
 }
 
-/// The elements that were taken, with the key of their collection.
+/// The popped elements and the key they came from.
 fn taken<'a, T: Ordered>(keys: Args<'a>, outcomes: &mut Outcomes<'_>) -> Option<(&'a [u8], Vec<Vec<Reply>>)> {
     let taken: Vec<_> = outcomes.collect();
     let mut found = keys.iter().zip(taken);
     found.find_map(|(key, outcome)| Some((key, T::taken(outcome.ok()?)?)))
 }
 
-/// Takes elements off the first key that has some. Those before it have none, so that their operations take nothing: the place of the
-/// first outcome with elements tells the key.
+/// Pops from the first non-empty key. The earlier keys are empty and their operations pop nothing, so the
+/// index of the first non-empty outcome identifies the key.
 fn decide<'a, T: Ordered>(
     keys: Args<'a>,
     rows: &[Option<Row>],
@@ -63,7 +63,7 @@ fn decide<'a, T: Ordered>(
     Decision::Answered(Reply::NullArray.into())
 }
 
-/// `numkeys key [key ...] END [COUNT count]`, with the number of keys at a place.
+/// `numkeys key [key ...] END [COUNT count]`, with `numkeys` at index `AT`.
 pub(super) fn pop_several<'a, T: Ordered, const AT: usize>(args: Args<'a>) -> Plan<'a> {
     let (keys, ..) = match several::<T>(args, AT) {
         Ok(several) => several,
@@ -91,7 +91,7 @@ fn several<T: Ordered>(args: Args<'_>, at: usize) -> Result<(Args<'_>, End, u64)
     Ok((keys, end::<T>(arg(options, 0))?, count_option(options.skip(1))?))
 }
 
-/// `[COUNT count]` at the end of a command, 1 without it.
+/// Parses a trailing `[COUNT count]`. The default is 1.
 fn count_option(options: Args<'_>) -> Result<u64, Answer> {
     match options.len() {
         0 => Ok(1),
@@ -103,11 +103,11 @@ fn count_option(options: Args<'_>) -> Result<u64, Answer> {
     }
 }
 
-/// `key [key ...] timeout`: one element, off the last end or the first.
+/// `key [key ...] timeout`: pops one element from the first or last end.
 pub(super) fn pop_one<'a, T: Ordered, const LAST: bool>(args: Args<'a>) -> Plan<'a> {
     let (keys, end) = (keys_before_timeout(args), if LAST { End::Last } else { End::First });
     if keys.len() == 1 {
-        // Of one key nothing has to be known before, so that nobody can get in between.
+        // A single key needs no prior read, so the pop cannot conflict with another client.
         return Plan::on_database(T::popped(arg(keys, 0), end, 1), |_, args, outcome| match outcome {
             Err(error) => refused(error),
             outcome => finish_one::<T>(args, &mut std::iter::once(outcome)),

@@ -8,25 +8,25 @@ use crate::error_reply;
 use crate::protocol::Args;
 use crate::random_source;
 
-/// Elements that one command may repeat.
+/// Maximum number of elements that one command may draw with repetition.
 const REPEATS_MAX: u64 = 1 << 20;
-/// What they may take together.
+/// Maximum total size of those elements in bytes.
 const BYTES_MAX: u64 = 512 << 20;
 
-/// How many elements are wanted.
+/// The requested number of elements.
 pub(super) struct RandomCount {
-    /// `None`: one, as it is. Negative: each drawn from all.
+    /// `None` returns one element, not wrapped in an array. A negative count draws with replacement.
     pub(super) count: Option<i64>,
-    /// With what belongs to each.
+    /// Whether to include each element's value or score.
     pub(super) with_more: bool,
     seed: u64,
 }
 
 impl RandomCount {
-    /// Reads `[count [word]]` behind the key.
+    /// Parses `[count [word]]` after the key.
     ///
     /// # Errors
-    /// The refusal to answer.
+    /// Returns the error reply for the client.
     pub(super) fn read(args: Args<'_>, word: Option<&str>, seed: u64) -> Result<Self, Answer> {
         let Some(count) = args.get(2) else { return Ok(Self { count: None, with_more: false, seed }) };
         if args.len() > 3 && word.is_none() {
@@ -49,10 +49,10 @@ impl RandomCount {
         Ok(Self { count: Some(count), with_more, seed })
     }
 
-    /// The places of the chosen ones among `len` elements that take so many bytes.
+    /// Chooses indexes among `len` elements whose total size is `bytes`.
     ///
     /// # Errors
-    /// The refusal to answer.
+    /// Returns the error reply for the client.
     pub(super) fn places(&self, len: usize, bytes: usize) -> Result<Vec<usize>, Answer> {
         let average = (bytes / len.max(1)) as u64;
         let any =
@@ -74,19 +74,19 @@ impl RandomCount {
     }
 }
 
-/// So many different places, or all.
+/// Chooses `count` distinct indexes, or all if there are fewer.
 fn distinct(len: usize, count: u64, seed: u64) -> Vec<usize> {
     let all = len as u64;
     if count >= all {
         return (0..len).collect();
     }
-    // Where most are wanted, drawing would meet the same ones again and again: some are left out instead.
+    // For a large fraction, rejection sampling would hit many duplicates, so use selection sampling.
     if count.saturating_mul(3) > all {
         return sampled(len, count, seed);
     }
     let (mut met, mut drawn) = (HashSet::new(), Vec::new());
     let mut turn = 0;
-    // A few tries for each are enough; if they are not, the walk decides.
+    // A few attempts per element normally suffice. Otherwise fall back to selection sampling.
     while (drawn.len() as u64) < count && turn < count.saturating_mul(16).saturating_add(64) {
         let place = (random_source::nth(seed, turn) % all) as usize;
         if met.insert(place) {
@@ -97,7 +97,7 @@ fn distinct(len: usize, count: u64, seed: u64) -> Vec<usize> {
     if (drawn.len() as u64) < count { sampled(len, count, seed) } else { drawn }
 }
 
-/// Exactly `count` of the places, each with the same chance. O(n).
+/// Chooses exactly `count` indexes uniformly by selection sampling. O(n).
 fn sampled(len: usize, count: u64, seed: u64) -> Vec<usize> {
     let (mut wanted, mut left) = (count, len as u64);
     let mut chosen = Vec::new();

@@ -18,12 +18,12 @@ use crate::protocol::Reply;
 /// The attributes of the databases.
 const DATABASE_ATTRIBUTES: [&str; 2] = ["key", "value"];
 
-/// The table that an argument names.
+/// Looks up the table that an argument names.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(crate) fn table(context: &Context<'_>, name: &[u8]) -> Result<Arc<Table>, Answer> {
-    // That of the first look counts for all.
+    // The epoch of the first lookup applies to the whole command.
     context.schema_epoch.set(context.schema_epoch.get().min(context.catalog.schema_epoch()));
     let found = match std::str::from_utf8(name) {
         Ok(name) => context.catalog.table(name),
@@ -32,11 +32,11 @@ pub(crate) fn table(context: &Context<'_>, name: &[u8]) -> Result<Arc<Table>, An
     found.map_err(|error| error_reply::of_table(&error))
 }
 
-/// The same for a command that changes rows. A table's own submission checks this again; a commit of several
-/// operations does not.
+/// Like `table`, for a command that writes. A submission to a single table checks writability again, but a
+/// commit of several operations does not.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(super) fn writable_table(context: &Context<'_>, name: &[u8]) -> Result<Arc<Table>, Answer> {
     let table = table(context, name)?;
     if table.schema().access() == AccessMode::ReadOnly {
@@ -45,10 +45,10 @@ pub(super) fn writable_table(context: &Context<'_>, name: &[u8]) -> Result<Arc<T
     Ok(table)
 }
 
-/// The bytes under which the row of a key argument stands.
+/// Converts a key argument to the stored key bytes.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(crate) fn key_bytes<'a>(table: &Table, text: &'a [u8]) -> Result<Cow<'a, [u8]>, Answer> {
     if table.is_database() {
         return Ok(Cow::Borrowed(text));
@@ -57,10 +57,10 @@ pub(crate) fn key_bytes<'a>(table: &Table, text: &'a [u8]) -> Result<Cow<'a, [u8
     Ok(Cow::Owned(table.key_bytes(&key)))
 }
 
-/// Reads a record argument: the key's bytes and the row's body.
+/// Parses a record argument into the key bytes and the row body.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(crate) fn parse(table: &Table, text: &[u8]) -> Result<(Vec<u8>, Vec<u8>), Answer> {
     read(table, text).map_err(|error| error_reply::of_table(&error))
 }
@@ -78,7 +78,7 @@ fn read(table: &Table, text: &[u8]) -> Result<(Vec<u8>, Vec<u8>), TableError> {
     Ok((key, record.into_bytes()))
 }
 
-/// A term of a database's record as the bytes it is kept as: strings and numbers have such.
+/// Converts a term of a database record to its stored bytes. Only strings and numbers are accepted.
 fn raw(table: &Table, record: &Record, place: usize) -> Result<Vec<u8>, TableError> {
     let term = record.as_ref().get(place);
     match term {
@@ -97,29 +97,29 @@ fn raw(table: &Table, record: &Record, place: usize) -> Result<Vec<u8>, TableErr
     }
 }
 
-/// The key of a row as a term.
+/// Parses a row's key as a term.
 ///
 /// # Errors
-/// For JSON that is no term, and `BadKey`.
+/// Fails if the JSON is not a valid term, or with `BadKey`.
 pub(super) fn row_key(table: &Table, text: &[u8]) -> Result<Term, TableError> {
     let key = key_term(table, text)?;
     table.schema().check_key(&key)?;
     Ok(key)
 }
 
-/// A key argument as a term, which may stand between keys.
+/// Parses a key argument as a term. It need not be a valid key, so it can be a bound between keys.
 ///
 /// # Errors
-/// For JSON that is no term.
+/// Fails if the JSON is not a valid term.
 pub(super) fn key_term(table: &Table, text: &[u8]) -> Result<Term, TableError> {
     attribute_term(table, 0, text)
 }
 
-/// An argument that is a value of an attribute: JSON, or a bare word. Where the attribute takes strings only, text
-/// that is no JSON string is the string itself, so that `12345` finds the zip code and not a number.
+/// Parses an attribute value: JSON or a bare word. For a string attribute, text that is not a JSON string is
+/// taken literally, so `12345` matches a zip code instead of being a number.
 ///
 /// # Errors
-/// For JSON that is no term.
+/// Fails if the JSON is not a valid term.
 pub(super) fn attribute_term(table: &Table, place: u16, text: &[u8]) -> Result<Term, TableError> {
     let schema = table.schema();
     let takes = schema.attributes().get(usize::from(place)).map(Attribute::attribute_type);
@@ -129,7 +129,7 @@ pub(super) fn attribute_term(table: &Table, place: u16, text: &[u8]) -> Result<T
             _ => Term::Binary(text.to_vec()),
         });
     }
-    // As the table's Rust type writes it, by which it is found.
+    // Normalize to the form that the table's Rust type writes, because lookups use that form.
     Ok(schema.spell(place, json::parse_key(text)?))
 }
 
@@ -154,7 +154,7 @@ fn each_record(row: &Row, mut visit: impl FnMut(RecordRef<'_>)) {
     }
 }
 
-/// A record as a JSON object. Rows hold only records that were checked, so failing to write one is an empty object.
+/// Formats a record as a JSON object. Stored records are validated, so a failure just yields an empty object.
 pub(super) fn record_json(record: RecordRef<'_>, names: &[&str]) -> Vec<u8> {
     let mut text = Vec::with_capacity(record.as_bytes().len() * 2);
     if json::write_record(record, names, &mut text).is_err() {
@@ -163,7 +163,7 @@ pub(super) fn record_json(record: RecordRef<'_>, names: &[&str]) -> Vec<u8> {
     text
 }
 
-/// A row of a database: a string with its value, a collection with type and size.
+/// Formats a database row: the value of a string, or the type and size of a collection.
 fn database_json(row: &Row) -> Vec<u8> {
     let mut text = b"{\"key\":".to_vec();
     json::write(TermRef::Binary(row.key()), &mut text);
@@ -181,7 +181,7 @@ fn database_json(row: &Row) -> Vec<u8> {
     text
 }
 
-/// A row for an event: its record, or an array of a bag's.
+/// Formats a row for an event: its record, or an array of records for a bag.
 pub(super) fn row_json(table: &Table, row: &Row) -> Vec<u8> {
     if table.is_database() {
         return database_json(row);

@@ -1,4 +1,4 @@
-//! Reads of several rows, as data: what they ask, and how they are answered alone, aside or in a transaction.
+//! Multi-row reads as data, executed directly, on a blocking thread or in a transaction.
 
 use std::sync::Arc;
 
@@ -13,14 +13,14 @@ use crate::command::record;
 use crate::error_reply;
 use crate::protocol::writer;
 
-/// Up to this many records are read on the I/O thread; more may take long and go to a thread of their own.
+/// Maximum number of records read on the I/O thread. Larger reads may be slow and run on a blocking thread.
 const READ_AT_ONCE: usize = 256;
 
-/// A question to one table.
+/// A query on one table.
 pub(crate) struct Request {
     table: Arc<Table>,
     what: What,
-    /// Bytes that the answer may have.
+    /// Maximum size of the reply in bytes.
     max_bytes: usize,
 }
 
@@ -32,28 +32,28 @@ enum What {
 }
 
 impl Request {
-    /// A question for records.
+    /// A query for records.
     pub(crate) fn search(table: Arc<Table>, search: Search) -> Self {
         Self { table, what: What::Search(search), max_bytes: usize::MAX }
     }
 
-    /// A question for keys.
+    /// A query for keys.
     pub(crate) fn keys(table: Arc<Table>, walk: KeyWalk) -> Self {
         Self { table, what: What::Keys(walk), max_bytes: usize::MAX }
     }
 
-    /// The same, refused when records take more bytes than the client may be sent.
+    /// Makes the query fail if the records exceed the client's output limit.
     pub(crate) fn within(self, bounds: &Bounds) -> Self {
         let hard = bounds.output_normal.hard;
         Self { max_bytes: if hard == 0 { usize::MAX } else { hard }, ..self }
     }
 
-    /// The table that is asked.
+    /// The queried table.
     pub(crate) fn table(&self) -> &Arc<Table> {
         &self.table
     }
 
-    /// Whether the answer takes so little time that others may wait for it.
+    /// Whether the query is quick enough to run on the I/O thread.
     pub(crate) fn is_short(&self) -> bool {
         match &self.what {
             What::Search(Search::Range(range)) => range.limit.is_some_and(|limit| limit <= READ_AT_ONCE),
@@ -67,7 +67,7 @@ impl Request {
         }
     }
 
-    /// The answer, if it is short and nobody has to be waited for.
+    /// The reply, if the query is quick and needs no waiting.
     pub(crate) fn at_once(&self) -> Option<Answer> {
         match &self.what {
             What::Keys(walk) if walk.is_short(&self.table) => Some(walk.answer(&self.table)),
@@ -75,8 +75,8 @@ impl Request {
         }
     }
 
-    /// The answer to a question for keys, however long it takes, when some rows have been written that no commit has yet. `table`: where the
-    /// others are at present.
+    /// Runs a key query of any size over `table` plus the uncommitted writes in `overlay`. `table` is the
+    /// current location of the committed rows.
     pub(crate) fn answer_keys(&self, table: &Table, overlay: &Overlay) -> Option<Answer> {
         match &self.what {
             What::Keys(walk) => Some(walk.answer_after(table, overlay)),
@@ -84,7 +84,7 @@ impl Request {
         }
     }
 
-    /// Reads and answers.
+    /// Runs the query and builds the reply.
     pub(crate) async fn answer(self) -> Answer {
         match &self.what {
             What::Search(search) => {
@@ -95,7 +95,7 @@ impl Request {
         }
     }
 
-    /// The same on a thread of its own, so that the clients of this I/O thread need not wait.
+    /// Like `answer`, but on a blocking thread, so that other clients of this I/O thread are not delayed.
     ///
     /// # Panics
     /// Outside of a tokio runtime.
@@ -104,7 +104,7 @@ impl Request {
         aside(move || runtime.block_on(self.answer())).await
     }
 
-    /// Answers as of the middle of a transaction's commit: after its first `ahead` operations.
+    /// Runs the query against the state inside a transaction's commit, after its first `ahead` operations.
     pub(crate) fn answer_in_commit(&self, before: Option<&Before>, ahead: usize) -> Answer {
         let Some(before) = before else {
             let cause = "the state of the transaction's commit was not kept".to_owned();
@@ -121,7 +121,8 @@ impl Request {
             Ok(objects) => objects,
             Err(error) => return error_reply::of_table(&error),
         };
-        // Written here and now: replies of their own would take several times the memory, and as many allocations.
+        // Encode directly. Separate `Reply` values would need several times the memory and many more
+        // allocations.
         let mut bytes = Vec::new();
         writer::write_array_header(&mut bytes, objects.len());
         for object in &objects {
@@ -146,7 +147,7 @@ impl Request {
     }
 }
 
-/// Makes an answer on a thread that may take its time. Must be awaited inside a tokio runtime.
+/// Computes a reply on a blocking thread. Must be awaited inside a tokio runtime.
 pub(crate) async fn aside(answer: impl FnOnce() -> Answer + Send + 'static) -> Answer {
     match tokio::task::spawn_blocking(answer).await {
         Ok(answer) => answer,

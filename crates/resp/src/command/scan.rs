@@ -1,4 +1,4 @@
-//! Walks over a collection in small steps: `HSCAN`, `SSCAN`, `ZSCAN`.
+//! Incremental iteration over a collection: `HSCAN`, `SSCAN`, `ZSCAN`.
 
 use mnemon_store::collection::hash::Element;
 use mnemon_store::collection::{CollectionType, Hash};
@@ -10,7 +10,7 @@ use crate::command::key::walk::{Scan, cursor, scan_options};
 use crate::command::plan::Plan;
 use crate::protocol::{Args, Reply};
 
-/// Walks over a collection: `key cursor [MATCH pattern] [COUNT count]`.
+/// Scans a collection: `key cursor [MATCH pattern] [COUNT count]`.
 pub(super) fn scan<T: CollectionType>(
     args: Args<'_>,
     page: impl FnOnce(&Scan, &T) -> Answer + Send + 'static,
@@ -19,7 +19,7 @@ pub(super) fn scan<T: CollectionType>(
         Ok(from) => from,
         Err(refusal) => return refusal.into(),
     };
-    // Redis looks at the options last.
+    // Redis validates the options last.
     let options = scan_options(from, args.skip(3), false);
     read(arg(args, 1), move |collection| match (collection, options) {
         (None, _) => page_reply(0, Vec::new()),
@@ -28,14 +28,14 @@ pub(super) fn scan<T: CollectionType>(
     })
 }
 
-/// The fields of a hash that a scan meets, each as it is to be shown.
+/// One page of a hash scan, with each field formatted by `show`.
 pub(super) fn page(scan: &Scan, hash: &Hash, show: impl Fn(&Element<'_>) -> Vec<Reply>) -> Answer {
     let page = hash.page(scan.from, scan.count);
     let wants = |element: &&Element<'_>| scan.wants_name(element.field());
     page_reply(page.next, page.elements.iter().filter(wants).flat_map(show).collect())
 }
 
-/// The answer to a scan: where to go on, and what was met.
+/// The reply to a scan: the next cursor and the elements found.
 pub(super) fn page_reply(next: u64, parts: Vec<Reply>) -> Answer {
     Reply::Array(vec![Reply::Bulk(next.to_string().into_bytes()), Reply::Array(parts)]).into()
 }

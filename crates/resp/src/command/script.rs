@@ -36,18 +36,18 @@ const HELP: &[&str] = &[
     "    Prints this help.",
 ];
 
-/// A script that is to run.
+/// A script invocation.
 pub(crate) struct ScriptCall {
     pub(crate) known: Arc<Known>,
-    /// How many keys there are.
+    /// The number of keys.
     pub(crate) keys: usize,
     pub(crate) may_write: bool,
 }
 
-/// What a command calls.
+/// Resolves the script and key count of a command.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(crate) fn call_of(host: &Host, args: Args<'_>) -> Result<ScriptCall, Answer> {
     let keys = integer(arg(args, 2)).ok_or(error_reply::NOT_AN_INTEGER)?;
     let keys = usize::try_from(keys).map_err(|_| Answer::error("ERR Number of keys can't be negative"))?;

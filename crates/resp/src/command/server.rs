@@ -1,4 +1,4 @@
-//! The server: its time, and what tools ask of it in passing.
+//! Server commands: the time, and stubs for commands that tools call.
 
 use crate::answer::Answer;
 use crate::command::argument::{arg, is};
@@ -9,14 +9,14 @@ use crate::host::Host;
 use crate::protocol::{Args, Reply};
 use crate::session::{Execution, Session};
 
-/// `TIME`: the group's time, which knows milliseconds.
+/// `TIME`: the group's time, with millisecond resolution.
 pub(super) fn time(host: &Host, _: Args<'_>) -> Answer {
     let now_us = host.now_us();
     let parts = [now_us / 1_000_000, now_us % 1_000_000];
     Reply::Array(parts.iter().map(|part| Reply::bulk(part.to_string())).collect()).into()
 }
 
-/// `DEBUG`: Redis refuses it unless it is switched on, and here it cannot be: it stops servers and crashes them.
+/// `DEBUG` can stop or crash a server. Redis rejects it unless it is enabled; here it is always rejected.
 pub(super) fn debug(session: &mut Session, _: Args<'_>) -> Execution {
     session.spoil();
     Execution::Done(Answer::error(
@@ -26,7 +26,7 @@ pub(super) fn debug(session: &mut Session, _: Args<'_>) -> Execution {
     ))
 }
 
-/// `ROLE`: what a server without replicas says.
+/// `ROLE`: replies like a Redis server without replicas.
 pub(super) fn role(_: &Host, _: Args<'_>) -> Answer {
     Reply::Array(vec![Reply::StaticBulk("master"), Reply::Int(0), Reply::Array(Vec::new())]).into()
 }
@@ -39,7 +39,7 @@ pub(super) const LATENCY_SUBCOMMANDS: &[Subcommand] = &[
     Subcommand { name: "reset", arity: -2 },
 ];
 
-/// `LATENCY HISTORY|LATEST|RESET|HELP`: what Redis says while its latency monitor is off.
+/// `LATENCY HISTORY|LATEST|RESET|HELP`: replies like Redis with its latency monitor disabled.
 pub(super) fn latency(_: &Host, args: Args<'_>) -> Answer {
     let subcommand = arg(args, 1);
     if is("RESET", subcommand) {

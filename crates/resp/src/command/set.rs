@@ -1,4 +1,4 @@
-//! Sets: members without order, each once.
+//! Sets: unordered collections of unique members.
 
 pub(in crate::command) mod algebra;
 
@@ -74,7 +74,7 @@ pub(super) fn spop<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
         Ok(count) => count.unwrap_or(1),
         Err(refusal) => return refusal.into(),
     };
-    // Drawn before the commit, so that all copies take the same ones.
+    // The seed is chosen before the commit, so that all replicas pop the same members.
     let step = SetStep::Pop { count, seed: context.rng.roll() };
     Plan::on_database(change(args, step), |_, args, outcome| {
         let taken = match outcome {

@@ -1,4 +1,4 @@
-//! `SLOWLOG`: the last commands that took long.
+//! `SLOWLOG`: the most recent slow commands.
 
 use crate::answer::Answer;
 use crate::command::argument::{integer, is};
@@ -17,7 +17,7 @@ pub(super) const SUBCOMMANDS: &[Subcommand] = &[
     Subcommand { name: "reset", arity: 2 },
 ];
 
-/// Entries that `SLOWLOG GET` shows unasked.
+/// Number of entries that `SLOWLOG GET` returns by default.
 const SHOWN: usize = 10;
 
 const HELP: &[&str] = &[

@@ -1,4 +1,5 @@
-//! `SORT`: the elements of a list, set or sorted set by their values, or by those of keys that they name.
+//! `SORT`: sorts the elements of a list, set or sorted set by value, or by the values of keys derived from
+//! them.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -15,7 +16,7 @@ use crate::protocol::{Args, Reply};
 use crate::script::workspace::Workspace;
 
 const NOT_A_DOUBLE: Answer = Answer::error("ERR One or more scores can't be converted into double");
-/// So many elements are sorted while other clients of the thread wait.
+/// Maximum number of elements sorted on the I/O thread.
 const QUICK: usize = 2_000;
 
 #[derive(Default)]
@@ -24,7 +25,7 @@ struct Options<'a> {
     by_text: bool,
     limit: Option<(i64, i64)>,
     by: Option<&'a [u8]>,
-    /// What is answered of each element: itself (`#`), or what a key has that it names.
+    /// The `GET` patterns: each returns the element itself (`#`) or the value of a key derived from it.
     gets: Vec<&'a [u8]>,
     store: Option<&'a [u8]>,
 }
@@ -66,7 +67,7 @@ impl<'a> Options<'a> {
     }
 }
 
-/// Where the key stands that the result is stored under.
+/// The index of the `STORE` destination key.
 pub(super) fn store_place(args: Args<'_>) -> Option<usize> {
     let mut place = 2;
     let mut store = None;
@@ -92,7 +93,8 @@ fn limited<T>(elements: Vec<T>, limit: Option<(i64, i64)>) -> Vec<T> {
     elements.into_iter().skip(start).take(count).collect()
 }
 
-/// The value that an element leads to: `prefix*suffix` is a key, with `->field` behind it a field of a hash.
+/// Looks up a pattern for an element. `prefix*suffix` names a key, and a trailing `->field` names a hash
+/// field.
 fn looked_up(
     workspace: &mut Workspace<'_>,
     pattern: &[u8],
@@ -118,7 +120,7 @@ fn looked_up(
     })
 }
 
-/// A number as C's `strtod` reads it: up to a byte 0, and nothing is 0.
+/// Parses a number like C's `strtod`: parsing stops at a NUL byte, and an empty string is 0.
 fn weight(text: &[u8]) -> Result<f64, Answer> {
     let text = text.split(|byte| *byte == 0).next().unwrap_or_default();
     let text = std::str::from_utf8(text).map_err(|_| NOT_A_DOUBLE)?;
@@ -128,7 +130,7 @@ fn weight(text: &[u8]) -> Result<f64, Answer> {
     }
     let number: f64 = digits.parse().map_err(|_| NOT_A_DOUBLE)?;
     let is_word = digits.bytes().any(|byte| matches!(byte, b'n' | b'N'));
-    // A number that is too large is none.
+    // A number that overflows is invalid.
     if number.is_nan() || number.is_infinite() && !is_word { Err(NOT_A_DOUBLE) } else { Ok(number) }
 }
 
@@ -163,7 +165,7 @@ fn sorted(workspace: &mut Workspace<'_>, args: Args<'_>) -> Result<Answer, Answe
     }
     let mut keeps_order = options.by.is_some_and(|by| !by.contains(&b'*'));
     if keeps_order && !has_order && (options.store.is_some() || workspace.is_script) {
-        // What is written must not depend on where the members of a set happen to be.
+        // Written data must not depend on the iteration order of a set.
         (keeps_order, options.by_text, options.by) = (false, true, None);
     }
     let by = options.by.filter(|_| !keeps_order);

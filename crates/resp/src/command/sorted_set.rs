@@ -18,7 +18,7 @@ use crate::command::plan::{Context, Plan};
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
 
-/// A score as clients write it: a decimal number or an infinity.
+/// Parses a score: a decimal number or an infinity.
 fn score(text: &[u8]) -> Option<f64> {
     let number: f64 = std::str::from_utf8(text).ok()?.parse().ok()?;
     (!number.is_nan()).then_some(number)
@@ -34,7 +34,7 @@ struct Adding {
     score: ScoreWhen,
     counts_changed: bool,
     increments: bool,
-    /// Where scores and members begin.
+    /// Index of the first score-member pair.
     first: usize,
 }
 
@@ -204,7 +204,7 @@ fn scored<M: AsRef<[u8]>>(members: impl Iterator<Item = (M, f64)>) -> Reply {
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count]`
 pub(super) fn zscan<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     scan(args, |scan, set: &SortedSet| {
-        // A score is text here in every version of the protocol.
+        // Here a score is a string in every protocol version.
         let text = |score: f64| Reply::Bulk(crate::protocol::double_text(score));
         if let Some(fields) = set.as_fields() {
             return page(scan, fields, |member| {

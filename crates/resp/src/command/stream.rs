@@ -1,4 +1,4 @@
-//! Streams: entries by the time at which they were added.
+//! Streams: entries ordered by the time at which they were added.
 
 pub(in crate::command) mod group;
 pub(in crate::command) mod info;
@@ -17,7 +17,7 @@ use crate::protocol::{Args, Reply};
 
 const INVALID: Answer = Answer::error("ERR Invalid stream ID specified as stream command argument");
 
-/// A name as clients write it; without a number it has this one.
+/// Parses an entry ID. `sequence` is the default if the ID has no sequence number.
 fn id_of(text: &[u8], sequence: u64) -> Result<StreamId, Answer> {
     let number = |digits: &[u8]| -> Result<u64, Answer> {
         let digits = std::str::from_utf8(digits).ok().filter(|text| !text.starts_with('+'));
@@ -29,12 +29,12 @@ fn id_of(text: &[u8], sequence: u64) -> Result<StreamId, Answer> {
     }
 }
 
-/// All arguments as names.
+/// Parses all arguments as entry IDs.
 fn ids(args: Args<'_>) -> Result<Vec<StreamId>, Answer> {
     args.iter().map(|id| id_of(id, 0)).collect()
 }
 
-/// The bound of a range: `-`, `+`, a name, or one behind `(` that is outside.
+/// Parses a range bound: `-`, `+`, an ID, or `(` followed by an exclusive ID.
 fn bound(text: &[u8], is_end: bool) -> Result<StreamId, Answer> {
     const NO_END: Answer = Answer::error("ERR invalid end ID for the interval");
     const NO_START: Answer = Answer::error("ERR invalid start ID for the interval");
@@ -63,7 +63,7 @@ fn taken_reply((id, fields): Entry) -> Reply {
     Reply::Array(vec![id_reply(id), fields])
 }
 
-/// What a refused change of a stream is answered.
+/// The error reply for a failed stream operation.
 #[cold]
 fn refused(error: OpError) -> Answer {
     match error {
@@ -81,7 +81,8 @@ fn change<'a>(args: Args<'a>, step: StreamStep<'a>) -> Op<'a> {
     Op::ChangeStream { key: bytes(args, 1), step: Box::new(step) }
 }
 
-/// Reads `MAXLEN|MINID [=|~] threshold [LIMIT count]` at a place, and gives the one behind it.
+/// Parses `MAXLEN|MINID [=|~] threshold [LIMIT count]` at index `at`. Also returns the index of the next
+/// argument.
 fn trim_option(args: Args<'_>, at: usize) -> Result<(StreamTrim, usize), Answer> {
     let by_length = is("MAXLEN", arg(args, at));
     let is_near = arg(args, at + 1) == b"~";

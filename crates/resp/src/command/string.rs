@@ -74,7 +74,7 @@ fn finish_set(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Answ
     }
 }
 
-/// Answers what stood there before.
+/// Replies with the previous value.
 fn finish_old(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Answer {
     match outcome {
         Ok(Outcome::Put { old, .. }) => body(old),
@@ -119,7 +119,7 @@ pub(super) fn append<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     Plan::on_database(Op::Append { key: bytes(args, 1), tail: bytes(args, 2) }, finish_int)
 }
 
-/// Answers a number.
+/// Replies with an integer.
 pub(super) fn finish_int(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Answer {
     match outcome {
         Ok(Outcome::Int(number)) => Answer::Int(number),
@@ -193,7 +193,7 @@ pub(super) fn getdel<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     })
 }
 
-/// The one string that was asked for, or what to answer when there is none.
+/// The requested string, or the reply to send if there is none.
 fn present(rows: &[Option<Row>]) -> Result<&Row, Answer> {
     match rows.first() {
         Some(Some(row)) if row.as_collection().is_none() => Ok(row),
@@ -211,7 +211,7 @@ pub(super) fn getex<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     }
 }
 
-/// A bad time matters only when there is a string whose expiry it could be.
+/// An invalid time is reported only if the key holds a string.
 fn decide_getex<'a>(table: &Table, args: Args<'a>, rows: &[Option<Row>]) -> Decision<'a> {
     let expiry = present(rows).and_then(|_| {
         let options = expiry::value_options(Of::Getex, args.skip(2))?;

@@ -1,14 +1,16 @@
-//! `T.SUBSCRIBE` and `T.UNSUBSCRIBE`: events of tables as push messages.
+//! `T.SUBSCRIBE` and `T.UNSUBSCRIBE`: table events as push messages.
 //!
-//! Each command has one ordinary reply in both protocols. Clients match replies to commands by their order and take only pushes
-//! that they know for replies, so a push here would shift all replies behind it.
+//! Each command has one ordinary reply in both protocols. Clients match replies to commands by order and
+//! treat only well-known pushes as replies, so replying with a push would misalign all later replies.
 //!
-//! An event is `["t.event", table, cause, clock, …]`, where cause is `write`, `delete`, `expired`, `evicted`, `clear` or
-//! `fields`. Behind the clock a write has the record, a removal the key, `fields` the key and a map of fields (null:
-//! removed), all but those fields as JSON; a detailed subscription adds the record that stood there before, or null.
-//! `["t.event", table, "lagged"]` says that events were dropped: read the table again.
+//! An event is `["t.event", table, cause, clock, …]`, where the cause is `write`, `delete`, `expired`,
+//! `evicted`, `clear` or `fields`. The clock is followed by the record for a write, the key for a removal,
+//! and the key and a map of fields (null if removed) for `fields`. Everything except that map is JSON. A
+//! detailed subscription adds the previous record, or null. `["t.event", table, "lagged"]` means that events
+//! were dropped and the client must read the table again.
 //!
-//! Clients whose libraries know no such messages subscribe to the channel `__mnemon__:table:NAME`: each event is a message of it, in JSON.
+//! Clients whose libraries do not support these messages can subscribe to the channel
+//! `__mnemon__:table:NAME`, which carries each event as a JSON message.
 
 use mnemon_store::{Cause, Row};
 use mnemon_table::{Detail, Event, Table};
@@ -44,7 +46,7 @@ pub(super) fn subscribe(session: &mut Session, args: Args<'_>) -> Execution {
     match begun {
         None => Execution::Done(answer.into()),
         Some(mut begun) => Execution::Later(Box::pin(async move {
-            // It ends when the table does.
+            // The wait also ends if the table is dropped.
             drop(begun.wait_for(|begun| *begun).await);
             answer.into()
         })),
@@ -145,7 +147,7 @@ pub(crate) fn event_answer(table: &Table, name: &str, detail: Detail, event: &Ev
             parts.extend([Reply::StaticBulk("fields"), number(clock), Reply::Bulk(text), Reply::Map(fields)]);
         }
         Event::Cleared { clock } => parts.extend([Reply::StaticBulk("clear"), number(clock)]),
-        // `Event` may grow; what this version does not know is a gap to the client.
+        // `Event` may gain variants. Unknown ones are reported to the client as a gap.
         _ => parts.push(Reply::StaticBulk("lagged")),
     }
     Reply::Push(parts).into()

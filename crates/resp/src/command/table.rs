@@ -1,4 +1,4 @@
-//! The command table: every command once, with all that is known of it.
+//! The command table: one entry per command, with all its metadata.
 
 use crate::command::entry::Family::{
     Bitmap, Connection, Generic, Hash, List, PubSub, Scripting, Server, Set, SortedSet, Stream,
@@ -16,18 +16,18 @@ use crate::command::{
     transaction,
 };
 
-/// Places of keys.
+/// Key positions.
 type Keys = (i16, i16, i16);
 
 const NO_KEYS: Keys = (0, 0, 0);
 const ONE_KEY: Keys = (1, 1, 1);
 const TWO_KEYS: Keys = (1, 2, 1);
-/// Of a subcommand.
+/// The key of a subcommand.
 const SECOND_KEY: Keys = (2, 2, 1);
 const ALL_KEYS: Keys = (1, -1, 1);
 const KEY_VALUE_PAIRS: Keys = (1, -1, 2);
 
-/// Stands for the place of a time-out that is behind the word `BLOCK`.
+/// Marks a timeout that follows the word `BLOCK` instead of having a fixed position.
 const BLOCK: i16 = i16::MAX;
 
 /// Flags of commands that concern the connection.
@@ -66,35 +66,35 @@ impl Command {
         self
     }
 
-    /// Keys stand behind their number, which is at this place.
+    /// The keys follow a `numkeys` argument at this index.
     const fn counted(mut self, place: usize) -> Self {
         self.movable = Movable::Counted(place);
         self.flags |= MOVABLE_KEYS;
         self
     }
 
-    /// Keys stand behind the word `STREAMS`.
+    /// The keys follow the word `STREAMS`.
     const fn streams(mut self) -> Self {
         self.movable = Movable::Streams;
         self.flags |= MOVABLE_KEYS;
         self
     }
 
-    /// A key stands behind the word `STORE`.
+    /// A key follows the word `STORE`.
     const fn stored(mut self) -> Self {
         self.movable = Movable::Stored;
         self.flags |= MOVABLE_KEYS;
         self
     }
 
-    /// Waits for elements, with the time-out at this place.
+    /// The command blocks, and its timeout is at this index.
     const fn waits(mut self, place: i16) -> Self {
         self.waits = place;
         self.flags |= BLOCKING;
         self
     }
 
-    /// Time, by the size of what is concerned.
+    /// Sets the time complexity.
     const fn cost(mut self, complexity: &'static str) -> Self {
         self.complexity = complexity;
         self

@@ -6,8 +6,8 @@ use crate::command::plan::Context;
 use crate::command::table_schema::SchemaFuture;
 use crate::protocol::{Args, Reply};
 
-/// `T.BACKUP [name [table ...]]`: takes a backup of these tables, or of all, into the node's directory of backups, as of one
-/// moment. Answers its name, tables, rows and bytes when it is there.
+/// `T.BACKUP [name [table ...]]`: writes a point-in-time backup of the given tables, or of all tables, to the
+/// node's backup directory. When it is complete, replies with its name and its table, row and byte counts.
 pub(super) fn backup(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let Some(handler) = context.catalog.backup_handler() else {
         return Err(Answer::error("NODIRECTORY this node takes no backups"));

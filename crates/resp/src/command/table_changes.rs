@@ -1,4 +1,4 @@
-//! `T.CHANGES` and `T.CANCEL`: long changes of tables that are under way, and calling them off.
+//! `T.CHANGES` and `T.CANCEL`: list and cancel long-running table changes.
 
 use mnemon_table::TableChange;
 
@@ -10,7 +10,7 @@ use crate::error_reply;
 use crate::protocol::{Args, Reply};
 use crate::session::Session;
 
-/// `T.CHANGES`: the changes that are under way or wait, the oldest first.
+/// `T.CHANGES`: the running and queued changes, oldest first.
 pub(super) fn changes(session: &mut Session, _: Args<'_>) -> Answer {
     let changes = session.host().catalog.changes();
     Reply::Array(changes.iter().map(|change| Reply::Map(describe(change))).collect()).into()
@@ -30,7 +30,7 @@ fn describe(change: &TableChange) -> Vec<(Reply, Reply)> {
     facts.into_iter().map(|(name, fact)| (Reply::StaticBulk(name), fact)).collect()
 }
 
-/// `T.CANCEL table`: 1 when a change of the table was taken back, 0 when it was too late.
+/// `T.CANCEL table`: returns 1 if the change was rolled back, or 0 if it was too late.
 pub(super) fn cancel(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let name = String::from_utf8_lossy(arg(args, 1)).into_owned();
     let catalog = context.catalog.clone();

@@ -1,4 +1,4 @@
-//! `T.CONFLICTS`: what was lost in a table that every node writes by itself.
+//! `T.CONFLICTS`: writes lost to conflicts in an eventually consistent table.
 
 use std::cmp::Reverse;
 
@@ -13,17 +13,18 @@ use crate::error_reply;
 use crate::protocol::{Args, Reply};
 use crate::session::Session;
 
-/// How many of the last conflicts are listed.
+/// Number of recent conflicts that are listed.
 const LISTED: usize = 100;
 
-/// `T.CONFLICTS table`: how many writes this node has seen lose to later ones, and the last of them.
+/// `T.CONFLICTS table`: the number of writes that this node has seen lose to later ones, and the most recent
+/// of them.
 pub(super) fn conflicts(session: &mut Session, args: Args<'_>) -> Answer {
     let catalog = &session.host().catalog;
     let table = match catalog.table_as_whole(&String::from_utf8_lossy(arg(args, 1))) {
         Ok(table) => table,
         Err(refused) => return error_reply::of_table(&refused),
     };
-    // Of a partitioned table this node knows the conflicts in the partitions that it has.
+    // For a partitioned table, this node knows only the conflicts in its own partitions.
     let copies = match table.partitions() {
         Some(of) if of.partition_layout.consistency == Consistency::Eventual => {
             of.names().iter().filter_map(|name| catalog.partition_here(name)).collect()
@@ -53,17 +54,17 @@ fn number(number: u64) -> Reply {
     Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-/// In a database key, field and value are as clients write them, elsewhere JSON.
+/// For a database, the key, field and value are raw bytes. For other tables they are JSON.
 fn describe(table: &Table, conflict: &Conflict) -> Vec<(Reply, Reply)> {
     let bytes =
         |bytes: &Option<Box<[u8]>>| bytes.as_ref().map_or(Reply::Null, |bytes| Reply::Bulk(bytes.to_vec()));
     let (key, value) = if table.is_database() {
         (Reply::Bulk(conflict.key.to_vec()), bytes(&conflict.value))
     } else {
-        // An object of a bag is a record of its own.
+        // Each element of a bag is a whole record.
         let lost = conflict.element.as_ref().or(conflict.value.as_ref());
         let lost = lost.map(|body| Row::bytes(1, None, &conflict.key, body));
-        // Of a deletion the key is left, which the record that has won has too.
+        // A lost delete has no record, so take the key from the record that won.
         let known = lost.clone().or_else(|| table.get(&conflict.key));
         let record = |row: Row| Reply::Bulk(record::row_json(table, &row));
         (

@@ -1,4 +1,4 @@
-//! `T.` commands that read several records by a condition: each is a [`Request`], answered from one snapshot.
+//! `T.` commands that read records by a condition. Each is a [`Request`] that reads from one snapshot.
 
 use std::ops::Bound;
 
@@ -33,7 +33,7 @@ fn ask<'a>(
     }
 }
 
-/// The options of a query, whichever of them a command takes.
+/// The options of all query commands. Each command accepts a subset.
 #[derive(Default)]
 struct Options<'a> {
     from: Option<&'a [u8]>,
@@ -106,14 +106,15 @@ pub(super) fn index_read<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> 
 
 fn index_search(table: &Table, args: Args<'_>) -> Result<Search, Answer> {
     let attribute = String::from_utf8_lossy(arg(args, 2)).into_owned();
-    // An unknown attribute is refused by the search itself.
+    // The search itself rejects an unknown attribute.
     let place = table.schema().place_of(&attribute).unwrap_or(u16::MAX);
     let value = record::attribute_term(table, place, arg(args, 3));
     let value = value.map_err(|error| error_reply::of_table(&error))?;
     Ok(Search::Index { attribute, value })
 }
 
-/// What one of these commands asks of a table that is not named in a plan; `None`: it is none of them.
+/// Builds the search of a query command for the given table, without a plan. Returns `None` for other
+/// commands.
 pub(crate) fn search_of(command: &str, table: &Table, args: Args<'_>) -> Option<Result<Search, Answer>> {
     Some(match command {
         "t.match" => match_search(table, args),

@@ -1,4 +1,5 @@
-//! `T.` commands on single records and whole tables: each plans operations, so all work inside `MULTI`.
+//! `T.` commands on single records and whole tables. Each plans operations, so all of them work inside
+//! `MULTI`.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use crate::command::record;
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
 
-/// The plan, or the refusal in its place.
+/// The plan, or a plan that returns the error reply.
 fn planned<'a>(plan: Result<Plan<'a>, Answer>) -> Plan<'a> {
     plan.unwrap_or_else(Plan::Answered)
 }
@@ -55,7 +56,7 @@ fn records(table: &Table, outcomes: impl Iterator<Item = Outcome>) -> Answer {
     Reply::Array(found).into()
 }
 
-/// `T.WRITE table record [NX] [TTL ms | KEEPTTL]`: `OK`; null when `NX` was asked and the key is there.
+/// `T.WRITE table record [NX] [TTL ms | KEEPTTL]`: returns `OK`, or null if `NX` is given and the key exists.
 pub(super) fn write<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     planned(plan_write(context, args))
 }
@@ -72,7 +73,7 @@ fn plan_write<'a>(context: &Context<'_>, args: Args<'a>) -> Result<Plan<'a>, Ans
     };
     let op =
         Op::Put { key: key.into(), body: body.into(), expiry, when: options.when, over_bytes_only: false };
-    // In a bag an object may be there already, which is no failure unless `NX` was asked.
+    // A bag may already contain the record, which is a failure only with `NX`.
     let finish = if options.when == When::Absent { finish_new } else { finish_write };
     Ok(Plan::One(Target::Table(table), op, finish))
 }
@@ -122,7 +123,7 @@ fn finish_new(table: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>) 
     }
 }
 
-/// `T.DELETE table key [key ...]`: how many keys had records.
+/// `T.DELETE table key [key ...]`: returns the number of keys that had records.
 pub(super) fn delete<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     planned(record::writable_table(context, arg(args, 1)).and_then(|table| {
         let delete = |text: &'a [u8]| {
@@ -137,7 +138,7 @@ pub(super) fn delete<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     }))
 }
 
-/// `T.DELETEOBJECT table record [record ...]`: how many equal records were there.
+/// `T.DELETEOBJECT table record [record ...]`: returns the number of matching records deleted.
 pub(super) fn delete_object<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     planned(record::writable_table(context, arg(args, 1)).and_then(|table| {
         let delete = |text: &'a [u8]| {
@@ -158,7 +159,7 @@ pub(super) fn delete_object<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'
     }))
 }
 
-/// `T.COUNTER table key attribute increment`: the sum.
+/// `T.COUNTER table key attribute increment`: returns the new value.
 pub(super) fn counter<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     planned(plan_counter(context, args))
 }
@@ -198,7 +199,7 @@ fn finish_count(table: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -
     }
 }
 
-/// `T.CLEAR table`: how many records went.
+/// `T.CLEAR table`: returns the number of records deleted.
 pub(super) fn clear<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     planned(
         record::writable_table(context, arg(args, 1))

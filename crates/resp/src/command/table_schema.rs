@@ -1,4 +1,4 @@
-//! `T.` commands about tables as such: making, listing, changing and dropping them.
+//! `T.` schema commands: create, list, alter and drop tables.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -19,10 +19,10 @@ use crate::error_reply;
 use crate::protocol::{Args, Reply};
 use crate::session::Session;
 
-/// A change under way; needs nothing of the session.
+/// A schema change in progress. It does not borrow the session.
 pub(crate) type SchemaFuture = Pin<Box<dyn Future<Output = Answer> + Send>>;
 
-/// Runs a change of the catalog and answers `OK` or why not.
+/// Runs a catalog change and replies with `OK` or the error.
 fn change<F>(context: &Context<'_>, change: impl FnOnce(Arc<Catalog>) -> F) -> SchemaFuture
 where
     F: Future<Output = Result<(), TableError>> + Send + 'static,
@@ -73,7 +73,7 @@ pub(super) fn create(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutu
         place += 2;
     }
     if once.has_met("STORAGE") && !once.has_met("DURABILITY") {
-        // The node's default goes with its default storage.
+        // The node's default durability applies only to its default storage.
         builder = builder.durability(Durability::default());
     }
     let schema = builder.build().map_err(|error| error_reply::of_table(&error))?;
@@ -83,7 +83,7 @@ pub(super) fn create(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutu
     Ok(change(context, |catalog| async move { catalog.create_anywhere(schema).await.map(drop) }))
 }
 
-/// Refuses a promise that a table which ends with the process cannot keep.
+/// Rejects a durability setting for a table that is stored only in RAM.
 fn can_be_durable(storage: Storage) -> Result<(), Answer> {
     if storage.is_on_disc() {
         return Ok(());
@@ -92,7 +92,7 @@ fn can_be_durable(storage: Storage) -> Result<(), Answer> {
     Err(Answer::failure(format!("BADSCHEMA a table in RAM has no durability; {what_to_do}")))
 }
 
-/// The builder with an option; `None` for an unknown one.
+/// Applies one option to the builder; `None` if the option is unknown.
 fn option_of_create(
     builder: SchemaBuilder,
     option: &[u8],
@@ -134,7 +134,7 @@ fn option_of_create(
         let placement: Result<Placement, TableError> = words.parse();
         placement.map(|placement| builder.placement(placement)).map_err(|error| error_reply::of_table(&error))
     } else if is("PARTITIONS", option) {
-        // Too many are refused with the limit.
+        // A count that is too large is rejected later, with an error that states the limit.
         bound().map(|count| builder.partitioned(u32::try_from(count).unwrap_or(u32::MAX)))
     } else if is("CONSISTENCY", option) {
         let consistency: Result<Consistency, TableError> = words.to_ascii_lowercase().parse();
@@ -270,11 +270,12 @@ fn divide(context: &Context<'_>, name: String, options: Args<'_>) -> Result<Sche
     }))
 }
 
-/// `T.LIST`: the names of the databases in use and of all tables, those included of which this node has no copy.
+/// `T.LIST`: the names of the databases in use and of all tables, including those with no replica on this
+/// node.
 pub(super) fn list(session: &mut Session, _: Args<'_>) -> Answer {
     let catalog = &session.host().catalog;
     let mut names: Vec<String> = catalog.tables().iter().map(|table| table.name()).collect();
-    // A database is listed already: each node has those of its own.
+    // Skip databases that are already listed, because every node has a local table for each.
     let elsewhere: Vec<String> =
         catalog.remote_tables().into_iter().filter(|name| !names.contains(name)).collect();
     names.extend(elsewhere);
@@ -294,7 +295,8 @@ pub(super) fn info(session: &mut Session, args: Args<'_>) -> Answer {
     }
 }
 
-/// What is told of a table that is divided: what its partitions have in common, and how many rows they have.
+/// The `T.INFO` fields of a partitioned table: the properties shared by its partitions, and their total row
+/// count.
 pub(crate) fn describe_partitioned(
     table: &Table,
     count: u64,
@@ -324,7 +326,7 @@ pub(crate) fn describe_partitioned(
     facts
 }
 
-/// Null for a table that is in RAM alone.
+/// Null for a table that is stored only in RAM.
 fn durability(schema: &Schema) -> Reply {
     if schema.storage().is_on_disc() {
         Reply::bulk(durability_text(schema.durability()))
@@ -333,7 +335,7 @@ fn durability(schema: &Schema) -> Reply {
     }
 }
 
-/// Who has copies of a table of a cluster; nulls for one of this node alone.
+/// The nodes that hold replicas of a table; nulls for a local table.
 fn describe_copies(holders: Option<Holders>) -> [(Reply, Reply); 3] {
     let names = |names: Vec<String>| Reply::Array(names.into_iter().map(Reply::bulk).collect());
     let (leader, voters, followers) = match holders {

@@ -1,4 +1,4 @@
-//! `T.TRANSFORM`: gives all records of a table another shape.
+//! `T.TRANSFORM`: converts all records of a table to a new schema.
 
 use mnemon_table::schema::{Schema, SchemaBuilder, parse_attributes};
 use mnemon_table::{Column, Reshape, TableError};
@@ -15,7 +15,7 @@ use crate::protocol::{Args, Reply};
 const USAGE: &str = "'; T.TRANSFORM takes table ATTRS name[:type],... [INDEX name,...] [RENAME old:new,...] \
                      [DEFAULTS json-object]";
 
-/// What the command asks for.
+/// The parsed options.
 #[derive(Default)]
 struct Wanted<'a> {
     attributes: Option<&'a [u8]>,
@@ -24,9 +24,10 @@ struct Wanted<'a> {
     defaults: Option<&'a [u8]>,
 }
 
-/// `T.TRANSFORM table ATTRS name[:type],... [INDEX name,...] [RENAME old:new,...] [DEFAULTS json-object]`: an attribute
-/// keeps the values of the one of its name, or of the one it is renamed from; a new one gets its default, else nil.
-/// Indexes on attributes that stay are kept unless `INDEX` says which there shall be. Answers the number of records.
+/// `T.TRANSFORM table ATTRS name[:type],... [INDEX name,...] [RENAME old:new,...] [DEFAULTS json-object]`:
+/// each attribute takes its values from the old attribute of the same name, or from the one it was renamed
+/// from. A new attribute gets its default, or nil. Indexes on surviving attributes are kept unless `INDEX`
+/// lists the new set. Returns the number of records.
 pub(super) fn transform(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let table = record::table(context, arg(args, 1))?;
     if table.is_database() {
@@ -94,7 +95,7 @@ fn schema(old: &Schema, wanted: &Wanted<'_>) -> Result<Schema, TableError> {
     added.into_iter().filter(|name| !name.is_empty()).fold(builder, SchemaBuilder::index).build()
 }
 
-/// Where each new attribute comes from.
+/// Maps each new attribute to its source.
 fn reshape(old: &Schema, new: &Schema, wanted: &Wanted<'_>) -> Result<Reshape, Answer> {
     let mut reshape = Reshape::by_name(old, new);
     let unknown = |name: &str, what: &str| {

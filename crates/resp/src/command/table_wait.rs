@@ -1,4 +1,4 @@
-//! `T.WAIT`: waiting for tables that are still being read from the disc.
+//! `T.WAIT`: waits for tables that are still loading from disk.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::command::table_schema::SchemaFuture;
 use crate::error_reply;
 use crate::protocol::Args;
 
-/// `T.WAIT timeout-ms table ...`: `OK` when all of them can be used.
+/// `T.WAIT timeout-ms table ...`: returns `OK` once all the tables are available.
 pub(super) fn wait(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let timeout_ms = natural(arg(args, 1)).ok_or_else(|| {
         error_reply::quoting(

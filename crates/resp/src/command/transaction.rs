@@ -1,4 +1,4 @@
-//! `MULTI`, `EXEC`, `DISCARD`, `WATCH`, `UNWATCH`. How a queue becomes one commit is told in `session/exec.rs`.
+//! `MULTI`, `EXEC`, `DISCARD`, `WATCH`, `UNWATCH`. See `session/exec.rs` for how a queue becomes one commit.
 
 use mnemon_table::TableError;
 
@@ -7,7 +7,7 @@ use crate::error_reply;
 use crate::protocol::Args;
 use crate::session::{Execution, Session};
 
-/// Keys that one client may watch.
+/// Maximum number of keys that one client may watch.
 const MAX_WATCHED: usize = 1 << 20;
 
 /// `MULTI`
@@ -46,7 +46,7 @@ pub(super) fn watch(session: &mut Session, args: Args<'_>) -> Execution {
     Execution::Done(Answer::OK)
 }
 
-/// The refusal of a `WATCH` that goes past the limit, or is on an eventual database.
+/// The error for a `WATCH` that exceeds the limit or targets an eventually consistent database.
 pub(crate) fn refuse_watch(session: &Session, args: Args<'_>) -> Option<Answer> {
     if session.database().schema().is_eventual() {
         return Some(error_reply::of_table(&TableError::eventual(&session.database().name())));

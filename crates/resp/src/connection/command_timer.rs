@@ -1,8 +1,8 @@
 //! Counts and times the commands of a connection.
 //!
-//! A reading of the clock costs a tenth of a plain GET, so commands of constant cost are timed one in
-//! [`SAMPLE_EVERY`], and that one counts for all; commands that may take long, and large ones, are timed each. When the
-//! slow log looks for commands faster than a millisecond, every command is timed.
+//! Reading the clock costs a tenth of a simple GET, so constant-cost commands are sampled: one in
+//! [`SAMPLE_EVERY`] is timed and weighted accordingly. Large commands and those that may be slow are always
+//! timed. If the slow log threshold is below one millisecond, every command is timed.
 
 use std::time::Duration;
 
@@ -16,38 +16,38 @@ use crate::session::{Execution, Session};
 use crate::slowlog;
 use crate::stats::ThreadStats;
 
-/// One command of constant cost in so many is timed.
+/// Sampling interval for constant-cost commands.
 const SAMPLE_EVERY: u8 = 64;
-/// A request of so many bytes is timed, whatever its command.
+/// Requests of at least this many bytes are always timed.
 const LARGE: usize = 64 * 1024;
-/// Below this the slow log wants every command timed.
+/// Every command is timed if the slow log threshold is below this.
 const EVERY_BELOW_US: i64 = 1_000;
 
-/// When a command began that is timed, and for how many it counts.
+/// The start time of a timed command, and the number of commands that the sample represents.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Timing {
     started: Instant,
     weight: u64,
 }
 
-/// A command whose answer is still to come.
+/// A command whose reply is pending.
 #[derive(Debug)]
 pub(super) struct Slow {
     timing: Timing,
-    /// Its place in the command table; others may have run since.
+    /// Its index in the command table, saved because other commands may run before it completes.
     place: usize,
     args: Vec<Vec<u8>>,
 }
 
-/// The clock of one connection.
+/// The command timer of one connection.
 #[derive(Debug, Default)]
 pub(super) struct CommandTimer {
-    /// Commands of constant cost until the next one that is timed.
+    /// Constant-cost commands left until the next sample.
     left: u8,
 }
 
 impl CommandTimer {
-    /// A command begins; `None`: it is not timed.
+    /// Starts timing a command. Returns `None` if it is not sampled.
     #[inline]
     pub(super) fn begin(&mut self, found: Found, consumed: usize, bounds: &Bounds) -> Option<Timing> {
         let us = bounds.slowlog_slower_than_us;
@@ -63,7 +63,7 @@ impl CommandTimer {
         Some(Timing { started: Instant::now(), weight: u64::from(SAMPLE_EVERY) })
     }
 
-    /// A command has run; what is left to do if its answer is still to come.
+    /// Records a command that has run. If its reply is pending, returns the state for `end_later`.
     #[inline]
     pub(super) fn end(
         &self,
@@ -89,7 +89,7 @@ impl CommandTimer {
                 let timing = timing.unwrap_or_else(|| Timing { started: Instant::now(), weight: 1 });
                 Some(Slow { timing, place, args: slowlog::shorten(args) })
             }
-            // How long it waits says nothing of the server.
+            // Time spent blocked is not server latency.
             Execution::Waiting(_) => {
                 stats.per_command.count(place, false, false);
                 None
@@ -99,7 +99,7 @@ impl CommandTimer {
         }
     }
 
-    /// The answer has come.
+    /// Records a command whose pending reply has arrived.
     pub(super) fn end_later(
         &self,
         slow: Option<Slow>,
@@ -115,7 +115,7 @@ impl CommandTimer {
     }
 }
 
-/// Notes how long a command took, in the slow log too if it was long.
+/// Records a command's duration, and adds it to the slow log if it was slow.
 fn note(
     timing: Timing,
     took: Duration,

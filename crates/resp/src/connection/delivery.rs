@@ -1,5 +1,5 @@
-//! How answers get into the output: at once where that is quick, else written on a thread of their own, while the other clients of the I/O
-//! thread get their turn.
+//! Encodes replies into the output buffer. Small replies are encoded inline. Large ones are encoded on a
+//! blocking thread, so that the I/O thread can serve other clients.
 
 use std::io;
 
@@ -13,24 +13,24 @@ use crate::command::aside;
 use crate::protocol::Reply;
 use crate::session::Session;
 
-/// Answers from here on, in bytes, take milliseconds to be written.
+/// Replies of at least this many bytes take milliseconds to encode.
 const LONG: usize = 1 << 20;
-/// The same of one value, which is only copied.
+/// The corresponding threshold for a single value, which only needs copying.
 const LONG_COPY: usize = 16 << 20;
-/// The same of replies that are made already, in elements.
+/// The corresponding threshold, in elements, for arrays that are already built.
 const LONG_ARRAY: usize = 16 << 10;
 
-/// What has become of an answer.
+/// The result of `put`.
 pub(super) enum Put {
-    /// It is in the output.
+    /// The reply is in the output buffer.
     Done,
-    /// It is for [`Connection::deliver`].
+    /// The reply must go through [`Connection::deliver`].
     Long(Answer),
-    /// So much may not wait for the client.
+    /// The reply would exceed the output limit.
     Overflow,
 }
 
-/// Appends an answer to what waits to be written, if that takes no time worth speaking of.
+/// Appends a reply to the output buffer if it is quick to encode.
 #[inline]
 pub(super) fn put(answer: Answer, session: &Session, output: &mut Output, bounds: &Bounds) -> Put {
     let hard = if session.has_pushes() { bounds.output_pubsub.hard } else { bounds.output_normal.hard };
@@ -41,7 +41,7 @@ pub(super) fn put(answer: Answer, session: &Session, output: &mut Output, bounds
             let weight = answer.weight();
             (weight, weight >= LONG)
         }
-        // It is taken over as it is, where nothing stands before it.
+        // If the buffer is empty, these bytes are moved into it without copying.
         Answer::Encoded(bytes) => (bytes.len(), bytes.len() >= LONG && output.len() > 0),
         Answer::Reply(Reply::Array(parts)) => (0, parts.len() >= LONG_ARRAY),
         _ => (0, false),
@@ -61,8 +61,8 @@ pub(super) fn put(answer: Answer, session: &Session, output: &mut Output, bounds
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// Puts an answer into the output, and gives its place there; `None`: it may not wait there to be read. A long one is written
-    /// elsewhere, and what was answered before leaves first.
+    /// Adds a reply to the output buffer and returns its offset, or `None` if it exceeds the output limit. A
+    /// large reply is encoded on another thread, and earlier replies are flushed first.
     pub(super) async fn deliver(&mut self, answer: Answer) -> io::Result<Option<usize>> {
         let first = self.output.end();
         let answer = match put(answer, &self.session, &mut self.output, &self.bounds) {

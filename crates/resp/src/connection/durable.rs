@@ -1,7 +1,8 @@
-//! Answers wait until what they show is durable.
+//! Holds replies back until the data in them is durable.
 //!
-//! Commands run at once, also those on tables whose commits are synced before they are acknowledged; only their answers wait,
-//! all of a batch for one sync. So pipelined commands share syncs with one another as well as with other clients.
+//! Commands run immediately, even on tables whose commits are synced before they are acknowledged. Only the
+//! replies wait, and a whole batch waits for one sync. Pipelined commands therefore share syncs with each
+//! other and with other clients (group commit).
 
 use std::io;
 
@@ -10,8 +11,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::Connection;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// Waits until what the session has seen since the last call is durable. The answers behind `first` in the output show it;
-    /// when the disc fails they are taken back, as nobody can say whether they are true. `false`: the connection must end.
+    /// Waits until everything the session has accessed since the last call is durable. The replies from
+    /// offset `first` depend on it, so they are discarded if the disk fails and their outcome is unknown.
+    /// Returns `false` if the connection must close.
     pub(super) async fn wait_until_durable(&mut self, first: usize) -> io::Result<bool> {
         if !self.session.take_touched() {
             return Ok(true);

@@ -1,27 +1,27 @@
 //! The read buffer of a connection.
 //!
-//! What must stay true: unread bytes are contiguous; the buffer grows with what arrives, not with what is announced; a large
-//! request does not leave a large buffer behind.
+//! Invariants: unread bytes are contiguous. The buffer grows with the bytes received, not with announced
+//! lengths. A large request does not leave a large buffer behind.
 
 use crate::session::Request;
 
-/// What the first read offers: enough for a command or two, since most connections of a large pool are idle.
+/// Initial read size: enough for a command or two, since most connections in a large pool are idle.
 const FIRST_LEN: usize = 1024;
-/// What one read offers in the end, once reads have filled less.
+/// The size to which reads grow when smaller ones fill the buffer.
 const READ_LEN: usize = 16 * 1024;
-/// The most that one read offers: the buffer's bytes are made up to there, and what is not made takes no memory.
+/// Maximum read size. The buffer is initialized only this far ahead, and untouched capacity uses no memory.
 const STEP: usize = 128 * 1024;
-/// An empty buffer keeps at most this much.
+/// Maximum capacity that an empty buffer retains.
 const KEEP: usize = 64 * 1024;
 
-/// Bytes that have arrived and are not consumed, with room behind them.
+/// Received bytes that have not been consumed, followed by free space.
 #[derive(Debug)]
 pub(super) struct Input {
-    /// All of it is initialised, so that a read needs no unsafe code; `start..end` has arrived.
+    /// Fully initialized, so reading needs no unsafe code. `start..end` holds the received bytes.
     bytes: Vec<u8>,
     start: usize,
     end: usize,
-    /// What the next read offers at least.
+    /// Minimum size of the next read.
     read_len: usize,
 }
 
@@ -32,25 +32,25 @@ impl Default for Input {
 }
 
 impl Input {
-    /// What has arrived and is not consumed.
+    /// The bytes received but not yet consumed.
     #[inline]
     pub(super) fn unread(&self) -> &[u8] {
         self.bytes.get(self.start..self.end).unwrap_or_default()
     }
 
-    /// Bytes of memory that it has touched.
+    /// Bytes of memory that the buffer has touched.
     #[inline]
     pub(super) fn held(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Forgets the first `count` unread bytes.
+    /// Discards the first `count` unread bytes.
     #[inline]
     pub(super) fn consume(&mut self, count: usize) {
         self.start = self.start.saturating_add(count).min(self.end);
     }
 
-    /// Gives the first `count` unread bytes away, with the memory they are in. O(bytes behind them).
+    /// Hands over the first `count` unread bytes together with their allocation. O(remaining bytes).
     pub(super) fn take(&mut self, count: usize) -> Request {
         let (start, end) = (self.start, self.start.saturating_add(count).min(self.end));
         let behind = self.bytes.get(end..self.end).unwrap_or_default().to_vec();
@@ -60,8 +60,8 @@ impl Input {
         Request { bytes, start }
     }
 
-    /// Room for the next read. `hint` bytes are worth reserving: a long request then grows in few moves, while the memory
-    /// it takes is what has arrived and a step more.
+    /// Returns space for the next read. Reserving `hint` bytes lets a long request grow with few
+    /// reallocations, while it touches only the memory for the received bytes plus one step.
     pub(super) fn room(&mut self, hint: usize) -> &mut [u8] {
         if self.start == self.end {
             (self.start, self.end) = (0, 0);
@@ -87,11 +87,11 @@ impl Input {
         self.bytes.get_mut(self.end..).unwrap_or_default()
     }
 
-    /// Notes that `count` bytes were read into the room.
+    /// Records that `count` bytes were read into the space from `room`.
     pub(super) fn arrived(&mut self, count: usize) {
         self.end = self.end.saturating_add(count).min(self.bytes.len());
         if self.end == self.bytes.len() {
-            // There was probably more.
+            // The read filled the buffer, so more data was probably available.
             self.read_len = self.read_len.saturating_mul(4).min(READ_LEN);
         }
     }

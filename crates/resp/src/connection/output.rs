@@ -1,31 +1,32 @@
 //! The write buffer of a connection.
 //!
-//! Answers are mostly written as soon as they are made, so a connection has no buffer of its own until its client is slower:
-//! those of one thread fill the same one in turn, which stays in the processor's cache, and idle clients cost nothing.
+//! Most replies are written as soon as they are produced, so a connection keeps a buffer only if its client
+//! falls behind. The connections of one thread take turns using the same buffer, which stays in the CPU
+//! cache, and idle clients use no buffer memory.
 
 use std::cell::RefCell;
 
-/// A thread keeps buffers of at most so much together, and so many.
+/// Limits on the total size and the number of a thread's spare buffers.
 const KEEP: usize = 2 * 1024 * 1024;
 const KEEP_COUNT: usize = 64;
-/// To give back the memory of a buffer of so many bytes takes milliseconds.
+/// Freeing a buffer of this size takes milliseconds.
 const LARGE: usize = 16 << 20;
-/// The least that a buffer is made for.
+/// Minimum capacity of a new buffer.
 const FIRST: usize = 1024;
-/// Room that a slow client's buffer may have over what it needs.
+/// Excess capacity allowed in a slow client's buffer.
 const SLACK: usize = 16 * 1024;
-/// Written bytes are dropped from the front of a buffer that still holds others once there are so many, and no fewer than those others:
-/// so each byte is moved once at most, however long an answer is.
+/// Written bytes are removed from the front of a non-empty buffer once they exceed both this size and the
+/// remaining bytes. Each byte is therefore moved at most once, however long the reply is.
 const DROP: usize = 256 * 1024;
 
-/// Empty buffers that no connection of a thread uses now. Mostly one; several where answers wait to be durable.
+/// A thread's unused buffers. There is usually one, or several when replies are waiting for a sync.
 #[derive(Default)]
 struct Spares {
     buffers: Vec<Vec<u8>>,
     bytes: usize,
 }
 
-// Not a process global in disguise: an I/O thread belongs to one server, and an empty buffer tells nothing.
+// This is not shared global state: an I/O thread belongs to one server, and an empty buffer holds no data.
 thread_local! {
     static SPARES: RefCell<Spares> = RefCell::default();
 }
@@ -50,7 +51,7 @@ impl Spares {
     }
 }
 
-/// Bytes that wait to be written.
+/// Bytes waiting to be written.
 #[derive(Debug, Default)]
 pub(super) struct Output {
     bytes: Vec<u8>,
@@ -58,7 +59,7 @@ pub(super) struct Output {
 }
 
 impl Output {
-    /// Where answers are appended to what waits.
+    /// The buffer to append replies to.
     #[inline]
     pub(super) fn buffer(&mut self) -> &mut Vec<u8> {
         if self.bytes.capacity() == 0 {
@@ -67,7 +68,7 @@ impl Output {
         &mut self.bytes
     }
 
-    /// Appends bytes that are the caller's. They are not copied where nothing waits.
+    /// Appends owned bytes. If nothing is pending, a large vector is adopted without copying.
     pub(super) fn take_over(&mut self, bytes: Vec<u8>) {
         if self.len() == 0 && bytes.len() >= DROP {
             self.give_back();
@@ -77,7 +78,7 @@ impl Output {
         }
     }
 
-    /// Gives the buffer, in which nothing waits, to the thread.
+    /// Returns the drained buffer to the thread's spares.
     pub(super) fn give_back(&mut self) {
         self.written = 0;
         let bytes = std::mem::take(&mut self.bytes);
@@ -86,7 +87,8 @@ impl Output {
         }
     }
 
-    /// The client takes no more for now: what waits gets a buffer of its own size, if this one is much larger.
+    /// Called when the client stops reading. Moves the pending bytes to a right-sized buffer if this one is
+    /// much larger.
     pub(super) fn settle(&mut self) {
         if self.bytes.capacity() > self.len().saturating_mul(4).saturating_add(SLACK) {
             let own = self.pending().to_vec();
@@ -95,34 +97,34 @@ impl Output {
         }
     }
 
-    /// What is still to be written.
+    /// The bytes not yet written.
     pub(super) fn pending(&self) -> &[u8] {
         self.bytes.get(self.written..).unwrap_or_default()
     }
 
-    /// Bytes of memory that it has touched.
+    /// Bytes of memory that the buffer has touched.
     #[inline]
     pub(super) fn held(&self) -> usize {
         self.bytes.len()
     }
 
-    /// How much is still to be written.
+    /// Number of bytes not yet written.
     #[inline]
     pub(super) fn len(&self) -> usize {
         self.bytes.len() - self.written
     }
 
-    /// Where the next answer begins, for `take_back`. Valid until something is written.
+    /// The offset of the next reply, for `take_back`. Valid until the next write to the socket.
     pub(super) fn end(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Takes back the answers from `end` on.
+    /// Discards the replies from offset `end` onward.
     pub(super) fn take_back(&mut self, end: usize) {
         self.bytes.truncate(end.max(self.written));
     }
 
-    /// Notes that the first `count` pending bytes are written.
+    /// Records that the first `count` pending bytes were written.
     pub(super) fn wrote(&mut self, count: usize) {
         self.written = (self.written + count).min(self.bytes.len());
         if self.written == self.bytes.len() {

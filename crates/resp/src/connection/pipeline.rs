@@ -1,7 +1,8 @@
-//! Commands behind one whose commit is under way: those that only write are submitted before its answer has come.
+//! Write pipelining: while a commit is in flight, subsequent write-only commands are submitted without
+//! waiting for its reply.
 //!
-//! So a pipeline of writes to a table whose copies have to agree costs one wait and not one each. Answers leave in the order of their
-//! commands.
+//! A pipeline of writes to a strongly consistent table therefore waits once instead of once per command.
+//! Replies are sent in command order.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -18,14 +19,14 @@ use crate::protocol::Progress;
 use crate::session::{Answering, Execution};
 use crate::stats::ThreadStats;
 
-/// An answer that is still to come.
+/// A pending reply.
 pub(super) struct Awaited {
     pub(super) answering: Answering,
     pub(super) slow: Option<Slow>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// Runs commands that have arrived up to the first that must wait for the answers ahead of it; that one is found again.
+    /// Runs received commands until one must wait for earlier replies. That command is parsed again later.
     pub(super) async fn run_behind(&mut self, answers: &mut VecDeque<Awaited>) -> io::Result<()> {
         let mut unshared = 0;
         while unshared < TURN_BYTES
@@ -33,7 +34,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             && let Poll::Ready(count) = poll_fn(|context| Poll::Ready(self.poll_read(context, hint))).await
         {
             match count? {
-                // Its end is found again, too.
+                // The end of the stream is also detected again later.
                 0 => break,
                 count => unshared += count,
             }
@@ -41,7 +42,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(())
     }
 
-    /// The same with those that have been read; how many bytes are worth reading if there were too few.
+    /// Like `run_behind`, for commands already in the buffer. Returns a read hint if it ran out of input.
     fn run_read(&mut self, answers: &mut VecDeque<Awaited>) -> Option<usize> {
         let Self { session, parser, input, host, place, timer, bounds, .. } = self;
         let stats = place.stats();
@@ -69,21 +70,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             let answering = match execution {
                 Execution::Later(answering) => answering,
                 Execution::Done(answer) => Box::pin(std::future::ready(answer)),
-                // It waits for those before it.
+                // This command must wait for the earlier ones.
                 Execution::Waiting(_) | Execution::Behind(_) => break,
             };
             input.consume(consumed);
             answers.push_back(Awaited { answering, slow });
         }
-        // They are seen here, each of them.
+        // These proposals are all handled here.
         session.take_proposed();
         ThreadStats::count(&stats.commands, (answers.len() - ahead) as u64);
         starved
     }
 
-    /// Takes over the answers that have come with the one before them; whether so much may wait to be read.
+    /// Moves replies that are already complete to the output. Returns `false` if the output limit is
+    /// exceeded.
     pub(super) fn take_ready(&mut self, answers: &mut VecDeque<Awaited>) -> bool {
-        // An answer that is not ready is waited for next, and polled again then.
+        // A reply that is not ready is awaited next, which polls it again with a real waker.
         let context = &mut Context::from_waker(Waker::noop());
         while let Some(next) = answers.front_mut()
             && let Poll::Ready(answer) = next.answering.as_mut().poll(context)
@@ -92,7 +94,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.timer.end_later(slow, &self.session, &answer, self.place.stats(), &self.bounds);
             match put(answer, &self.session, &mut self.output, &self.bounds) {
                 Put::Done => {}
-                // It is delivered when its turn comes to be waited for.
+                // Requeue the reply, so that it is delivered when it is awaited.
                 Put::Long(answer) => {
                     let answering: Answering = Box::pin(std::future::ready(answer));
                     answers.push_front(Awaited { answering, slow: None });
@@ -120,7 +122,7 @@ mod tests {
     use crate::protocol::Limits;
     use crate::server::ConnectionSlot;
 
-    /// What a client is answered that sends these commands, each part when the server has done what it can with those before.
+    /// Sends each part once the server has done all it can with the previous ones, and returns the replies.
     async fn talk(catalog: Arc<Catalog>, parts: &[String]) -> String {
         let host = Arc::new(Host::new(catalog, Settings::default()));
         let (mut client, stream) = tokio::io::duplex(1 << 20);

@@ -1,4 +1,4 @@
-//! Bytes to and from the socket, and messages that are pushed.
+//! Socket reads and writes, and delivery of push messages.
 
 use std::future::poll_fn;
 use std::io;
@@ -14,17 +14,18 @@ use crate::client_handle::{KEPT_ROOM, Order};
 use crate::limit::Limit;
 use crate::stats::ThreadStats;
 
-/// Messages that one client may be given before others of its thread get their turn.
+/// Messages delivered to one client before yielding to others on its thread.
 const BATCH_PUSHES: usize = 1_000;
-/// Bytes that are written to one client before others of its thread get their turn.
+/// Bytes written to one client before yielding to others on its thread.
 const WRITE_TURN: usize = 4 << 20;
-/// A thread that has read so much looks whether rows take more memory than they may.
+/// Bytes read between checks of the memory limit.
 const WEIGH_EVERY: usize = 1 << 20;
-/// Buffers that take no more than this are not counted among those of all clients.
+/// Buffers up to this size do not count towards total client memory.
 const FEW_BYTES: usize = 128 * 1024;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// As `poll_socket`; `None` once the server stops and all that had arrived is answered.
+    /// Like `poll_socket`, but returns `None` once the server is stopping and all received commands have been
+    /// answered.
     pub(super) fn poll_arrival(
         &mut self,
         context: &mut Context<'_>,
@@ -37,7 +38,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         arrived.map(|count| Ok(Some(count)))
     }
 
-    /// Writes what is pending and reads on. Gives the number of bytes read, 0 at the end of the stream.
+    /// Writes pending output and reads more input. Returns the number of bytes read, or 0 at the end of the
+    /// stream.
     pub(super) fn poll_socket(&mut self, context: &mut Context<'_>, hint: usize) -> Poll<io::Result<usize>> {
         self.session.attend(context.waker());
         self.check_orders()?;
@@ -47,16 +49,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return Poll::Pending;
         }
         if more && written.is_ready() {
-            // Messages wait that had no room a moment ago.
+            // More messages are queued, and there is now space for them.
             context.waker().wake_by_ref();
         }
         self.poll_read(context, hint)
     }
 
-    /// Whether the connection is to end.
+    /// Checks whether the connection has been ordered to close.
     ///
     /// # Errors
-    /// It is.
+    /// Fails if it has.
     pub(super) fn check_orders(&self) -> io::Result<()> {
         let Some(order) = self.session.client_handle().ordered() else { return Ok(()) };
         let (limit, kind) = match order {
@@ -90,8 +92,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Poll::Ready(Ok(count))
     }
 
-    /// Takes over what subscriptions have to tell, as far as there is room; whether there may be more. Messages share
-    /// their bytes until they are taken, so they wait; events of tables hold rows, so they are taken at once.
+    /// Moves push messages to the output while there is space, and returns whether more may remain. Channel
+    /// messages share their bytes while queued, so they can wait. Table events hold rows, so they are taken
+    /// immediately.
     pub(super) fn poll_pushes(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
         if !self.session.has_pushes() {
             return Ok(false);
@@ -111,7 +114,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(true)
     }
 
-    /// Takes over all messages at once, where there is room for all; else they are taken one by one.
+    /// Takes all messages at once if they fit. Otherwise they are taken one at a time.
     fn take_messages(&mut self) {
         let hard = self.bounds.output_pubsub.hard;
         let most = if hard > 0 { hard.min(OUTPUT_HIGH) } else { OUTPUT_HIGH };
@@ -123,13 +126,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    /// Writes until nothing is pending or the socket takes no more.
+    /// Writes until nothing is pending or the socket would block.
     pub(super) fn poll_write_all(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut total = 0;
         let done = loop {
             if self.output.len() == 0 {
                 self.output.give_back();
-                // TLS keeps a last record back until it is told.
+                // TLS buffers the last record until it is flushed.
                 break Pin::new(&mut self.stream).poll_flush(context);
             }
             if total >= WRITE_TURN {
@@ -159,7 +162,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         done
     }
 
-    /// Notes what the buffers take, once it is much, and makes room when those of all clients take too much.
+    /// Records the size of large buffers, and evicts clients if total client memory exceeds its limit.
     #[inline]
     pub(super) fn note_buffers(&mut self) {
         let held = self.input.held() + self.output.held();
@@ -177,7 +180,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    /// Notes since when the client has taken nothing. To take a part of a long answer is activity, as a command is.
+    /// Records when the client stopped reading. Reading part of a long reply counts as activity, like sending
+    /// a command.
     fn note_stall(&mut self, pending: bool, progress: bool) {
         if !pending && !self.stalled {
             return;
@@ -195,7 +199,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.stalled = pending;
     }
 
-    /// Writes all that is pending, and nothing that comes meanwhile.
+    /// Writes all pending output, without adding messages that arrive in the meantime.
     pub(super) async fn flush(&mut self) -> io::Result<()> {
         poll_fn(|context| {
             self.session.attend(context.waker());
@@ -235,11 +239,11 @@ mod tests {
     use crate::protocol::Limits;
     use crate::server::ConnectionSlot;
 
-    /// What the socket holds.
+    /// The socket's buffer size.
     const ROOM: usize = 64 << 10;
     const VALUE: usize = 4 << 20;
 
-    /// A client on a socket of its own, and the time, which only a test moves.
+    /// A client with its own socket, and a manual clock.
     struct Site {
         host: Arc<Host>,
         clock: Arc<ManualClock>,
@@ -247,7 +251,7 @@ mod tests {
     }
 
     impl Site {
-        /// With a client that is served on the runtime of the test, may be silent for ten seconds, and may take nothing of an answer for
+        /// Serves a client on the test's runtime, with an idle timeout of ten seconds and a write timeout of
         /// `write_timeout_s`.
         async fn new(write_timeout_s: u64) -> Self {
             let clock = Arc::new(ManualClock::at(1_000_000));
@@ -265,13 +269,13 @@ mod tests {
             site
         }
 
-        /// Sends commands; the server has answered as far as it can.
+        /// Sends commands and lets the server reply as far as it can.
         async fn ask(&mut self, commands: &str) {
             self.client.write_all(commands.as_bytes()).await.unwrap();
             settle().await;
         }
 
-        /// Lets time pass, and the server look after its clients.
+        /// Advances time and runs the server's client checks.
         async fn pass(&self, seconds: u64) {
             self.clock.advance(seconds * 1_000);
             tokio::time::advance(std::time::Duration::from_secs(seconds)).await;
@@ -280,7 +284,7 @@ mod tests {
             settle().await;
         }
 
-        /// Reads so many bytes or to the end, part by part, with a pause before each.
+        /// Reads `len` bytes or until the end of the stream, pausing before each chunk.
         async fn read_slowly(&mut self, pause_s: u64, len: usize) -> Vec<u8> {
             let (mut all, mut part) = (Vec::new(), vec![0; ROOM]);
             while all.len() < len {
@@ -295,21 +299,21 @@ mod tests {
         }
     }
 
-    /// The tasks of the test's runtime take turns, so the connection has done what it can.
+    /// Yields to the runtime's other tasks until the connection has done all it can.
     async fn settle() {
         for _ in 0..10 {
             tokio::task::yield_now().await;
         }
     }
 
-    /// How long the answer to `GET k` is.
+    /// The length of the reply to `GET k`.
     fn answer_len() -> usize {
         format!("${VALUE}\r\n\r\n").len() + VALUE
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_client_that_reads_a_long_answer_slowly_gets_all_of_it() {
-        // With a write timeout, pauses may be as long as that.
+        // With a write timeout, pauses may last up to that timeout.
         for (write_timeout_s, pause_s) in [(0, 8), (60, 50)] {
             let mut site = Site::new(write_timeout_s).await;
             site.ask("GET k\r\n").await;

@@ -1,4 +1,4 @@
-//! What a connection does while it does not run commands: it waits for an answer, for the end of a pause, for its end.
+//! The waiting states of a connection: for a reply, for a pause to end, or for the connection to close.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -15,21 +15,22 @@ use crate::answer::Answer;
 use crate::protocol::Reply;
 use crate::session::Answering;
 
-/// How long a client that was sent away may take to hear of it.
+/// Time allowed for notifying a client that it is being disconnected.
 const HANG_UP_WITHIN: Duration = Duration::from_millis(200);
-/// How long a client may take to hang up once it has its last answers.
+/// Time allowed for a client to close the connection after its last replies.
 const CLOSE_WITHIN: Duration = Duration::from_secs(5);
-/// Bytes that are still taken from such a connection.
+/// Maximum number of bytes drained from a closing connection.
 const CLOSE_DRAIN: usize = 16 << 20;
-/// What a client may send ahead while it waits for an element. The end of one that has sent more is seen when it has its answer.
+/// Maximum input read ahead while a client is blocked. If it sends more, a disconnect is detected only after
+/// its reply.
 const READ_WHILE_WAITING: usize = 1 << 20;
 const UNBLOCKED: Answer = Answer::error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
-/// A pause is looked at anew after this long at the latest.
+/// Maximum interval between checks of a pause.
 const PAUSE_STEP_MS: u64 = 10_000;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// Waits for an answer, and gives its place in the output; `None`: it may not wait there to be read. What was answered before
-    /// leaves meanwhile.
+    /// Waits for a reply while flushing earlier ones. Returns its offset in the output, or `None` if it
+    /// exceeds the output limit.
     pub(super) async fn wait_for(
         &mut self,
         answering: Answering,
@@ -40,7 +41,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.deliver(answer).await
     }
 
-    /// Waits for something while what was answered before leaves.
+    /// Awaits a future while flushing earlier replies.
     pub(super) async fn wait_beside<T>(
         &mut self,
         mut awaited: Pin<Box<dyn Future<Output = T> + Send>>,
@@ -53,8 +54,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let there = poll_fn(|context| {
             self.session.attend(context.waker());
             self.check_orders()?;
-            // A client that has gone shows at the next write; an answer is awaited in any case, since a commit
-            // that was submitted finishes.
+            // A disconnect is detected at the next write. The reply is awaited regardless, because a
+            // submitted commit always completes.
             let written = self.poll_write_all(context);
             match (awaited.as_mut().poll(context), written) {
                 (Poll::Ready(there), _) => Poll::Ready(Ok(there)),
@@ -67,8 +68,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         there
     }
 
-    /// Waits for an answer that may never come, for as long as the client is there; `None`: the server stops. What the client sends
-    /// meanwhile is read, up to a limit, as its end shows there.
+    /// Waits for a blocking command's reply for as long as the client is connected. Returns `None` if the
+    /// server is stopping. Input is still read, up to a limit, to detect a disconnect.
     pub(super) async fn wait_while_there(&mut self, mut awaited: Answering) -> io::Result<Option<Answer>> {
         let client_handle = self.session.client_handle().clone();
         client_handle.blocked.store(true, Relaxed);
@@ -81,7 +82,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.poll_pushes(context)?;
             let _ = self.poll_write_all(context)?;
             if !client_handle.may_stop_waiting.load(Relaxed) {
-                // An element may have been taken already, so its answer is waited for.
+                // An element may already have been popped, so the reply must be awaited.
                 return Poll::Pending;
             }
             match client_handle.unblocked.swap(0, Relaxed) {
@@ -105,12 +106,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         there
     }
 
-    /// Waits until clients may go on. What was answered before leaves meanwhile.
+    /// Waits for a pause to end while flushing earlier replies.
     pub(super) async fn wait_out_pause(&mut self) -> io::Result<()> {
         let host = self.host.clone();
         self.session.client_handle().blocked.store(true, Relaxed);
         loop {
-            // Made before the look, so that no change slips in between.
+            // Register before checking, so that no change is missed.
             let changed = host.pause.changed();
             let left_ms = host.pause.left_ms(host.monotonic_ms());
             if left_ms == 0 {
@@ -122,7 +123,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 self.session.attend(context.waker());
                 self.check_orders()?;
                 self.poll_pushes(context)?;
-                // What cannot be written yet waits on.
+                // Output that cannot be written yet stays pending.
                 let _ = self.poll_write_all(context)?;
                 step.as_mut().poll(context).map(|_| io::Result::Ok(()))
             })
@@ -132,16 +133,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(())
     }
 
-    /// Ends a connection whose client was sent away. One that speaks TLS is told so, as it would take a mere end for an attack.
+    /// Closes the connection of a disconnected client. A TLS client is sent `close_notify`, because it would
+    /// treat a bare close as a truncation attack.
     pub(super) async fn hang_up(&mut self) {
         let told = poll_fn(|context| Pin::new(&mut self.stream).poll_shutdown(context));
-        // Who takes nothing is not waited for, and who has gone needs not know.
+        // Do not wait for a client that is not reading. Errors mean that it has already gone.
         let _ = tokio::time::timeout(HANG_UP_WITHIN, told).await;
     }
 
-    /// Writes the last answers, for as long as the client goes on taking them. If more has arrived than was run, waits, not for
-    /// ever, until the client has hung up: to close a socket on unread bytes resets the connection, and the client might never
-    /// see why.
+    /// Writes the last replies for as long as the client keeps reading. If unprocessed input remains, waits a
+    /// limited time for the client to close: closing a socket with unread bytes resets the connection, and
+    /// the client might never see the reason.
     pub(super) async fn say_goodbye(&mut self) -> io::Result<()> {
         poll_fn(|context| Poll::Ready(self.poll_pushes(context))).await?;
         self.flush().await?;

@@ -1,4 +1,4 @@
-//! What those who run a server may ask it: who is connected, and who may look.
+//! Queries for the code that embeds a server: connected clients and access checks.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,21 +11,21 @@ use crate::host::Host;
 /// A connected client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientInfo {
-    /// Its number, which no other client of this server has had.
+    /// The client ID, which is unique within this server.
     pub id: u64,
-    /// Where it connects from.
+    /// The client's address.
     pub address: String,
-    /// The name it has given itself; may be empty.
+    /// The name that the client set; may be empty.
     pub name: String,
-    /// Whom it has authenticated as.
+    /// The authenticated user.
     pub user: String,
-    /// Its database.
+    /// The selected database.
     pub database: u8,
-    /// Whether it speaks RESP3.
+    /// Whether the client uses RESP3.
     pub is_resp3: bool,
-    /// Since it connected, in milliseconds.
+    /// Milliseconds since the client connected.
     pub age_ms: u64,
-    /// Since it was last heard of, in milliseconds.
+    /// Milliseconds since the client's last activity.
     pub idle_ms: u64,
     /// Its last command, with its subcommand; `NULL` before the first one.
     pub command: String,
@@ -38,7 +38,8 @@ impl Host {
         &self.catalog
     }
 
-    /// The clients that are connected, by their numbers: the first `limit` after `after`. O(limit · log clients).
+    /// The first `limit` connected clients with IDs greater than `after`, in ID order. O(limit · log
+    /// clients).
     #[must_use]
     pub fn clients(&self, after: u64, limit: usize) -> Vec<ClientInfo> {
         let now_ms = self.monotonic_ms();
@@ -62,7 +63,7 @@ impl Host {
         self.users.need_password()
     }
 
-    /// Whether this is the password of this user. Where no password is set, any is that of `default`.
+    /// Checks a user's password. If no password is set, any password is accepted for `default`.
     #[must_use]
     pub fn admits(&self, user: &str, password: &str) -> bool {
         self.users.authenticate(user.as_bytes(), password.as_bytes()).is_some()

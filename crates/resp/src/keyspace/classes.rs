@@ -1,9 +1,9 @@
-//! The classes of keyspace events, as `notify-keyspace-events` has them.
+//! The classes of keyspace events, as defined by `notify-keyspace-events`.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// A class of events, or a form in which they are told.
+/// A class of events, or a kind of channel to publish them on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Class {
     Generic,
@@ -15,12 +15,12 @@ pub(crate) enum Class {
     Expired,
     Evicted,
     Stream,
-    /// Of modules, which there are none of here.
+    /// Module events, which never occur here.
     Module,
     New,
-    /// In a channel for each key.
+    /// Publish on one channel per key.
     OfKeys,
-    /// In a channel for each event.
+    /// Publish on one channel per event.
     OfEvents,
 }
 
@@ -40,10 +40,10 @@ const LETTERS: [(char, Class); 13] = [
     ('K', Class::OfKeys),
     ('E', Class::OfEvents),
 ];
-/// `A` stands for the first so many.
+/// The number of leading classes that `A` stands for.
 const ALL: usize = 10;
 
-/// Which keyspace events are told, in the letters of Redis's `notify-keyspace-events`.
+/// The enabled keyspace events, written with the letters of Redis's `notify-keyspace-events`.
 ///
 /// ```
 /// use mnemon_resp::KeyspaceEvents;
@@ -69,7 +69,7 @@ impl KeyspaceEvents {
         self.0 & bit(class) > 0
     }
 
-    /// Whether there is anything to tell, and a channel for it.
+    /// Whether at least one event class and one kind of channel are enabled.
     pub(crate) fn is_any(self) -> bool {
         let forms = bit(Class::OfKeys) | bit(Class::OfEvents);
         self.0 & forms > 0 && self.0 & !forms > 0
@@ -99,7 +99,7 @@ impl fmt::Display for KeyspaceEvents {
         if is_all {
             f.write_str("A")?;
         }
-        // Redis leaves out the `n` behind an `A`.
+        // Redis omits `n` after `A`.
         let hidden = if is_all { ALL + 1 } else { 0 };
         let shown = LETTERS[hidden..].iter().filter(|(_, class)| self.has(*class));
         shown.into_iter().try_for_each(|(letter, _)| write!(f, "{letter}"))

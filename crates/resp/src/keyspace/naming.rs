@@ -1,4 +1,4 @@
-//! How the events of a table are called in Redis.
+//! Maps table events to Redis's event names.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use mnemon_table::Event;
 
 use super::Class;
 
-/// Calls `tell` with the class, name and key of all that an event says.
+/// Calls `tell` with the class, name and key of each notification for an event.
 pub(super) fn each(event: &Event, mut tell: impl FnMut(Class, &'static str, &[u8])) {
     match event {
         Event::Row { cause, old, new, .. } => {
@@ -29,7 +29,7 @@ pub(super) fn each(event: &Event, mut tell: impl FnMut(Class, &'static str, &[u8
                 tell(Class::Hash, "hdel", key);
             }
         }
-        // Redis does not tell either when a database is flushed or exchanged.
+        // Redis also sends no notification when a database is flushed or swapped.
         _ => {}
     }
 }
@@ -69,7 +69,7 @@ fn written(old: Option<&Row>, new: &Row, mut tell: impl FnMut(Class, &'static st
 }
 
 fn changed(before: Option<&Collection>, value: &Collection) -> Option<(Class, &'static str)> {
-    // A value of another type has made way for this one.
+    // Ignore a previous value of a different type.
     let before = before.filter(|before| std::mem::discriminant(*before) == std::mem::discriminant(value));
     let has_shrunk = before.is_some_and(|before| before.len() > value.len());
     Some(match value {
@@ -98,7 +98,7 @@ fn changed(before: Option<&Collection>, value: &Collection) -> Option<(Class, &'
             } else if has_shrunk {
                 (Class::Stream, "xdel")
             } else {
-                // Groups read and acknowledge, which changes no entry.
+                // Group reads and acknowledgements change no entry.
                 return None;
             }
         }

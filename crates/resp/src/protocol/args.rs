@@ -1,13 +1,13 @@
-//! The arguments of one command: where they stand in bytes that somebody else owns.
+//! The arguments of one command, as spans into a byte buffer.
 //!
-//! [`Args`] is borrowed and free to make; [`ArgsBuf`] owns its bytes, for a command that must outlive the read buffer
-//! (a queued transaction) or that no client sent (a test).
+//! [`Args`] borrows the bytes and is cheap to create. [`ArgsBuf`] owns them, for a command that must outlive
+//! the read buffer (in a queued transaction) or that did not come from a client (in a test).
 
 use std::{fmt, ops::Index, slice};
 
 use smallvec::SmallVec;
 
-/// Where an argument stands.
+/// The location of an argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Span {
     pub(super) offset: usize,
@@ -30,7 +30,8 @@ pub struct Args<'a> {
 }
 
 impl<'a> Args<'a> {
-    /// Lends the arguments that stand one behind the other in `source` and end at these places.
+    /// Calls `run` with the arguments that are stored contiguously in `source` and end at the offsets in
+    /// `ends`.
     pub(crate) fn between<T>(source: &[u8], ends: &[usize], run: impl FnOnce(Args<'_>) -> T) -> T {
         let mut start = 0;
         let span = |end: &usize| Span { len: end - start, offset: std::mem::replace(&mut start, *end) };
@@ -53,7 +54,7 @@ impl<'a> Args<'a> {
         self.spans.last().map_or(0, |span| (span.offset + span.len).saturating_sub(begin))
     }
 
-    /// Whether there are none: only before a command was parsed.
+    /// Whether there are no arguments, which is the case only before a command is parsed.
     #[inline]
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -104,11 +105,11 @@ impl<'a> Args<'a> {
     }
 }
 
-/// `args[i]` for an `i` that the command's arity has already vouched for.
+/// `args[i]` for an index that the command's arity guarantees.
 ///
 /// # Panics
 ///
-/// Past the last argument; use [`Args::get`] where the count is not known.
+/// Panics if the index is out of range. Use [`Args::get`] if the count is not known.
 impl Index<usize> for Args<'_> {
     type Output = [u8];
 

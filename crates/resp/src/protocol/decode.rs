@@ -1,10 +1,10 @@
-//! The client's side: reply bytes become a [`Reply`].
+//! Client-side decoding of reply bytes into a [`Reply`].
 //!
-//! Reads RESP2 and RESP3 alike. What must stay true: nesting is a stack on the heap with a limit, never recursion; a
-//! half-read reply resumes at the value where it stopped; memory grows with what has arrived (an element of three bytes
-//! costs 32), never with what was announced.
+//! Handles both RESP2 and RESP3. Invariants: nesting uses a bounded stack on the heap, never recursion. A
+//! partly read reply resumes at the value where it stopped. Memory grows with the bytes received (a
+//! three-byte element costs 32), never with announced lengths.
 //!
-//! Strings of unannounced length (RESP3's `$?`) are refused: no server sends them.
+//! Streamed strings (RESP3's `$?`) are rejected, because no server sends them.
 
 use std::borrow::Cow;
 
@@ -12,21 +12,21 @@ use memchr::memchr;
 
 use super::{error::ProtocolError, reply::Reply};
 
-/// An aggregate reserves room for at most this many elements before they arrive.
+/// Maximum number of elements preallocated for an aggregate.
 const MAX_RESERVED: usize = 64;
 /// Upper bound of [`DecodeLimits::max_depth`]: dropping a reply recurses, and must not exhaust a small thread's stack.
 const MAX_DEPTH: usize = 1024;
 
-/// How much one reply may ask of the client. All are inclusive.
+/// Size limits for one reply. All are inclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DecodeLimits {
-    /// Deepest nesting of aggregates; above 1024 counts as 1024. Default 128.
+    /// Maximum nesting depth of aggregates, capped at 1024. Default 128.
     pub max_depth: usize,
     /// Longest bulk string in bytes. Default 512 MiB.
     pub max_bulk_len: usize,
     /// Longest line (statuses, errors, numbers) in bytes. Default 64 KiB.
     pub max_line_len: usize,
-    /// Most elements of one aggregate; a pair of a map counts as two. Default 2^31 − 1.
+    /// Maximum number of elements in one aggregate. A map entry counts as two. Default 2^31 − 1.
     pub max_elements: usize,
 }
 
@@ -41,9 +41,10 @@ impl Default for DecodeLimits {
     }
 }
 
-/// Decodes the reply at the head of `bytes`: the reply and its length, or `None` if it is not whole yet. O(length).
+/// Decodes the reply at the start of `bytes`. Returns the reply and its length, or `None` if it is
+/// incomplete. O(length).
 ///
-/// It starts anew on each call; for large replies that arrive in pieces use a [`Decoder`].
+/// Each call starts from the beginning. Use a [`Decoder`] for large replies that arrive in pieces.
 ///
 /// # Errors
 ///
@@ -63,8 +64,8 @@ pub fn decode(bytes: &[u8], limits: &DecodeLimits) -> Result<Option<(Reply, usiz
 
 /// The incremental reply decoder of one client connection.
 ///
-/// Call [`advance`](Self::advance) with all bytes not yet consumed; after `None`, again with the same bytes and more behind
-/// them. After an error, close the connection.
+/// Call [`advance`](Self::advance) with all unconsumed bytes. If it returns `None`, call it again with the
+/// same bytes plus newly received ones. After an error, close the connection.
 #[derive(Debug, Default)]
 pub struct Decoder {
     limits: DecodeLimits,
@@ -72,7 +73,7 @@ pub struct Decoder {
     open: Vec<Frame>,
     /// The next byte to read.
     position: usize,
-    /// Up to where the line at `position` has been searched for its end.
+    /// How far the line at `position` has been searched for its terminator.
     scanned: usize,
 }
 
@@ -83,7 +84,7 @@ struct Frame {
     missing: usize,
     items: Vec<Reply>,
     pairs: Vec<(Reply, Reply)>,
-    /// The key of a map that waits for its value.
+    /// A map key whose value has not arrived yet.
     key: Option<Reply>,
 }
 
@@ -93,7 +94,7 @@ enum Kind {
     Map,
     Set,
     Push,
-    /// Facts about the reply that follows; read and dropped.
+    /// Metadata about the following reply. It is parsed and discarded.
     Attribute,
 }
 
@@ -109,7 +110,8 @@ impl Decoder {
         Self { limits, ..Self::default() }
     }
 
-    /// Reads on in `buffer`: the next reply and its length once it is whole, `None` until then. O(new bytes).
+    /// Continues decoding `buffer`. Returns the next reply and its length, or `None` if it is incomplete.
+    /// O(new bytes).
     ///
     /// # Errors
     ///
@@ -131,7 +133,7 @@ impl Decoder {
         }
     }
 
-    /// Opens an aggregate. An empty one is whole at once.
+    /// Opens an aggregate. An empty one is complete immediately.
     fn enter(&mut self, kind: Kind, missing: usize) -> Result<Option<Reply>, ProtocolError> {
         let limit = self.limits.max_depth.min(MAX_DEPTH);
         if self.open.len() >= limit {
@@ -145,7 +147,8 @@ impl Decoder {
         Ok(frame.close().and_then(|reply| self.deliver(reply)))
     }
 
-    /// Puts a whole value into the innermost aggregate, and closes what it completes. The reply, if that was the last.
+    /// Adds a value to the innermost aggregate and closes any aggregates that it completes. Returns the reply
+    /// once the outermost one is complete.
     fn deliver(&mut self, mut reply: Reply) -> Option<Reply> {
         while let Some(mut frame) = self.open.pop() {
             frame.put(reply);
@@ -266,7 +269,7 @@ impl Frame {
         }
     }
 
-    /// The whole aggregate; nothing for an attribute.
+    /// The completed aggregate; `None` for an attribute.
     fn close(self) -> Option<Reply> {
         match self.kind {
             Kind::Array => Some(Reply::Array(self.items)),
@@ -323,7 +326,7 @@ fn parse<T: std::str::FromStr>(line: &[u8]) -> Option<T> {
     str::from_utf8(line).ok()?.parse().ok()
 }
 
-/// Text of a peer; bytes that are not UTF-8 become U+FFFD.
+/// Decodes text from a peer. Invalid UTF-8 becomes U+FFFD.
 fn text(bytes: &[u8]) -> Cow<'static, str> {
     Cow::Owned(String::from_utf8_lossy(bytes).into_owned())
 }

@@ -4,9 +4,9 @@
 
 use std::fmt::{self, Write};
 
-/// Significant digits: enough to tell any two doubles apart.
+/// Significant digits: enough to distinguish any two doubles.
 const DIGITS: i32 = 17;
-/// From here on integers have more than [`DIGITS`] digits.
+/// Integers at or above this value have more than [`DIGITS`] digits.
 const FIXED_LIMIT: f64 = 1e17;
 /// The longest text is `-2.2250738585072014e-308` or `-0.00012345678901234567`.
 const CAPACITY: usize = 32;
@@ -113,7 +113,7 @@ impl DoubleText {
         self.push_all(&[byte]);
     }
 
-    /// Appends; what does not fit is dropped (nothing a double can be is that long).
+    /// Appends bytes, dropping any that do not fit. No formatted double is that long.
     fn push_all(&mut self, bytes: &[u8]) {
         for (slot, &byte) in self.bytes.iter_mut().skip(self.len).zip(bytes) {
             *slot = byte;

@@ -1,20 +1,22 @@
-//! What can be wrong with bytes from a peer, in the words Redis clients already know.
+//! Protocol errors, with the messages that Redis clients expect.
 //!
-//! The texts of request errors are those of Redis 7.0 to the letter: client libraries match on them. Reply errors (the
-//! client's side) are our own. Every one of them ends the connection, because the stream can no longer be trusted.
+//! Request errors match the texts of Redis 7.0 exactly, because client libraries match on them. Reply errors
+//! (on the client side) use Mnemon's own texts. Every error closes the connection, because the stream can no
+//! longer be trusted.
 
 use super::writer;
 
-/// Bytes that break the protocol.
+/// A protocol violation.
 ///
-/// A server answers a request error with [`ProtocolError::write_reply`] and closes the connection; a client closes it.
+/// A server reports a request error with [`ProtocolError::write_reply`] and closes the connection. A client
+/// just closes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProtocolError {
     /// A line that begins with `*` did not end within [`Limits::max_inline_len`](super::Limits::max_inline_len).
     #[error("Protocol error: too big mbulk count string")]
     CountLineTooLong,
-    /// The number behind `*` is not a number, or above [`Limits::max_args`](super::Limits::max_args).
+    /// The count after `*` is not a number, or exceeds [`Limits::max_args`](super::Limits::max_args).
     #[error("Protocol error: invalid multibulk length")]
     InvalidCount,
     /// More than ten arguments before the client has authenticated.
@@ -23,19 +25,20 @@ pub enum ProtocolError {
     /// A line that should begin with `$` did not end within [`Limits::max_inline_len`](super::Limits::max_inline_len).
     #[error("Protocol error: too big bulk count string")]
     BulkLineTooLong,
-    /// An argument began with another byte than `$`.
+    /// An argument did not begin with `$`.
     #[error("Protocol error: expected '$', got '{}'", char::from(visible(*got)))]
     ExpectedBulk {
-        /// The byte that stood in its place.
+        /// The byte that was found instead.
         got: u8,
     },
-    /// The number behind `$` is not a number, negative, or above [`Limits::max_bulk_len`](super::Limits::max_bulk_len).
+    /// The length after `$` is not a number, is negative, or exceeds
+    /// [`Limits::max_bulk_len`](super::Limits::max_bulk_len).
     #[error("Protocol error: invalid bulk length")]
     InvalidBulkLength,
     /// An argument of more than 16 KiB before the client has authenticated.
     #[error("Protocol error: unauthenticated bulk length")]
     UnauthenticatedBulkLength,
-    /// An inline request opened a quote and did not close it, or went on right behind a closing one.
+    /// An inline request has an unclosed quote, or text directly after a closing quote.
     #[error("Protocol error: unbalanced quotes in request")]
     UnbalancedQuotes,
     /// An inline request did not end within [`Limits::max_inline_len`](super::Limits::max_inline_len).
@@ -47,13 +50,13 @@ pub enum ProtocolError {
         /// The limit in bytes.
         limit: usize,
     },
-    /// A reply began with a byte that names no type.
+    /// A reply began with an unknown type byte.
     #[error("unknown reply type '{}': is the peer a RESP server?", got.escape_ascii())]
     UnknownReplyType {
         /// The byte.
         got: u8,
     },
-    /// A part of a reply does not have the form its type asks for.
+    /// Part of a reply does not have the format that its type requires.
     #[error("malformed reply: {what}: is the peer a RESP server?")]
     MalformedReply {
         /// Which part.
@@ -98,7 +101,7 @@ impl ProtocolError {
     }
 }
 
-/// The byte as it may stand in an error reply, which is one line.
+/// Replaces a line break with a space, because an error reply must be a single line.
 const fn visible(byte: u8) -> u8 {
     if matches!(byte, b'\r' | b'\n') { b' ' } else { byte }
 }

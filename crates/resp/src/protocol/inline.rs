@@ -1,13 +1,14 @@
-//! Inline requests: a line typed by a person, cut into arguments by the quoting rules of Redis.
+//! Inline requests: a typed line, split into arguments by Redis's quoting rules.
 //!
-//! Outside quotes, blanks separate. Inside double quotes `\xHH`, `\n`, `\r`, `\t`, `\b`, `\a` are escapes and a backslash
-//! before any other byte stands for that byte; inside single quotes only `\'` is one. A quote may open in the middle of an
-//! argument; behind a closing one a blank or the end must follow. A NUL byte is an ordinary byte.
+//! Outside quotes, whitespace separates arguments. Inside double quotes, `\xHH`, `\n`, `\r`, `\t`, `\b` and
+//! `\a` are escapes, and a backslash before any other byte yields that byte. Inside single quotes, only `\'`
+//! is an escape. A quote may open in the middle of an argument, but a closing quote must be followed by
+//! whitespace or the end of the line. NUL is an ordinary byte.
 
 use super::{args::Span, error::ProtocolError};
 
-/// Cuts `line` (without its line break) into arguments: their text is appended to `text`, their places (relative to
-/// `text`) to `spans`. One pass, O(length); what is appended is never longer than the line.
+/// Splits `line` (without its line break) into arguments. Appends their bytes to `text` and their locations
+/// in `text` to `spans`. One pass, O(length); never appends more than the length of the line.
 ///
 /// # Errors
 ///
@@ -22,7 +23,7 @@ pub(super) fn split(line: &[u8], text: &mut Vec<u8>, spans: &mut Vec<Span>) -> R
     Ok(())
 }
 
-/// Appends one argument to `text` and returns what stands behind it.
+/// Appends one argument to `text` and returns the rest of the line.
 fn take_argument<'a>(mut rest: &'a [u8], text: &mut Vec<u8>) -> Result<&'a [u8], ProtocolError> {
     loop {
         match rest {
@@ -66,7 +67,7 @@ fn take_single_quoted<'a>(mut rest: &'a [u8], text: &mut Vec<u8>) -> Result<&'a 
     }
 }
 
-/// An argument ends with its closing quote: `"a"b` is refused rather than read as two arguments.
+/// An argument ends with its closing quote: `"a"b` is rejected rather than read as two arguments.
 fn end_of_quote(rest: &[u8]) -> Result<&[u8], ProtocolError> {
     match rest.first() {
         Some(&byte) if !is_blank(byte) => Err(ProtocolError::UnbalancedQuotes),
@@ -79,7 +80,7 @@ fn skip_blanks(line: &[u8]) -> &[u8] {
     line.get(blanks..).unwrap_or_default()
 }
 
-/// What C's `isspace` calls a space.
+/// Equivalent to C's `isspace`.
 const fn is_blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t'..=b'\r')
 }

@@ -1,11 +1,11 @@
-//! Decimal integers as the request protocol spells them: one spelling for each number.
+//! Decimal integers in the request protocol, where each number has one canonical form.
 //!
-//! The rule is Redis's: no plus sign, no leading zero, no `-0`, no blanks.
+//! As in Redis, a plus sign, leading zeros, `-0` and whitespace are invalid.
 
 pub(super) use mnemon_store::decimal::parse_integer as parse;
 
-/// The fast road for a whole line of `tag`, at most three digits and `\r\n` at the head of `rest`: the number and the
-/// length of the line. `None` says only that the slow road must look.
+/// Fast path for a complete line of `tag`, at most three digits and `\r\n` at the start of `rest`. Returns
+/// the number and the length of the line. `None` only means that the slow path must be used.
 #[inline]
 pub(crate) fn parse_short_line(rest: &[u8], tag: u8) -> Option<(usize, usize)> {
     let digit = |byte: u8| usize::from(byte - b'0');

@@ -1,13 +1,15 @@
-//! The bounds on what one client request may ask of the server.
+//! Size limits for one client request.
 
-/// How much one request may ask of the server. All are inclusive.
+/// Size limits for one request. All are inclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Longest argument in bytes (Redis: `proto-max-bulk-len`). Default 512 MiB.
     pub max_bulk_len: usize,
-    /// Most arguments of one command. Default 2,147,483,647, as in Redis. Costs 16 bytes each while the command is read.
+    /// Maximum number of arguments per command. Default 2,147,483,647, as in Redis. Each costs 16 bytes
+    /// during parsing.
     pub max_args: usize,
-    /// Longest inline request, and longest line that announces a length, in bytes; below 4 counts as 4. Default 64 KiB.
+    /// Maximum length in bytes of an inline request or a length line. Values below 4 count as 4. Default 64
+    /// KiB.
     pub max_inline_len: usize,
     /// Longest request in bytes, framing included (Redis: `client-query-buffer-limit`). Default 1 GiB. This bounds the
     /// read buffer of one connection.
@@ -25,12 +27,12 @@ impl Default for Limits {
     }
 }
 
-/// What a client may send before it has authenticated, as in Redis: enough for any form of `AUTH` and `HELLO`.
+/// Limits for unauthenticated clients, as in Redis. They are enough for any form of `AUTH` and `HELLO`.
 const UNAUTHENTICATED_ARGS: usize = 10;
 const UNAUTHENTICATED_BULK_LEN: usize = 16 * 1024;
 
 impl Limits {
-    /// The most arguments and the longest argument that are accepted now.
+    /// The argument count and argument length limits that currently apply.
     pub(super) fn accepted(&self, authenticated: bool) -> (usize, usize) {
         if authenticated {
             (self.max_args, self.max_bulk_len)

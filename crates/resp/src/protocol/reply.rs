@@ -1,7 +1,7 @@
-//! A command's answer as data.
+//! A command's reply as data.
 //!
-//! A command returns a [`Reply`] and knows nothing of protocol versions; only the connection turns it into bytes (see
-//! [`writer`](super::writer)). A reply is at most 32 bytes on the stack, so that passing one costs little.
+//! A command returns a [`Reply`] that is independent of the protocol version, and only the connection encodes
+//! it (see [`writer`](super::writer)). A reply takes at most 32 bytes on the stack, so it is cheap to pass.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ pub enum Version {
     /// Redis before 6, and every client that sends no `HELLO`.
     #[default]
     Resp2,
-    /// Maps, sets, doubles, booleans, nulls and pushes of their own.
+    /// Adds distinct types for maps, sets, doubles, booleans, nulls and pushes.
     Resp3,
 }
 
@@ -40,17 +40,17 @@ pub enum Reply {
     StaticBulk(&'static str),
     /// No value: `_`, or `$-1` in RESP2.
     Null,
-    /// No value where an array is usual: `_`, or `*-1` in RESP2.
+    /// A null in place of an array: `_`, or `*-1` in RESP2.
     NullArray,
     /// Replies in order.
     Array(Vec<Reply>),
     /// Pairs of key and value; RESP2 gets a flat array.
     Map(Vec<(Reply, Reply)>),
-    /// Pairs in order: an array of arrays of two; RESP2 gets a flat array.
+    /// Ordered pairs: an array of two-element arrays. RESP2 gets a flat array.
     Pairs(Vec<(Reply, Reply)>),
     /// Replies without order or duplicates; RESP2 gets an array.
     Set(Vec<Reply>),
-    /// A message outside the order of requests; RESP2 gets an array.
+    /// An out-of-band message. RESP2 gets an array.
     Push(Vec<Reply>),
     /// A floating point number; RESP2 gets it as a bulk string.
     Double(f64),

@@ -1,11 +1,12 @@
-//! The incremental parser of client requests: arrays of bulk strings, and inline lines.
+//! The incremental parser for client requests: arrays of bulk strings, and inline lines.
 //!
-//! What must stay true: a half-read command resumes where it stopped, so parsing is O(bytes) however they trickle in;
-//! arguments are borrowed from the caller's buffer, so a warm parser allocates nothing for an ordinary command; memory grows
-//! with what has arrived, never with what was announced. Where Redis is lenient (the byte behind `\r`, the two bytes
-//! behind an argument are not looked at) this parser is lenient alike, and what it refuses it refuses in the same words.
+//! Invariants: a partly read command resumes where it stopped, so parsing is O(bytes) however the input is
+//! fragmented. Arguments are borrowed from the caller's buffer, so a warm parser allocates nothing for an
+//! ordinary command. Memory grows with the bytes received, never with announced lengths. The parser is as
+//! lenient as Redis (it does not check the byte after `\r` or the two bytes after an argument) and uses the
+//! same error messages.
 //!
-//! The buffer belongs to the connection, and so does the answer to an error.
+//! The connection owns the buffer and sends the error replies.
 
 mod reading;
 
@@ -15,38 +16,40 @@ use super::{
     limits::Limits,
 };
 
-/// A parser does not keep more argument slots than this from one command to the next.
+/// Maximum number of argument slots retained between commands.
 const KEEP_SPANS: usize = 1024;
-/// A parser does not keep more inline text than this from one command to the next.
+/// Maximum inline text capacity retained between commands.
 const KEEP_TEXT: usize = 4 * 1024;
-/// What [`Parser::advance`] found.
+/// The result of [`Parser::advance`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Progress {
-    /// A whole command: [`Parser::args`] has it, and the next one begins `consumed` bytes into the buffer.
+    /// A complete command, available from [`Parser::args`]. The next one begins `consumed` bytes into the
+    /// buffer.
     Command {
         /// Length of the command and of empty requests before it.
         consumed: usize,
     },
     /// The buffer ends before the command does.
     Incomplete {
-        /// Bytes at the buffer's head that held empty requests (`*0`, blank lines): drop them, and pass the rest again with
-        /// more behind it.
+        /// Bytes at the start of the buffer that held empty requests (`*0`, blank lines). Drop them, and pass
+        /// the rest again with more input appended.
         consumed: usize,
-        /// How many bytes are worth reserving for the next read. At least 1, at most what the request still lacks, and
-        /// never more than the larger of 16 KiB and seven times what has already arrived of this request. Room that is
-        /// reserved takes no memory until it is written to; fill only as much of it as one read needs.
+        /// Suggested number of bytes to reserve for the next read. At least 1, at most what the request still
+        /// lacks, and never more than the larger of 16 KiB and seven times the bytes received for this
+        /// request. Reserved capacity uses no memory until it is written, so initialize only as much as one
+        /// read needs.
         hint: usize,
     },
 }
 
 /// The incremental request parser of one connection.
 ///
-/// # The rule for the connection
+/// # Usage
 ///
-/// Call [`advance`](Self::advance) with all bytes that are not yet consumed. After `Command`, use
-/// [`args`](Self::args) with the same slice, then go on behind `consumed`. After `Incomplete`, drop `consumed` bytes, reserve
-/// `hint` (never the announced length), read, and call again with the same bytes and the new ones behind them. After an
-/// error, answer it and close: the parser repeats the error forever.
+/// Call [`advance`](Self::advance) with all unconsumed bytes. After `Command`, call [`args`](Self::args) with
+/// the same slice, then continue after `consumed`. After `Incomplete`, drop `consumed` bytes, reserve `hint`
+/// (never the announced length), read, and call again with the new bytes appended. After an error, send it to
+/// the client and close the connection; the parser returns the same error on every later call.
 ///
 /// ```
 /// use mnemon_resp::protocol::{Parser, Progress, ProtocolError};
@@ -73,11 +76,11 @@ pub struct Parser {
     /// The arguments of an inline request, unquoted.
     text: Vec<u8>,
     stage: Stage,
-    /// Where the request begins in the buffer: behind the empty requests before it.
+    /// The offset of the request in the buffer, after any empty requests.
     start: usize,
     /// The next byte to read, relative to `start`.
     position: usize,
-    /// Up to where the line at `position` has been searched for its end, relative to `start`.
+    /// How far the line at `position` has been searched for its terminator, relative to `start`.
     scanned: usize,
     /// How many arguments are still to come.
     remaining: usize,
@@ -87,13 +90,13 @@ pub struct Parser {
 
 #[derive(Debug, Clone, Copy)]
 enum Stage {
-    /// The next byte opens a request, or goes on with its first line.
+    /// The next byte starts a request or continues its first line.
     Opening,
-    /// The count is known, arguments are missing.
+    /// The count is known, but arguments are still missing.
     Arguments,
-    /// A command is ready, and its arguments stand in the buffer.
+    /// A command is ready, and its arguments are in the buffer.
     Ready,
-    /// A command is ready, and its arguments stand in `text`.
+    /// A command is ready, and its arguments are in `text`.
     ReadyInline,
     Failed(ProtocolError),
 }
@@ -125,21 +128,21 @@ impl Parser {
         parser
     }
 
-    /// Tells whether the client has authenticated (a new parser assumes so). Until then a command may have at most 10
-    /// arguments of at most 16 KiB, as in Redis, so that strangers cannot make the server hold much. Affects lengths
-    /// that are read from now on.
+    /// Sets whether the client has authenticated; a new parser assumes that it has. As in Redis, an
+    /// unauthenticated command may have at most 10 arguments of at most 16 KiB, which limits the memory that
+    /// an unknown client can consume. Applies to lengths read after this call.
     pub fn set_authenticated(&mut self, authenticated: bool) {
         (self.accepted_args, self.accepted_bulk_len) = self.limits.accepted(authenticated);
     }
 
-    /// Sets other limits. Affects lengths that are read from now on. As for a new parser, the client counts as
-    /// authenticated until [`set_authenticated`](Self::set_authenticated) says otherwise.
+    /// Replaces the limits for lengths read after this call. As with a new parser, the client counts as
+    /// authenticated until [`set_authenticated`](Self::set_authenticated) is called.
     pub fn set_limits(&mut self, limits: Limits) {
         self.limits = limits;
         self.set_authenticated(true);
     }
 
-    /// Reads on in `buffer`, which must hold all bytes not yet consumed (see the rule above). O(new bytes).
+    /// Continues parsing `buffer`, which must hold all unconsumed bytes (see the usage above). O(new bytes).
     ///
     /// Empty requests (`*0`, `*-1`, blank lines) are skipped.
     ///
@@ -171,7 +174,7 @@ impl Parser {
         }
     }
 
-    /// Forgets the command that was handed out.
+    /// Resets the state after a command has been returned.
     #[inline]
     fn begin(&mut self) {
         self.spans.clear();

@@ -1,7 +1,8 @@
-//! Replies (and, for clients, commands) as bytes.
+//! Encodes replies and, for clients, commands.
 //!
-//! [`write()`] takes a whole [`Reply`]; the small functions beside it let a hot path write without building one. All append
-//! to a `Vec<u8>` and cannot fail. Flushing, and a bound on what waits to be flushed, are the connection's business.
+//! [`write()`] takes a whole [`Reply`]. The smaller functions let a hot path write without building one. All
+//! of them append to a `Vec<u8>` and cannot fail. The connection is responsible for flushing and for limiting
+//! pending output.
 
 use memchr::memchr2;
 
@@ -112,13 +113,13 @@ pub fn write_bulk(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// Appends the head of an array; `len` replies must follow.
+/// Appends an array header; `len` replies must follow.
 #[inline]
 pub fn write_array_header(out: &mut Vec<u8>, len: usize) {
     write_length(out, b'*', len);
 }
 
-/// Appends the head of a map; `len` keys, each with its value, must follow.
+/// Appends a map header; `len` key-value pairs must follow.
 pub fn write_map_header(out: &mut Vec<u8>, len: usize, version: Version) {
     match version {
         Version::Resp2 => write_length(out, b'*', len.saturating_mul(2)),
@@ -126,12 +127,12 @@ pub fn write_map_header(out: &mut Vec<u8>, len: usize, version: Version) {
     }
 }
 
-/// Appends the head of a set; `len` replies must follow.
+/// Appends a set header; `len` replies must follow.
 pub fn write_set_header(out: &mut Vec<u8>, len: usize, version: Version) {
     write_length(out, if version == Version::Resp3 { b'~' } else { b'*' }, len);
 }
 
-/// Appends the head of a push message; `len` replies must follow.
+/// Appends a push message header; `len` replies must follow.
 pub fn write_push_header(out: &mut Vec<u8>, len: usize, version: Version) {
     write_length(out, if version == Version::Resp3 { b'>' } else { b'*' }, len);
 }
@@ -145,7 +146,7 @@ pub fn write_null(out: &mut Vec<u8>, version: Version) {
     });
 }
 
-/// Appends null where an array is usual.
+/// Appends a null in place of an array.
 pub fn write_null_array(out: &mut Vec<u8>, version: Version) {
     out.extend_from_slice(match version {
         Version::Resp2 => b"*-1\r\n",
@@ -214,7 +215,8 @@ where
     }
 }
 
-/// `tag`, `text`, line break; breaks inside `text` become spaces, because a peer would take them for the reply's end.
+/// Appends `tag`, `text` and a line break. Line breaks in `text` become spaces, because they would end the
+/// reply.
 fn write_line(out: &mut Vec<u8>, tag: u8, text: &[u8]) {
     out.reserve(text.len() + 3);
     out.push(tag);

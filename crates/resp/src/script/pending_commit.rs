@@ -1,4 +1,5 @@
-//! The commit that the commands of a workspace add up to. Each plan runs on an overlay, so that its reply is known at once.
+//! The commit that a workspace's commands accumulate. Each plan runs on an overlay, so its reply is known
+//! immediately.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -42,7 +43,7 @@ impl PendingCommit {
         }
     }
 
-    /// Has even a single read confirmed by the commit: for rows of a copy that may be behind the others.
+    /// Makes the commit validate even a single read. Needed for rows from a replica that may be stale.
     pub(super) fn validate_every_read(&mut self) {
         self.may_be_stale = true;
     }
@@ -51,14 +52,14 @@ impl PendingCommit {
         !self.ops.is_empty()
     }
 
-    /// Commits if all rows are as they were read, and `further` holds.
+    /// Commits if all rows that were read are unchanged and the checks in `further` pass.
     pub(super) fn submit(
         &mut self,
         catalog: &Catalog,
         contender: Option<&mut Contender>,
         further: Vec<Check<'_>>,
     ) -> CommitResult<Result<Applied, TableError>> {
-        // One row is of one state.
+        // A single read is consistent without validation.
         let unchecked = usize::from(!self.may_be_stale);
         if self.ops.is_empty() && further.is_empty() && self.overlay.checks().count() <= unchecked {
             return CommitResult::Ready(Ok(Applied::default()));
@@ -73,14 +74,14 @@ impl PendingCommit {
         }
     }
 
-    /// The row under a key, which is read from `origin` unless the overlay knows it.
+    /// The row at a key, from the overlay if present and otherwise from `origin`.
     fn load(&mut self, origin: &Table, key: &[u8]) -> Result<Option<&Row>, Answer> {
         let table = origin.id();
         if self.overlay.row(table, key).is_none() {
             if self.swapped.iter().all(|(known, _)| *known != table) {
                 self.swapped.push((table, origin.swapped()));
             }
-            // Refused while the table is loading or damaged, and when other nodes have it.
+            // Fails if the table is loading, damaged or remote.
             let row = origin.row(key).map_err(|error| error_reply::of_table(&error))?;
             self.overlay.load(table, key, row);
         }
@@ -190,7 +191,7 @@ impl Executor<'_> {
         finish(home, args, &mut outcomes.into_iter())
     }
 
-    /// Refuses a key of another partition.
+    /// Rejects a key from another partition.
     fn check_partition(&self, key: &[u8]) -> Result<(), Answer> {
         let Some(partition) = self.partition else { return Ok(()) };
         let (database, _) = mnemon_table::partition_number(partition).ok_or(ELSEWHERE)?;
@@ -199,7 +200,7 @@ impl Executor<'_> {
         if is_here { Ok(()) } else { Err(ELSEWHERE) }
     }
 
-    /// The row under a key as the commands so far have left it.
+    /// The row at a key, including the effects of the commands so far.
     pub(super) fn row(&mut self, table: &Arc<Table>, key: &[u8]) -> Result<Option<Row>, Answer> {
         self.check_partition(key)?;
         let origin = origin(self.catalog, &self.commit.overlay, table);
@@ -242,7 +243,7 @@ impl Executor<'_> {
     }
 }
 
-/// Whether an operation does not care what was there.
+/// Whether an operation is a blind write, independent of the existing row.
 fn replaces(op: &Op<'_>) -> bool {
     match op {
         Op::Put { when, over_bytes_only, expiry, .. } => {

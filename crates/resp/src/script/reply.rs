@@ -1,4 +1,4 @@
-//! Answers as scripts get them, and what scripts answer.
+//! Conversions between command replies and script values.
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use mnemon_script::Value;
 use crate::answer::Answer;
 use crate::protocol::{DecodeLimits, Reply, Version, decode};
 
-/// An answer as a value for a script that wants replies of this version.
+/// Converts an answer to a script value for the given protocol version.
 pub(crate) fn value_of(answer: Answer, version: Version) -> Value {
     match answer {
         Answer::Int(number) => Value::Int(number),
@@ -51,7 +51,7 @@ fn value_of_reply(reply: Reply) -> Value {
     }
 }
 
-/// What a script has answered.
+/// Converts a script's return value to an answer.
 pub(crate) fn answer_of(value: Value) -> Answer {
     match value {
         // Scripts may put any bytes into an error.

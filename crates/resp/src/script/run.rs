@@ -1,4 +1,4 @@
-//! Running a script as often as it takes until its commit goes through.
+//! Runs a script, retrying until its commit succeeds.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -19,42 +19,42 @@ use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf};
 use crate::session::{Answering, Base, GAVE_UP};
 
-/// The longest that a script may run.
+/// Maximum run time of a script.
 pub(crate) const LONGEST: Duration = Duration::from_secs(60);
-/// The longest on a thread that serves clients; one that takes longer begins anew on a thread of its own.
+/// Maximum run time on an I/O thread. A script that takes longer restarts on a blocking thread.
 const SHORT: Duration = Duration::from_micros(500);
-/// Attempts on such a thread.
+/// Maximum number of attempts on an I/O thread.
 const QUICK_ATTEMPTS: usize = 8;
-/// Attempts of a command that only reads to see one state.
+/// Maximum number of attempts by a read-only command to see a consistent state.
 const READER_ATTEMPTS: usize = 4;
-/// Attempts before a script gives up that loses against others every time.
+/// Maximum number of conflicting attempts before a script fails.
 const ATTEMPTS: usize = 1_000;
 
-/// What reads and writes in steps.
+/// Work that reads and writes in steps.
 pub(crate) enum Work {
     Script(ScriptCall),
-    /// A command of this server.
+    /// A built-in command.
     Steps(fn(&mut Workspace<'_>, Args<'_>) -> Answer),
 }
 
-/// A call of such.
+/// One invocation of a `Work`.
 pub(crate) struct Run<'s> {
     pub(crate) host: Cow<'s, Arc<Host>>,
     pub(crate) base: Base<'s>,
     pub(crate) work: Work,
 }
 
-/// What has become of an attempt.
+/// The result of an attempt.
 pub(crate) enum Attempt {
-    /// It is over, whatever others do.
+    /// The reply is final and does not depend on a commit.
     Answered(Answer),
-    /// The commit is under way, and what to answer and publish when it stands.
+    /// The commit is in flight. Holds the reply and the messages to publish if it succeeds.
     Submitted(CommitResult<Result<Applied, TableError>>, Answer, Messages),
-    /// It takes too long for this thread.
+    /// The attempt is too slow for this thread.
     TooLong,
 }
 
-/// The answer to a script that cannot be run.
+/// The error reply for a script that failed.
 pub(crate) fn refused(error: ScriptError) -> Answer {
     match error {
         ScriptError::Raised(text) => Answer::RawError(text),
@@ -71,7 +71,7 @@ pub(crate) fn refused(error: ScriptError) -> Answer {
     }
 }
 
-/// Runs the script that a request calls on a workspace.
+/// Runs a request's script on a workspace.
 pub(crate) fn run_in(
     scripts: &Scripts,
     ScriptCall { known, keys, may_write }: &ScriptCall,
@@ -88,7 +88,7 @@ pub(crate) fn run_in(
         scripts.running.lock().push(signals.clone());
     }
     let answer = interpreter.run_within(&known.script, words, within, workspace);
-    // Commands that take long themselves count as well.
+    // Time spent in slow commands counts too.
     let is_long = interpreter.signals().took() > SHORT;
     if known.is_long.load(Ordering::Relaxed) != is_long {
         known.is_long.store(is_long, Ordering::Relaxed);
@@ -102,7 +102,7 @@ pub(crate) fn run_in(
     answer
 }
 
-/// What to answer when a commit has ended, of which the messages are then published; `None`: others were in its way.
+/// Awaits a commit, publishes its messages and returns the reply. Returns `None` on a conflict.
 async fn settled(
     host: &Host,
     submitted: CommitResult<Result<Applied, TableError>>,
@@ -139,7 +139,7 @@ impl Run<'_> {
                     return Attempt::TooLong;
                 }
                 if lost >= READER_ATTEMPTS && !workspace.has_written() {
-                    // Others write what it reads all the time; it is told what was there when it looked.
+                    // The rows keep changing, so return the values as read, without validation.
                     return Attempt::Answered(answer);
                 }
                 let submitted = workspace.submit(contender, Vec::new());
@@ -148,7 +148,7 @@ impl Run<'_> {
         };
         let answer = match run_in(&self.host.scripts, call, request, within, &mut workspace) {
             Ok(value) => reply::answer_of(value),
-            // As in Redis, what was done before the error stays.
+            // As in Redis, writes made before the error are kept.
             Err(ScriptError::Raised(text)) => Answer::RawError(text),
             Err(ScriptError::Stopped(Stop::TimedOut)) if within <= SHORT => return Attempt::TooLong,
             Err(error) => return Attempt::Answered(refused(error)),
@@ -161,7 +161,7 @@ impl Run<'_> {
         matches!(&self.work, Work::Script(call) if call.known.is_long.load(Ordering::Relaxed))
     }
 
-    /// Runs the script here if it is quick, else aside.
+    /// Runs the script on this thread if it is quick, and on a blocking thread otherwise.
     pub(crate) fn start(self, request: Args<'_>, now_ms: u64) -> Result<Answer, Answering> {
         let mut first = None;
         if !self.is_long() {
@@ -191,7 +191,8 @@ impl Run<'_> {
 }
 
 impl Run<'static> {
-    /// Runs the script on threads of its own until it is done. `first`: an attempt that is under way.
+    /// Runs the script on blocking threads until it completes. `first` is an attempt that is already in
+    /// flight.
     async fn finish(self, request: ArgsBuf, first: Option<Attempt>) -> Answer {
         if let Some(Attempt::Submitted(submitted, answer, messages)) = first
             && let Some(answer) = settled(&self.host, submitted, answer, messages).await

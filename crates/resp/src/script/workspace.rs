@@ -1,7 +1,7 @@
-//! Commands that run one after another and become one commit: those of a script, and of a transaction that has scripts.
+//! Runs a sequence of commands as one commit, for a script or a transaction that contains scripts.
 //!
-//! Each runs at once, on an overlay. The commit goes through if the rows are still as they were read;
-//! else all of it is done again on the present ones.
+//! Each command runs immediately on an overlay. The commit succeeds if the rows that were read are unchanged;
+//! otherwise the whole sequence runs again (optimistic concurrency control).
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -26,27 +26,27 @@ const NO_WRITES: Answer = Answer::error("ERR Write commands are not allowed from
 const TOO_LARGE: Answer =
     Answer::error("TOOLARGE the script or transaction writes more than 1 GiB; split it");
 
-/// Bytes that the commands may write together: they are kept until the commit.
+/// Maximum total bytes that the commands may write. The writes are buffered until the commit.
 const MOST_BYTES: usize = 1 << 30;
 
-/// Runs commands on behalf of a client and collects what they do.
+/// Runs commands on behalf of a client and collects their effects.
 pub(crate) struct Workspace<'h> {
     host: &'h Arc<Host>,
     base: &'h Base<'h>,
     database: Cow<'h, Arc<Table>>,
-    /// For commands that need one, and for the rights of users who have not all.
+    /// Created for commands that need a session, and to check the permissions of restricted users.
     session: Option<Box<Session>>,
     commit: PendingCommit,
-    /// To be published once the commit stands.
+    /// Messages to publish once the commit succeeds.
     messages: Vec<(Kind, Vec<u8>, Vec<u8>)>,
-    /// Of all commands that write.
+    /// Total size of the write commands.
     bytes: usize,
-    /// Whether commands come from a script, which may not run all.
+    /// Whether the commands come from a script, in which some are not allowed.
     pub(crate) is_script: bool,
     pub(crate) may_write: bool,
-    /// Whether others wait meanwhile.
+    /// Whether this runs on an I/O thread, where it delays other clients.
     pub(crate) is_hurried: bool,
-    /// A command has found that it takes too long for that.
+    /// Whether a command has found that it is too slow for an I/O thread.
     pub(crate) wants_time: bool,
 }
 
@@ -77,7 +77,7 @@ impl<'h> Workspace<'h> {
         self.session.as_ref().map_or(self.base.number, |session| session.planned_database())
     }
 
-    /// Selects a database that was selected before.
+    /// Reselects a previously selected database.
     pub(crate) fn return_to(&mut self, number: usize) {
         if number != self.selected() {
             self.session().select(number);
@@ -153,7 +153,7 @@ impl<'h> Workspace<'h> {
         }
     }
 
-    /// Whether a command may go on that takes long; if not, it is run again where it may.
+    /// Whether a slow command may continue. If not, it is restarted on a blocking thread.
     pub(crate) fn may_take_long(&mut self) -> bool {
         self.wants_time |= self.is_hurried;
         !self.is_hurried
@@ -167,7 +167,7 @@ impl<'h> Workspace<'h> {
     /// The row under a key of the selected database.
     ///
     /// # Errors
-    /// The refusal to answer.
+    /// Returns the error reply for the client.
     pub(crate) fn read(&mut self, key: &[u8]) -> Result<Option<Row>, Answer> {
         let mut executor = self.executor();
         executor.row(executor.database, key)
@@ -176,7 +176,7 @@ impl<'h> Workspace<'h> {
     /// Changes a row of the selected database.
     ///
     /// # Errors
-    /// The refusal to answer.
+    /// Returns the error reply for the client.
     pub(crate) fn write(&mut self, op: Op<'_>) -> Result<(), Answer> {
         let mut executor = self.executor();
         executor.apply(executor.database, op)?.map(drop).map_err(error_reply::of_string)
@@ -198,7 +198,7 @@ impl<'h> Workspace<'h> {
         if self.base.user.may_do_everything() { None } else { self.session().forbidden(command, args) }
     }
 
-    /// Makes the commit, under the condition that all rows are as they were read, and under further ones.
+    /// Commits if all rows that were read are unchanged and the checks in `further` pass.
     pub(crate) fn submit(
         &mut self,
         contender: Option<&mut Contender>,
@@ -207,7 +207,7 @@ impl<'h> Workspace<'h> {
         self.commit.submit(&self.host.catalog, contender, further)
     }
 
-    /// What was to be published, for when the commit stands.
+    /// Takes the messages to publish once the commit succeeds.
     pub(crate) fn take_messages(&mut self) -> Messages {
         Messages(std::mem::take(&mut self.messages))
     }

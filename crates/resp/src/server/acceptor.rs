@@ -1,4 +1,4 @@
-//! The process that accepts connections. Each gets a process of its own on the thread that has the fewest.
+//! The process that accepts connections. Each connection gets its own process on the thread with the fewest.
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -21,29 +21,29 @@ use crate::limit::Limit;
 use crate::server::connection_slot::ConnectionSlot;
 use crate::server::tree::{CLIENTS, Plan};
 
-/// Unanswered probes after which a peer counts as gone.
+/// Number of unanswered keepalive probes after which a peer is considered dead.
 const KEEPALIVE_PROBES: u32 = 3;
-/// How long a stopping server gives its clients to read the answers to what has arrived.
+/// Time that a stopping server gives clients to read the replies to commands already received.
 pub(super) const GOODBYE_WITHIN: Duration = Duration::from_secs(2);
-/// How long to wait when the process has no more file descriptors.
+/// Delay before accepting again when file descriptors are exhausted.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// How long to wait for the supervisor of the clients, when it is just being started again, before looking once more.
+/// Delay between lookups of the client supervisor while it restarts.
 const LOOK_AFTER: Duration = Duration::from_millis(5);
-/// How often it is looked for.
+/// Maximum number of such lookups.
 const LOOKS: u32 = 400;
-/// How long a client may take to stop that has not left when it was asked to.
+/// Shutdown timeout for a client process that did not exit when asked.
 const STOP_WITHIN: Duration = Duration::from_secs(1);
 
-/// How clients speak that connect at an address.
+/// The protocol that a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Transport {
     Plain,
     Tls,
-    /// As with a node of Redis Cluster.
+    /// The Redis Cluster protocol.
     Cluster,
 }
 
-/// A listener, and how its clients speak.
+/// A listener and its transport.
 pub(super) type Listener = (TcpListener, Transport);
 
 /// A socket that waits for its process.
@@ -53,8 +53,8 @@ struct Arrival {
     transport: Transport,
 }
 
-/// Accepts until its supervisor ends it, or the server stops; then has the clients leave and waits for them. The listeners stay
-/// open when this fails: who connects meanwhile waits.
+/// Accepts connections until the supervisor stops this process or the server stops, then closes the clients
+/// gracefully. If this process fails, the listeners stay open and new connections wait in the backlog.
 pub(super) async fn accept(plan: Arc<Plan>, mut me: Context) -> ExitReason {
     me.trap_exit(true);
     let listeners = match open(&plan) {
@@ -86,7 +86,8 @@ pub(super) async fn accept(plan: Arc<Plan>, mut me: Context) -> ExitReason {
     ExitReason::Shutdown
 }
 
-/// Has all clients leave once what has arrived of them is answered, and waits for them for [`GOODBYE_WITHIN`] at most.
+/// Asks all clients to close after their received commands are answered, and waits at most
+/// [`GOODBYE_WITHIN`].
 pub(super) async fn say_goodbye(host: &Host) {
     host.client_registry.iter().for_each(|client| client.ask_to_leave());
     drop(tokio::time::timeout(GOODBYE_WITHIN, host.vacated()).await);
@@ -94,7 +95,7 @@ pub(super) async fn say_goodbye(host: &Host) {
 
 type Opened = (tokio::net::TcpListener, Transport);
 
-/// The listeners, for this process: none once the server has stopped.
+/// Clones the listeners for this process. Empty once the server has stopped.
 fn open(plan: &Plan) -> std::io::Result<Vec<Opened>> {
     let opened = |(listener, transport): &Listener| {
         Ok((tokio::net::TcpListener::from_std(listener.try_clone()?)?, *transport))
@@ -122,7 +123,7 @@ async fn admit(plan: &Arc<Plan>, stream: TcpStream, transport: Transport, system
     if connected >= bounds.max_clients {
         host.stats.limits.hit(Limit::Clients, &Peer(&stream), host.heartbeat_ms());
         if transport != Transport::Tls {
-            // A socket that was just opened takes so little at once.
+            // A new socket always has buffer space for this short message.
             let _ = stream.try_write(b"-ERR max number of clients reached\r\n");
         }
         return;
@@ -139,7 +140,7 @@ async fn admit(plan: &Arc<Plan>, stream: TcpStream, transport: Transport, system
             let clients = system.whereis(CLIENTS).and_then(|pid| DynamicSupervisor::of(system, pid).ok());
             if let Some(clients) = clients {
                 let started = clients.start_child(client(plan, id, arrival.clone())).await;
-                // Killed before it came to this one, the next supervisor is asked.
+                // If the supervisor was killed before it handled this request, try its replacement.
                 if started.is_ok() || arrival.lock().is_none() {
                     return started.map(drop);
                 }
@@ -149,7 +150,7 @@ async fn admit(plan: &Arc<Plan>, stream: TcpStream, transport: Transport, system
         Err(Error::NoProcess)
     };
     let gone = async {
-        // A server that stops waits for nobody who has only just come.
+        // A stopping server does not wait for clients that have only just connected.
         drop(plan.stopped.clone().wait_for(|stopped| *stopped).await);
         Err(Error::NoProcess)
     };
@@ -159,7 +160,7 @@ async fn admit(plan: &Arc<Plan>, stream: TcpStream, transport: Transport, system
     }
 }
 
-/// The client with this number, as a child of the supervisor of all.
+/// The child specification for a client under the client supervisor.
 fn client(plan: &Arc<Plan>, id: u64, arrival: Arc<Mutex<Option<Arrival>>>) -> ChildSpec {
     let plan = plan.clone();
     let client = ChildSpec::new(format!("client-{id}"), move |me| {
@@ -170,11 +171,11 @@ fn client(plan: &Arc<Plan>, id: u64, arrival: Arc<Mutex<Option<Arrival>>>) -> Ch
     client.restart(Restart::Temporary).shutdown(Shutdown::Timeout(STOP_WITHIN))
 }
 
-/// Starts the process on the thread of its place.
+/// Starts the client's process on the thread of its slot.
 fn serve(plan: &Plan, arrival: Arrival, me: &Me) -> Result<Pid> {
     let Arrival { stream, place, transport } = arrival;
     let runtime = plan.runtimes.get(place.number).ok_or(Error::NoProcess)?;
-    // The socket is watched by the thread that serves it.
+    // Register the socket with the runtime of the thread that serves it.
     let entered = runtime.enter();
     let stream = TcpStream::from_std(stream)
         .map_err(|error| Error::Start(ExitReason::error(format!("the socket cannot be watched: {error}"))))?;
@@ -202,13 +203,14 @@ fn serve(plan: &Plan, arrival: Arrival, me: &Me) -> Result<Pid> {
     spawned.map(|spawned| spawned.pid)
 }
 
-/// Sets what can be set of a socket. Where that fails, the connection works all the same.
+/// Sets the socket options. The connection still works if this fails.
 fn prepare(stream: &TcpStream, bounds: &Bounds) {
-    // Answers are written in whole batches, so waiting for more to send only costs time.
+    // Replies are written in whole batches, so Nagle's algorithm would only add latency.
     let _ = stream.set_nodelay(true);
     if bounds.tcp_keepalive_s > 0 {
         let after = Duration::from_secs(bounds.tcp_keepalive_s);
-        // As in Redis, the probes take as long again. The system counts in whole seconds, and refuses an interval of none.
+        // As in Redis, probing lasts as long as the idle time. The system counts whole seconds and rejects a
+        // zero interval.
         let interval = (after / KEEPALIVE_PROBES).max(Duration::from_secs(1));
         let keepalive =
             TcpKeepalive::new().with_time(after).with_interval(interval).with_retries(KEEPALIVE_PROBES);
@@ -216,7 +218,7 @@ fn prepare(stream: &TcpStream, bounds: &Bounds) {
     }
 }
 
-/// The address of the other side, asked for when it is shown.
+/// The peer address, looked up only when it is displayed.
 struct Peer<'a>(&'a TcpStream);
 
 impl std::fmt::Display for Peer<'_> {

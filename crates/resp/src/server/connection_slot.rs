@@ -1,4 +1,4 @@
-//! The place that a connection takes among the clients of its thread.
+//! A connection's slot in the client count of its thread.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -7,17 +7,17 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use crate::host::Host;
 use crate::stats::ThreadStats;
 
-/// A place; it is free again when this is dropped.
+/// A slot, released on drop.
 pub(crate) struct ConnectionSlot {
     pub(crate) host: Arc<Host>,
-    /// Of the thread.
+    /// The index of the thread.
     pub(crate) number: usize,
-    /// The client's number, never given twice.
+    /// The client ID, which is never reused.
     pub(crate) client: u64,
 }
 
 impl ConnectionSlot {
-    /// Takes a place with the thread of this number.
+    /// Takes a slot on the thread with this index.
     pub(crate) fn take(host: Arc<Host>, number: usize) -> Self {
         let thread = host.stats.thread(number);
         thread.connected.fetch_add(1, Relaxed);
@@ -46,7 +46,7 @@ impl Host {
     pub(crate) async fn vacated(&self) {
         loop {
             let mut emptied = pin!(self.emptied.notified());
-            // From here on no end of a place is missed.
+            // Register before checking, so that no released slot is missed.
             emptied.as_mut().enable();
             if self.stats.threads().iter().all(|stats| stats.connected.load(SeqCst) == 0) {
                 return;

@@ -1,4 +1,4 @@
-//! The server's heartbeat: the time for those who need it roughly, memory, and clients that must go.
+//! The server's heartbeat: updates the coarse clock, checks memory and enforces client timeouts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,12 +7,12 @@ use tokio::time::MissedTickBehavior;
 
 use crate::host::Host;
 
-/// How often the time is noted and memory weighed.
+/// Interval between clock updates and memory checks.
 const BEAT: Duration = Duration::from_millis(100);
-/// Clients are looked at once in so many beats.
+/// Number of beats between client checks.
 const CHECK_CLIENTS_EVERY: u32 = 10;
 
-/// Beats forever.
+/// Runs the heartbeat indefinitely.
 pub(super) async fn beat(host: Arc<Host>) {
     let mut ticks = tokio::time::interval(BEAT);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -1,4 +1,4 @@
-//! The process of an I/O thread that tells its clients of their mail.
+//! The process on each I/O thread that wakes clients with queued messages.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::host::Host;
 use crate::wakeup_queue::KEPT_ROOM;
 
-/// Tells the clients of the thread with this number, forever. Begins with those whom nobody has told yet.
+/// Wakes the clients of the thread with this index, indefinitely. Starts with any wakeups that are already
+/// queued.
 pub(super) async fn deliver(host: Arc<Host>, number: usize) {
     let thread = host.stats.thread(number);
     let commands = || thread.commands.load(Relaxed);
@@ -21,11 +22,11 @@ pub(super) async fn deliver(host: Arc<Host>, number: usize) {
         next.drain(..).for_each(|client| client.wake());
         next.shrink_to(KEPT_ROOM);
         if more {
-            // The runtime runs whom this has woken, and looks what has arrived at sockets, before it comes back.
+            // Before resuming, the runtime runs the woken tasks and polls the sockets.
             tokio::task::yield_now().await;
         } else {
             thread.wakeup_queue.arrival().await;
-            // What was run while nobody had mail has kept nobody waiting.
+            // Commands that ran while the queue was empty delayed no wakeup.
             seen = commands();
         }
     }

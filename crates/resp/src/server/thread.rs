@@ -1,4 +1,4 @@
-//! An I/O thread: a runtime of its own, on which the processes of its clients run.
+//! An I/O thread with its own runtime, which runs the processes of its clients.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -13,13 +13,13 @@ use crate::host::Host;
 use crate::server::acceptor::say_goodbye;
 use crate::server::tree::Plan;
 
-/// Queries of this thread's clients that may run aside at once; others wait for one to end.
+/// Maximum number of concurrent blocking queries per I/O thread. Further queries wait.
 const QUERY_THREADS: usize = 4;
 /// How long a stopping thread waits for such queries.
 const QUERIES_WITHIN: Duration = Duration::from_secs(2);
 
-/// Starts the thread with this number. It runs the processes that are put on its runtime until the server stops; `alive` is
-/// dropped when it ends.
+/// Starts the I/O thread with this index. It runs the processes spawned on its runtime until the server
+/// stops, and drops `alive` when it exits.
 pub(super) fn start(
     number: usize,
     host: Arc<Host>,
@@ -39,12 +39,13 @@ pub(super) fn start(
     let run = move || {
         rest_precisely();
         runtime.block_on(async {
-            // Dropped: the server could not be started.
+            // The sender is dropped if the server failed to start.
             let Ok(plan) = plan.await else { return };
             let mut stopped = plan.stopped.clone();
-            // Told to, or the server was dropped.
+            // Completes on shutdown or when the server is dropped.
             drop(stopped.wait_for(|stopped| *stopped).await);
-            // Also for the clients of other threads: they are linked to the acceptor, which may run on this one.
+            // Wait for the clients of other threads too: they are linked to the acceptor, which may run on
+            // this thread.
             say_goodbye(&plan.host).await;
         });
         runtime.shutdown_timeout(QUERIES_WITHIN);

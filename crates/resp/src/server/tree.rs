@@ -1,16 +1,16 @@
-//! The server's processes: who accepts, who serves, who keeps the time.
+//! The server's supervision tree.
 //!
 //! ```text
 //! resp                     one_for_one
-//! ├── heartbeat            the time for those who need it roughly, memory, clients that must go
-//! ├── keyspace             tells of keys that change, if that is wanted
-//! ├── postman-N            on each I/O thread: tells its clients that messages have come for them
-//! ├── clients              dynamic: a process a client, on the I/O thread of its socket
-//! └── door                 accepts; when it is stopped, has the clients leave in order
+//! ├── heartbeat            updates the coarse clock, checks memory, enforces client timeouts
+//! ├── keyspace             publishes keyspace events, if enabled
+//! ├── postman-N            one per I/O thread: wakes clients with queued messages
+//! ├── clients              dynamic: one process per client, on the I/O thread of its socket
+//! └── door                 accepts connections; closes clients gracefully when stopped
 //! ```
 //!
-//! What must stay true: what a process needs to begin again stands here and outlives it: the listeners and the threads. A
-//! client that ends takes nobody along; clients outlive an acceptor that fails.
+//! Invariants: the resources that a process needs to restart (listeners and threads) are held here and
+//! outlive it. A client's exit affects no other process, and clients survive a failure of the acceptor.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,18 +27,18 @@ use crate::host::Host;
 use crate::keyspace;
 use crate::protocol::Limits;
 
-/// The name under which the supervisor of the clients runs.
+/// The registered name of the client supervisor.
 pub(super) const CLIENTS: &str = "resp.clients";
-/// Restarts of the server's processes that are borne in [`RESTARTS_WITHIN`].
+/// Maximum number of process restarts within [`RESTARTS_WITHIN`].
 const RESTARTS: u32 = 20;
 const RESTARTS_WITHIN: Duration = Duration::from_secs(10);
 
-/// What the processes begin with.
+/// The resources from which the processes are started.
 pub(super) struct Plan {
     pub(super) host: Arc<Host>,
     pub(super) limits: Limits,
     pub(super) tls: Option<Arc<Acceptor>>,
-    /// Those of the I/O threads.
+    /// The runtimes of the I/O threads.
     pub(super) runtimes: Vec<Handle>,
     /// Empty once the server has stopped.
     pub(super) open_listeners: Mutex<Vec<Listener>>,
@@ -46,7 +46,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Whether the server was told to stop, or was dropped.
+    /// Whether the server was shut down or dropped.
     pub(super) fn is_stopped(&self) -> bool {
         *self.stopped.borrow() || self.stopped.has_changed().is_err()
     }
@@ -74,7 +74,7 @@ impl Plan {
         });
         let threads = SupervisorSpec::new(Strategy::OneForOne)
             .name("resp")
-            // A runtime that ends, as all do when the server stops, takes its notifier along.
+            // When a runtime stops, as all do at shutdown, its notifier exits with it.
             .intensity(RESTARTS + u32::try_from(self.runtimes.len()).unwrap_or(u32::MAX), RESTARTS_WITHIN)
             .child(heartbeat)
             .child(keyspace);
@@ -91,13 +91,13 @@ impl Plan {
     ) -> ChildSpec {
         let plan = self.clone();
         ChildSpec::new(id, move |me| {
-            // A server that stops wants nobody started again.
+            // Do not restart processes while the server is stopping.
             let started = if plan.is_stopped() { Err(Error::Ignored) } else { start(&plan, &me) };
             async move { started }
         })
     }
 
-    /// The process that tells the clients of the I/O thread with this number of their mail.
+    /// The process that wakes clients with queued messages on the I/O thread with this index.
     fn notifier(self: &Arc<Self>, number: usize) -> ChildSpec {
         self.child(format!("postman-{number}"), move |plan, me| {
             let host = plan.host.clone();
@@ -106,7 +106,7 @@ impl Plan {
         })
     }
 
-    /// On the I/O thread with this number.
+    /// Spawn options for the I/O thread with this index.
     fn options(&self, number: usize, module: &'static str) -> SpawnOptions {
         let options = SpawnOptions::new().link().module(module);
         match self.runtimes.get(number) {

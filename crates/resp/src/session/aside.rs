@@ -1,8 +1,8 @@
-//! Writes of many megabytes run on a thread for such work: to copy the values, and to sum them up for the log, takes so long that the
-//! other clients of the I/O thread would wait for it.
+//! Runs writes of many megabytes on a blocking thread. Copying the values and checksumming them for the log
+//! would otherwise delay the other clients of the I/O thread.
 //!
-//! The bytes are not copied to get there. The connection gives its buffer away, once it has learnt from
-//! [`Session::take_wish`] that somebody waits for it.
+//! The request bytes are not copied. The connection hands over its buffer when [`Session::take_wish`] shows
+//! that a task is waiting for it.
 
 use tokio::sync::oneshot;
 
@@ -11,27 +11,27 @@ use crate::answer::Answer;
 use crate::command::{Command, Run, flag};
 use crate::protocol::{Args, Limits, Parser, Progress};
 
-/// Arguments of so many bytes together; less takes some milliseconds at most.
+/// Minimum total argument size for offloading. Smaller writes take a few milliseconds at most.
 pub(super) const MANY_BYTES: usize = 4 << 20;
 
-/// A command as it has arrived.
+/// The raw bytes of a command.
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) bytes: Vec<u8>,
-    /// Where it begins.
+    /// The offset of the command in `bytes`.
     pub(crate) start: usize,
 }
 
-/// Who waits for the request that was run last.
+/// Sends the bytes of the last request to the task that is waiting for them.
 pub(crate) type Wish = oneshot::Sender<Request>;
 
 impl Session {
-    /// Runs a command whose client may do so on another thread; `None`: it runs here.
+    /// Runs a large write on a blocking thread if possible. Returns `None` if it should run on this thread.
     #[cold]
     pub(super) fn run_aside(&mut self, command: &Command, args: Args<'_>) -> Option<Execution> {
         let catalog = &self.host.catalog;
         let is_plain = matches!(command.run, Run::Data(_)) && command.has(flag::WRITE);
-        // Those of a cluster are cut into messages, and have a lower limit.
+        // In a cluster, writes are split into messages and have a lower size limit.
         let is_of_group = catalog.has_groups() || catalog.has_remote_tables() || self.is_late;
         if args.extent() < MANY_BYTES || !is_plain || is_of_group || self.client_handle.thread.is_none() {
             return None;
@@ -50,7 +50,7 @@ impl Session {
         })))
     }
 
-    /// Who wants the bytes of the last command.
+    /// Takes the sender for the last command's bytes, if a task needs them.
     #[inline]
     pub(crate) fn take_wish(&mut self) -> Option<Wish> {
         self.wish.take()
@@ -58,7 +58,7 @@ impl Session {
 }
 
 fn run(mut session: Session, request: &Request) -> Execution {
-    // It was held against the limits in force when it arrived.
+    // The request was already checked against the limits when it arrived.
     let limits = Limits { max_bulk_len: usize::MAX, max_request_len: usize::MAX, ..Limits::default() };
     let mut parser = Parser::new(limits);
     let bytes = request.bytes.get(request.start..).unwrap_or_default();

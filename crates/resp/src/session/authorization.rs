@@ -1,8 +1,8 @@
-//! What a client may run: the rights of its user, and the memory there is.
+//! Admission checks for commands: user permissions and available memory.
 //!
-//! A command that reads rows needs the right to read their table, one that writes them the right to write it, and one
-//! that does both, or tells what was there, both rights. Commands that administer the server are for `default`, and for operators whom their role
-//! allows it.
+//! A command that reads rows needs read permission on their table, and one that writes needs write
+//! permission. A command that does both, or returns previous values, needs both. Administrative commands are
+//! restricted to `default` and to operators whose role allows them.
 
 use mnemon_table::DATABASES;
 
@@ -15,7 +15,7 @@ use crate::session::{Session, table_of_channel};
 const NO_TABLE: Answer =
     Answer::error("NOPERM this user has no permissions to access one of the keys used as arguments");
 
-/// Commands that write and tell nothing of what was there.
+/// Blind writes: commands that write without returning previous values.
 const BLIND: &[&str] = &[
     "set",
     "setex",
@@ -59,21 +59,22 @@ const BLIND: &[&str] = &[
     "t.clear",
 ];
 
-/// Commands of the server's family that tell nothing of it.
+/// Commands that may be in the server family but reveal nothing about the server.
 const HARMLESS: &[&str] = &["time", "dbsize", "flushdb", "flushall", "swapdb", "command", "lolwut", "ping"];
 
-/// Subcommands that concern others.
+/// Subcommands that affect other clients.
 const ADMINISTRATION: &[(&str, &[&str])] = &[
     ("script", &["flush", "kill"]),
     ("client", &["kill", "list", "pause", "unpause", "unblock", "no-evict"]),
     ("acl", &["cat", "getuser", "list", "users", "log", "load", "save", "setuser", "deluser", "dryrun"]),
 ];
 
-/// Those that tell what was written to any table, or how to become another user: for `default` even where a user administers.
+/// Subcommands that reveal data written to any table, or other users' credentials. Restricted to `default`,
+/// even for administrators.
 const RESERVED: &[(&str, &[&str])] = &[("acl", &["getuser", "list"]), ("slowlog", &["get"])];
 
 impl Session {
-    /// What a client hears that may not run this command; `None`: it may.
+    /// The permission error for this command, or `None` if it is allowed.
     pub(crate) fn forbidden(&self, command: &Command, args: Args<'_>) -> Option<Answer> {
         if self.user.may_do_everything() || command.has(flag::NO_AUTH) {
             return None;
@@ -107,7 +108,7 @@ impl Session {
         (!self.touched(command, args).iter().all(|table| allowed(table.as_ref()))).then_some(NO_TABLE)
     }
 
-    /// The tables that a command concerns.
+    /// The tables that a command accesses.
     pub(crate) fn touched(&self, command: &Command, args: Args<'_>) -> Vec<Vec<u8>> {
         let database = |number: usize| format!("db{number}").into_bytes();
         let numbered = |text: &[u8]| integer(text).and_then(|number| usize::try_from(number).ok());
@@ -126,7 +127,7 @@ impl Session {
             "swapdb" => args.iter().skip(1).filter_map(numbered).map(database).collect(),
             "move" => [Some(selected), numbered(arg(args, 2))].into_iter().flatten().map(database).collect(),
             "copy" => {
-                // Keys may be called so as well, and the option may stand several times.
+                // A key may also be named `DB`, and the option may be repeated.
                 let places = (3..args.len()).filter(|place| is("DB", arg(args, *place)));
                 let others = places.filter_map(|place| numbered(arg(args, place + 1)));
                 std::iter::once(selected).chain(others).map(database).collect()
@@ -145,7 +146,7 @@ impl Session {
         }
     }
 
-    /// What a client hears whose command needs memory while there is none.
+    /// The out-of-memory error, if the command allocates and memory is short.
     pub(super) fn lacks_memory(&self, command: &Command, args: Args<'_>) -> Option<Answer> {
         let demands = |command: &Command| command.has(flag::DENYOOM);
         let needs = || demands(command) || command.name == "exec" && self.queues(demands);

@@ -1,5 +1,6 @@
-//! What a command has to wait for before it runs, so that its I/O thread does not: room in the log, as a value of some hundred megabytes
-//! keeps the disc busy for seconds; and the end of a commit of thousands of operations that holds the table.
+//! Asynchronous waits before a command runs, so that it does not block its I/O thread. A command waits for
+//! space in the log (a value of several hundred megabytes keeps the disk busy for seconds), and for any
+//! commit of thousands of operations that holds its table.
 
 use std::pin::Pin;
 
@@ -10,7 +11,8 @@ use crate::protocol::Args;
 type Turn = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 impl Session {
-    /// What the command waits for. It waits once: after a timeout it runs, and the store refuses it if there is still no room.
+    /// The wait that the command needs, if any. It waits only once: after a timeout it runs, and the store
+    /// rejects it if there is still no space.
     #[inline]
     pub(super) fn await_turn(&mut self, command: &Command, args: Args<'_>) -> Option<Execution> {
         if std::mem::take(&mut self.has_waited) || !self.may_wait {
@@ -32,7 +34,7 @@ impl Session {
     fn await_commit(&self, command: &Command, args: Args<'_>) -> Option<Turn> {
         let catalog = &self.host.catalog;
         match command.family {
-            // `INFO` and the like tell what is known.
+            // `INFO` and similar commands report the current state without waiting.
             Family::Connection | Family::PubSub | Family::Server => None,
             Family::Transactions if command.name != "exec" => None,
             Family::Table => {
@@ -46,7 +48,7 @@ impl Session {
     #[inline]
     fn await_log(&self, command: &Command, args: Args<'_>) -> Option<Turn> {
         let room = self.host.catalog.log_room(args.iter().map(<[u8]>::len).sum())?;
-        // The `T.` commands name their tables, most of which are kept on disc if there is a log.
+        // `T.` commands name their own tables, most of which are on disk if there is a log.
         (self.database.is_logged() || command.family == Family::Table).then(|| Box::pin(room) as Turn)
     }
 }

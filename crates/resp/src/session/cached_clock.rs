@@ -1,14 +1,14 @@
-//! When a session asks for the time: once for many pipelined writes, since asking costs as much as writing.
+//! Shares one clock reading among many pipelined writes, because reading the clock costs as much as a write.
 //!
-//! What must stay true: a command never uses a time of before its own batch, so no client sees a row live whose end
-//! another has seen before it sent the command.
+//! Invariant: a command never uses a time from before its own batch. A client therefore never sees a row that
+//! another client saw expire before the command was sent.
 
 use mnemon_table::TableVersion;
 
 /// Writes that may share one reading of the clock.
 const WRITES_A_READING: u8 = 64;
 
-/// The readings of one session.
+/// The cached clock of one session.
 #[derive(Debug, Default)]
 pub(super) struct CachedClock {
     in_batch: bool,
@@ -22,7 +22,7 @@ impl CachedClock {
         self.left = 0;
     }
 
-    /// The time of the next write. Outside of batches always the present.
+    /// The time for the next write. Outside a batch, always the current time.
     #[inline]
     pub(super) fn now_ms(&mut self, table: &TableVersion) -> u64 {
         if self.left > 0 {

@@ -1,9 +1,10 @@
-//! `MULTI` and `EXEC`: the queue of commands, and how it becomes one commit.
+//! `MULTI` and `EXEC`: queues commands and runs them as one commit.
 //!
-//! `EXEC` plans all queued commands, submits all their operations once, together with the versions of the watched keys,
-//! and makes the answers from the outcomes. A command that fails does not hold up the others, as in Redis. Guarded
-//! commands add the rows they looked at to the conditions; if only those have changed, the whole is planned again.
-//! Queries are answered behind the commit, each from the state in which it stood in the queue.
+//! `EXEC` plans all queued commands, submits their operations together with the versions of the watched keys,
+//! and builds the replies from the outcomes. As in Redis, a failing command does not stop the others. Guarded
+//! commands add the rows they read to the commit's conditions; if only those rows have changed, the
+//! transaction is planned again. Queries run after the commit, each against the state at its position in the
+//! queue.
 
 mod guarded_reads;
 mod planner;
@@ -23,11 +24,11 @@ use crate::session::watching::Watches;
 use crate::session::{Execution, Session};
 use planner::{Attempt, Piece, Planner};
 
-/// Commands that one transaction may hold.
+/// Maximum number of commands in a transaction.
 const MAX_COMMANDS: usize = 1 << 20;
-/// Transactions from here on, in commands, take milliseconds, and so run on a thread of their own.
+/// Transactions with at least this many commands take milliseconds, so they run on a blocking thread.
 const LONG: usize = 4096;
-/// Bytes of arguments that one transaction may hold.
+/// Maximum total argument size of a transaction in bytes.
 const MAX_BYTES: usize = 1 << 30;
 
 const QUEUED: Answer = Answer::Static(b"+QUEUED\r\n");
@@ -39,9 +40,9 @@ pub(super) struct Queue {
     bytes: usize,
     /// The database in which the next command will run, if the queue selects one.
     pub(super) database: Option<usize>,
-    /// The partition of a table or database that all commands are on, if they are.
+    /// The partition that all the commands use, if any.
     pub(super) partition: Option<String>,
-    /// A command was refused: `EXEC` will be.
+    /// Whether a command was rejected, which makes `EXEC` fail.
     spoiled: bool,
 }
 
@@ -55,14 +56,14 @@ impl std::fmt::Debug for Queue {
 }
 
 impl Queue {
-    /// Whether a command concerns the session and not the data.
+    /// Whether any queued command acts on the session rather than on data.
     fn has_own(&self) -> bool {
         self.commands.iter().any(|(command, _)| matches!(command.run, Run::Session(_)))
     }
 }
 
 impl Session {
-    /// `MULTI`; `false` when a transaction is being built already.
+    /// `MULTI`. Returns `false` if a transaction is already open.
     pub(crate) fn begin(&mut self) -> bool {
         if self.queue.is_some() {
             return false;
@@ -73,19 +74,19 @@ impl Session {
         true
     }
 
-    /// Forgets the transaction and the watched keys.
+    /// Discards the transaction and the watched keys.
     pub(crate) fn discard(&mut self) {
         self.unwatch();
         self.queue = None;
         self.look_again();
     }
 
-    /// The database in which the next command will run: inside `MULTI` what the queue selects.
+    /// The database in which the next command will run, including any `SELECT` queued inside `MULTI`.
     pub(crate) fn planned_database(&self) -> usize {
         self.queue.as_ref().and_then(|queue| queue.database).unwrap_or(self.number)
     }
 
-    /// Whether `EXEC` would run a command that fulfils a condition. O(queued commands).
+    /// Whether any queued command satisfies a condition. O(queued commands).
     pub(super) fn queues(&self, condition: impl Fn(&Command) -> bool) -> bool {
         self.queue.as_ref().is_some_and(|queue| queue.commands.iter().any(|(command, _)| condition(command)))
     }
@@ -95,14 +96,14 @@ impl Session {
         self.queue.as_ref().map(|queue| queue.commands.len())
     }
 
-    /// Notes that a command of the transaction was refused.
+    /// Marks the transaction as failed because one of its commands was rejected.
     pub(crate) fn spoil(&mut self) {
         if let Some(queue) = &mut self.queue {
             queue.spoiled = true;
         }
     }
 
-    /// Queues a command of a transaction; `None` when it is to run now.
+    /// Queues a command in the transaction. Returns `None` if it should run now.
     pub(super) fn enqueue(&mut self, command: &'static Command, args: Args<'_>) -> Option<Answer> {
         let queue = self.queue.as_mut()?;
         if !self.watches.is_empty()
@@ -160,7 +161,7 @@ impl Session {
         if queue.commands.iter().any(|(command, _)| command.run.has_steps()) {
             return self.exec_with_scripts(queue, watches);
         }
-        // What concerns the session runs on its thread.
+        // Session commands must run on the session's thread.
         if queue.commands.len() >= LONG && !queue.has_own() {
             return self.exec_aside(queue, watches);
         }
@@ -182,8 +183,8 @@ impl Session {
                 CommitResult::Ready(Err(error)) => return Execution::Done(refused(&error)),
                 later => {
                     let (host, database) = (self.host.clone(), self.database.clone());
-                    // What concerns the session runs now, so that the future needs none; commands behind `EXEC` wait
-                    // for it anyway.
+                    // Session commands run now, so that the future does not need the session. Commands after
+                    // `EXEC` wait for it anyway.
                     let is_refused = self.expect_refusal(&queue);
                     let pieces = self.run_own(&queue, pieces);
                     let attempt = Attempt { pieces, is_guarded, submitted: later };
@@ -201,7 +202,7 @@ impl Session {
         Execution::Done(guard::GAVE_UP)
     }
 
-    /// `EXEC` of so many commands that other clients are not to wait for it.
+    /// Runs a large transaction on a blocking thread, so that it does not delay other clients.
     fn exec_aside(&self, queue: Box<Queue>, watches: Watches) -> Execution {
         let (host, database) = (self.host.clone(), self.database.clone());
         Execution::Later(Box::pin(async move {
@@ -216,7 +217,8 @@ impl Session {
         }))
     }
 
-    /// Notes which database and client name to go back to if a transaction is refused; that is to be told through the flag.
+    /// Saves the database and client name to restore if the transaction is rejected. Returns the flag that
+    /// signals the rejection.
     pub(super) fn expect_refusal(&mut self, queue: &Queue) -> Arc<AtomicBool> {
         let is_refused = Arc::new(AtomicBool::new(false));
         if queue.has_own() {
@@ -226,7 +228,8 @@ impl Session {
         is_refused
     }
 
-    /// Goes back to the database and name of before a transaction that was refused. Its answer has come, as the next command runs.
+    /// Restores the database and client name after a rejected transaction. Its outcome is known by now,
+    /// because the next command is running.
     pub(super) fn return_if_refused(&mut self) {
         if let Some((number, name, is_refused)) = self.return_to.take() {
             if is_refused.load(Ordering::SeqCst) {
@@ -239,7 +242,7 @@ impl Session {
         }
     }
 
-    /// Runs the commands that concern the session, now that the transaction stands.
+    /// Runs the session commands after the transaction has committed.
     fn run_own(&mut self, queue: &Queue, pieces: Vec<Piece>) -> Vec<Piece> {
         let own = |(piece, (_, args)): (Piece, &(_, ArgsBuf))| match piece {
             Piece::Session(run) => Piece::Answered(run(self, args.as_args())),
@@ -249,13 +252,13 @@ impl Session {
     }
 }
 
-/// Whether a command changes the connection in a way that [`Session::return_if_refused`] cannot take back.
+/// Whether a command changes the connection in a way that [`Session::return_if_refused`] cannot undo.
 fn is_irrevocable(command: &Command) -> bool {
     matches!(command.name, "hello" | "auth" | "readonly" | "readwrite") || command.name.ends_with("subscribe")
 }
 
-/// `EXEC` with an engine that answers later. The commands that concern the session have run. An error is the answer of a transaction
-/// that was not applied.
+/// Completes `EXEC` when the commit is asynchronous. The session commands have already run. `Err` holds the
+/// reply for a transaction that was not applied.
 async fn exec_later(
     planner: Planner<'_>,
     queue: Box<Queue>,
@@ -276,7 +279,7 @@ async fn exec_later(
         attempt = planner.attempt(&queue, &watches);
         for (piece, before) in attempt.pieces.iter_mut().zip(pieces) {
             if matches!(piece, Piece::Session(_)) {
-                // It runs once.
+                // A session command runs only once.
                 *piece = before;
             }
         }
@@ -320,7 +323,7 @@ fn answer_one(
             own.for_each(drop);
             answer
         }
-        // Taken out before by those who have the session or the snapshot.
+        // Already handled by the callers, which have the session or the snapshot.
         Piece::Session(_) | Piece::Query(..) => Answer::NULL,
     }
 }

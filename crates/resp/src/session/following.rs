@@ -1,4 +1,4 @@
-//! The tables a client follows, and their events: as push messages, or as messages of a channel.
+//! A client's table subscriptions. Events are delivered as push messages or as channel messages.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -14,31 +14,32 @@ use crate::command::{channel_ended, event_answer, event_message, farewell};
 use crate::protocol::Version;
 use crate::session::Session;
 
-/// How channels begin that carry the events of a table, whose name stands behind.
+/// The prefix of table event channels. The table name follows it.
 const TABLE_CHANNEL: &[u8] = b"__mnemon__:table:";
 
-/// The table whose events a channel carries, if it is such a one.
+/// The table whose events a channel carries; `None` for other channels.
 pub(crate) fn table_of_channel(channel: &[u8]) -> Option<&[u8]> {
     channel.strip_prefix(TABLE_CHANNEL)
 }
 
-/// A table that is followed.
+/// A subscription to a table.
 #[derive(Debug)]
 pub(super) struct Follow {
     name: String,
-    /// Where its events go, if they are no push messages of their own.
+    /// The channel that carries its events; `None` if they are sent as `t.event` pushes.
     channel: Option<Box<[u8]>>,
     table: Arc<Table>,
     detail: Detail,
     subscription: Subscription,
 }
 
-/// What a client is told of a table that it follows from now on.
+/// The details of a new table subscription, for the reply.
 pub(crate) struct Followed {
     pub(crate) name: String,
-    /// The clock after which every commit is told; 0 for a partitioned table, whose partitions have clocks of their own.
+    /// The clock after which every commit is reported. 0 for a partitioned table, where each partition has
+    /// its own clock.
     pub(crate) clock: u64,
-    /// Becomes true when the changes of all partitions are told; `None`: they are already.
+    /// Becomes true once changes from all partitions are being reported; `None` if they already are.
     pub(crate) begun: Option<watch::Receiver<bool>>,
 }
 
@@ -55,14 +56,14 @@ fn subscribe(
 
 impl Follow {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Event>> {
-        // `recv` loses nothing when it is dropped half-way.
+        // `recv` is cancel safe.
         pin!(self.subscription.recv()).poll(context)
     }
 }
 
 impl Session {
-    /// Follows a table from now on: its name and the clock after which every commit is told. Asked again without
-    /// `detail`, it stays as detailed as it was.
+    /// Subscribes to a table. Returns its name and the clock after which every commit is reported.
+    /// Subscribing again without `detail` keeps the previous level of detail.
     pub(crate) fn follow(
         &mut self,
         table: Arc<Table>,
@@ -84,12 +85,12 @@ impl Session {
         self.look_again();
     }
 
-    /// Has the events of a table come through a channel from now on.
+    /// Subscribes to a table's events through a channel.
     pub(crate) fn follow_through(&mut self, channel: &[u8], table: Arc<Table>) -> Result<(), TableError> {
         if self.follows.iter().any(|follow| follow.channel.as_deref() == Some(channel)) {
             return Ok(());
         }
-        // That of a partitioned table tells when it has begun.
+        // For a partitioned table, the subscription itself reports when it has started.
         let subscription = table.subscribe(Detail::Simple, None)?;
         let (name, channel) = (table.name(), Some(channel.into()));
         self.follows.push(Follow { name, channel, table, detail: Detail::Simple, subscription });
@@ -97,22 +98,22 @@ impl Session {
         Ok(())
     }
 
-    /// Ends that.
+    /// Ends a subscription made by `follow_through`.
     pub(super) fn unfollow_channel(&mut self, channel: &[u8]) {
         self.follows.retain(|follow| follow.channel.as_deref() != Some(channel));
     }
 
-    /// Those whose events are push messages of their own.
+    /// The subscriptions that do not use a channel.
     fn pushed(&self) -> impl Iterator<Item = &Follow> {
         self.follows.iter().filter(|follow| follow.channel.is_none())
     }
 
-    /// The names of the tables that are followed.
+    /// The names of the subscribed tables.
     pub(crate) fn followed(&self) -> Vec<String> {
         self.pushed().map(|follow| follow.name.clone()).collect()
     }
 
-    /// How many tables are followed, those not counted that are followed through a channel.
+    /// The number of table subscriptions, excluding those through a channel.
     #[must_use]
     pub fn subscriptions(&self) -> usize {
         self.pushed().count()
@@ -125,12 +126,12 @@ impl Session {
         !self.follows.is_empty() || self.listens()
     }
 
-    /// Whether the client speaks RESP2 and has subscriptions, so that it may run few commands.
+    /// Whether the client uses RESP2 and has subscriptions, which restricts the commands it may run.
     pub(crate) fn is_subscriber(&self) -> bool {
         self.version == Version::Resp2 && self.has_pushes()
     }
 
-    /// The next push message; pending while there is none. Loses nothing when it is dropped half-way.
+    /// Waits for the next push message. Cancel safe.
     pub async fn next_push(&mut self) -> Answer {
         poll_fn(|context| self.poll_push(context)).await
     }

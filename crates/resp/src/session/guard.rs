@@ -1,4 +1,5 @@
-//! Plans that depend on rows: read, decide, commit if nothing has changed, else again.
+//! Optimistic execution of plans that depend on rows: read, decide, commit if nothing has changed, otherwise
+//! retry.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -12,21 +13,21 @@ use crate::error_reply;
 use crate::protocol::Args;
 use crate::session::{Execution, Session};
 
-/// Attempts before a command lets the other clients of its thread go on between two.
+/// Number of attempts before a command starts yielding to other clients between attempts.
 const AT_ONCE: usize = 8;
-/// Attempts before a command gives up that loses against others every time.
+/// Maximum number of conflicting attempts before a command fails.
 pub(super) const MAX_ATTEMPTS: usize = 1_000;
 
-/// What is answered then.
+/// The reply after too many conflicts.
 pub(crate) const GAVE_UP: Answer =
     Answer::error("ABORTED other clients changed the keys at every attempt; try again");
 
-/// Who decides.
+/// The decision function of a guarded plan.
 #[derive(Clone, Copy)]
 pub(super) enum Decider {
-    /// On keys of the selected database.
+    /// For keys in the selected database.
     Here(Decide),
-    /// On keys of several.
+    /// For keys in several databases.
     Across(DecideAcross),
 }
 
@@ -54,23 +55,23 @@ impl Decider {
     }
 }
 
-/// Keys of one database as places.
+/// Pairs each key with its database.
 pub(super) fn places<'k>(home: &Arc<Table>, keys: Vec<&'k [u8]>) -> Vec<TableKey<'k>> {
     keys.into_iter().map(|key| (home.clone(), key.into())).collect()
 }
 
-/// The database that stores the rows which this one has after the swaps of an overlay.
+/// The database that physically stores this database's rows, given the swaps in an overlay.
 pub(crate) fn origin<'t>(catalog: &'t Catalog, overlay: &Overlay, table: &'t Arc<Table>) -> &'t Arc<Table> {
     let origin = overlay.origin(table.id());
     if origin == table.id() { table } else { catalog.database_of(origin).unwrap_or(table) }
 }
 
-/// The rows at places, each as it is when it is read.
+/// Reads the row at each key. The reads are not atomic.
 pub(super) fn rows_of(places: &[TableKey<'_>]) -> Vec<Option<Row>> {
     places.iter().map(|(table, key)| table.get(key)).collect()
 }
 
-/// When the databases of these places were last exchanged with others. To be asked before their rows are read.
+/// When the databases of these keys were last swapped. Must be called before their rows are read.
 pub(super) fn swapped(places: &[TableKey<'_>]) -> Vec<(TableId, u64)> {
     let mut swapped: Vec<(TableId, u64)> = Vec::new();
     for (table, _) in places {
@@ -81,7 +82,7 @@ pub(super) fn swapped(places: &[TableKey<'_>]) -> Vec<(TableId, u64)> {
     swapped
 }
 
-/// That these places have these rows still.
+/// The commit conditions that these keys still hold these rows.
 pub(super) fn checks<'a>(
     places: &[TableKey<'a>],
     swapped: Vec<(TableId, u64)>,
@@ -98,7 +99,7 @@ pub(super) fn checks<'a>(
     swapped.chain(keys).collect()
 }
 
-/// One attempt: an answer, or a commit under way.
+/// The result of one attempt: a reply, or a commit in flight.
 enum Attempt {
     Answered(Answer),
     Submitted(CommitResult<Result<Applied, TableError>>, FinishMany),
@@ -123,7 +124,7 @@ fn attempt(
     }
 }
 
-/// The answer of a settled attempt; `None`: something has changed.
+/// The reply for a completed attempt; `None` on a conflict.
 fn settle(
     table: &Table,
     args: Args<'_>,
@@ -162,7 +163,7 @@ impl Session {
         self.run_guarded_later(places, decider, args, lost, |_, _, _| GAVE_UP, MAX_ATTEMPTS - AT_ONCE)
     }
 
-    /// The same with an engine that answers later, or after others have had their turn.
+    /// Continues `run_guarded` when the commit is asynchronous or the command must yield to other clients.
     fn run_guarded_later(
         &self,
         places: &[TableKey<'_>],

@@ -1,4 +1,4 @@
-//! The channels and patterns a client listens to.
+//! A client's channel and pattern subscriptions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,12 +9,12 @@ use crate::broker::Kind;
 use crate::protocol::Args;
 use crate::session::Session;
 
-/// Channels and patterns that one client may listen to.
+/// Maximum number of channel and pattern subscriptions per client.
 const MAX_SUBSCRIPTIONS: usize = 100_000;
 
 type Names = BTreeSet<Arc<[u8]>>;
 
-/// What a client listens to.
+/// The names that a client is subscribed to.
 #[derive(Debug, Default)]
 pub(super) struct Listening {
     channels: Names,
@@ -39,7 +39,7 @@ impl Listening {
         self.channels.is_empty() && self.patterns.is_empty() && self.shards.is_empty()
     }
 
-    /// The number that confirmations of this kind tell: shard channels are counted for themselves.
+    /// The count reported in confirmations of this kind. Shard channels are counted separately.
     fn count(&self, kind: Kind) -> usize {
         match kind {
             Kind::Channel | Kind::Pattern => self.channels.len() + self.patterns.len(),
@@ -49,7 +49,7 @@ impl Listening {
 }
 
 impl Session {
-    /// Whether the client may listen to all of these, too.
+    /// Whether the client can add all these subscriptions without exceeding the limit.
     pub(crate) fn may_listen(&mut self, kind: Kind, names: Args<'_>) -> bool {
         let total = self.listening.total();
         if total.saturating_add(names.len()) <= MAX_SUBSCRIPTIONS {
@@ -60,7 +60,7 @@ impl Session {
         total.saturating_add(added.len()) <= MAX_SUBSCRIPTIONS
     }
 
-    /// Listens from now on; the number of subscriptions that the confirmation tells.
+    /// Subscribes, and returns the subscription count for the confirmation.
     pub(crate) fn listen(&mut self, kind: Kind, name: &[u8]) -> usize {
         if self.listening.of(kind).insert(name.into()) {
             self.host.broker.subscribe(kind, name, &self.client_handle);
@@ -69,7 +69,7 @@ impl Session {
         self.listening.count(kind)
     }
 
-    /// Listens no more; the number of subscriptions that are left.
+    /// Unsubscribes, and returns the number of remaining subscriptions.
     pub(crate) fn ignore(&mut self, kind: Kind, name: &[u8]) -> usize {
         if self.listening.of(kind).remove(name) {
             self.host.broker.unsubscribe(kind, name, self.client_handle.id);
@@ -81,12 +81,12 @@ impl Session {
         self.listening.count(kind)
     }
 
-    /// What the client listens to, of one kind, in the order of the names.
+    /// The client's subscriptions of one kind, sorted by name.
     pub(crate) fn listened(&mut self, kind: Kind) -> Vec<Arc<[u8]>> {
         self.listening.of(kind).iter().cloned().collect()
     }
 
-    /// Listens to nothing any more; what was not taken is lost.
+    /// Removes all subscriptions and discards undelivered messages.
     pub(super) fn ignore_all(&mut self) {
         for kind in [Kind::Channel, Kind::Pattern, Kind::Shard] {
             for name in std::mem::take(self.listening.of(kind)) {
@@ -96,7 +96,7 @@ impl Session {
         while self.client_handle.take_message().is_some() {}
     }
 
-    /// Tells the others how much there is to which the client listens.
+    /// Publishes the subscription counts to the client's shared handle.
     pub(super) fn show_subscriptions(&self) {
         let count = |names: usize| u32::try_from(names).unwrap_or(u32::MAX);
         let shown = &self.client_handle.subscribed;
@@ -106,12 +106,12 @@ impl Session {
         shown.tables.store(count(self.subscriptions()), Relaxed);
     }
 
-    /// Whether the client listens to channels, so that Redis's rules for subscribers hold.
+    /// Whether the client has channel subscriptions, so that Redis's rules for subscribers apply.
     pub(crate) fn listens(&self) -> bool {
         !self.listening.is_empty()
     }
 
-    /// The messages that wait, which must be told before the end of a subscription is.
+    /// Takes the queued messages, which must be sent before an unsubscribe confirmation.
     pub(crate) fn take_messages(&self) -> Vec<Answer> {
         std::iter::from_fn(|| self.client_handle.take_message()).map(Answer::Message).collect()
     }

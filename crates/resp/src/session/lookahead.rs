@@ -1,16 +1,17 @@
-//! Looks ahead in a pipeline: which keys, or fields of one hash, its commands are about.
+//! Prefetching for pipelines: finds the keys, or the fields of one hash, that upcoming commands will access.
 //!
-//! A guess, made without the parser: the first two arguments behind each name, the member of `ZADD`, or the first key of a script. Nothing but speed depends on it.
+//! This is a heuristic that bypasses the parser. It takes the first two arguments after each command name,
+//! the member of `ZADD`, or the first key of a script. It affects only performance.
 
 use super::Session;
 use crate::protocol::integer::parse_short_line;
 
-/// Commands that are looked at.
+/// Number of commands to look ahead.
 const COMMANDS: u64 = 16;
-/// A command of more arguments ends the look: to skip them costs more than it may give.
+/// Lookahead stops at a command with more arguments, because skipping them costs more than prefetching saves.
 const ARGS_MAX: usize = 8;
 
-/// What a command is about.
+/// The key and field that a command probably accesses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Subject<'b> {
     key: Option<&'b [u8]>,
@@ -18,7 +19,8 @@ struct Subject<'b> {
 }
 
 impl Session {
-    /// Has the rows, or fields of one hash, fetched from memory that the next commands of a pipeline name. After how many commands to look again.
+    /// Prefetches the rows, or the fields of one hash, that the next commands name. Returns the number of
+    /// commands until the next lookahead.
     pub(crate) fn look_ahead(&self, pipeline: &[u8]) -> u64 {
         if self.host.catalog.has_long_commits() {
             return COMMANDS;
@@ -32,7 +34,7 @@ impl Session {
     }
 }
 
-/// The keys of the next commands, if these are whole and short.
+/// The keys of the next commands, as long as these are complete and short.
 fn keys(pipeline: &[u8]) -> impl Iterator<Item = &[u8]> {
     subjects(pipeline).filter_map(|subject| subject.key)
 }
@@ -57,7 +59,7 @@ fn subjects(mut pipeline: &[u8]) -> impl Iterator<Item = Subject<'_>> {
     })
 }
 
-/// The subject of a command, and what stands behind the command.
+/// The subject of a command, and the bytes after the command.
 #[inline]
 fn command(bytes: &[u8]) -> Option<(Subject<'_>, &[u8])> {
     let (count, head) = parse_short_line(bytes, b'*').filter(|(count, _)| (1..=ARGS_MAX).contains(count))?;

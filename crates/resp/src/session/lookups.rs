@@ -1,7 +1,7 @@
-//! How often keys were looked for and found: `keyspace_hits` and `keyspace_misses` of `INFO`.
+//! Key lookup counts: `keyspace_hits` and `keyspace_misses` in `INFO`.
 //!
-//! Counted in the session, which is its thread's own, and handed over once a batch. Reads inside `EXEC` are not counted, nor
-//! those of commands that write.
+//! Lookups are counted in the session, which belongs to one thread, and added to the totals once per batch.
+//! Reads inside `EXEC` and reads by write commands are not counted.
 
 use mnemon_store::{OpError, Outcome};
 
@@ -13,7 +13,7 @@ pub(crate) struct Lookups {
 }
 
 impl Lookups {
-    /// Counts a key that was looked for.
+    /// Counts one lookup.
     #[inline]
     pub(super) fn note(&mut self, is_found: bool) {
         if is_found {
@@ -23,7 +23,7 @@ impl Lookups {
         }
     }
 
-    /// Counts those of several operations that were reads.
+    /// Counts the reads among several outcomes.
     pub(super) fn note_all(&mut self, outcomes: &[Result<Outcome, OpError>]) {
         for outcome in outcomes {
             if let Ok(Outcome::Row(row)) = outcome {

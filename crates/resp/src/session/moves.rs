@@ -1,7 +1,7 @@
-//! Commands on a table whose records are going to other nodes or into partitions: one that is refused because of that runs again where the
-//! records are by then.
+//! Commands on a table that is moving to other nodes or being partitioned. A command rejected for that reason
+//! is retried at the records' new location.
 //!
-//! What must stay true: a command is run again only if nothing was done, and commands behind it wait until it is answered.
+//! Invariants: a command is retried only if it had no effect, and later commands wait for its reply.
 
 use mnemon_table::{MOVED_WITHIN, TRY_AGAIN_EVERY};
 use tokio::time::{Instant, sleep};
@@ -34,10 +34,10 @@ fn passes(answer: &Answer) -> bool {
 }
 
 impl Session {
-    /// Whether a command is about records that may be elsewhere in a moment.
+    /// Whether a command accesses records that are being moved.
     #[inline]
     pub(super) fn is_on_moving_table(&self, command: &Command, args: Args<'_>) -> bool {
-        // A command of another node's client is tried again there.
+        // A forwarded command is retried by the node that sent it.
         command.family == Family::Table
             && matches!(command.run, Run::Data(_) | Run::Session(_))
             && args.len() > 1
@@ -46,7 +46,7 @@ impl Session {
             && self.host.catalog.is_moving(table(args))
     }
 
-    /// The answer to such a command, from where its table is.
+    /// Runs such a command at the table's current location.
     #[cold]
     pub(super) fn run_on_moving_table(&self, args: Args<'_>) -> Answering {
         let (host, database, version) = (self.host.clone(), self.number, self.version);
@@ -55,7 +55,7 @@ impl Session {
             let until = Instant::now() + MOVED_WITHIN;
             loop {
                 let is_moving = host.catalog.is_moving(&name);
-                // Others may write to it elsewhere already.
+                // Other nodes may already be writing to the table at its new location.
                 if let Err(refused) = host.catalog.knows_places().await {
                     return error_reply::of_table(&refused);
                 }

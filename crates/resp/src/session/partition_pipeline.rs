@@ -1,8 +1,9 @@
-//! Pipelines on partitions: commands on different hash slots run at the same time, here or on other nodes.
+//! Pipelining on partitions: commands on different hash slots run concurrently, locally or on other nodes.
 //!
-//! What must stay true: commands on one slot take effect in their order, as in Redis Cluster. A write follows another one of its slot only into
-//! this node's log. One that was refused because its partition has moved runs again, unless another has followed it. That is
-//! known by then, as a connection waits for no answer before it has begun all commands that it can.
+//! Invariants: commands on one slot take effect in order, as in Redis Cluster. A write is pipelined after
+//! another on the same slot only if both go to this node's log. A write rejected because its partition has
+//! moved is retried, unless another write has followed it. That is known by then, because a connection starts
+//! all the commands it can before it awaits any reply.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,21 +18,23 @@ use crate::command::{Command, Run, flag};
 use crate::failure::Failure;
 use crate::protocol::Args;
 
-/// Commands of one client that are forwarded at a time. Their answers wait in memory, whatever their size.
+/// Maximum number of forwarded commands in flight per client. Their replies are buffered in memory,
+/// regardless of size.
 const FORWARDED_MAX: usize = 64;
 
-/// A command that is under way.
+/// A command in flight.
 #[derive(Clone, Debug)]
 enum Pending {
-    /// To this node's copy; with whether another write of its slot was proposed behind it.
+    /// Proposed to the local replica. The flag records whether another write on its slot was proposed after
+    /// it.
     Proposed(Arc<AtomicBool>),
     Forwarded,
 }
 
-/// The commands of a client whose answers are still to come.
+/// A client's commands whose replies are pending.
 #[derive(Debug, Default)]
 pub(super) struct InFlight {
-    /// The last one of each slot.
+    /// The last command on each slot.
     slots: BTreeMap<u16, Pending>,
     forwarded: usize,
 }
@@ -41,7 +44,7 @@ impl InFlight {
         self.slots.extend(slots.iter().map(|slot| (*slot, pending.clone())));
     }
 
-    /// Whether a write can be proposed behind those of these slots.
+    /// Whether a write can be proposed after the pending commands on these slots.
     fn may_follow(&self, slots: &[u16]) -> bool {
         let is_proposed = |pending: &Pending| matches!(pending, Pending::Proposed(_));
         slots.iter().filter_map(|slot| self.slots.get(slot)).all(is_proposed)
@@ -73,7 +76,7 @@ pub(super) struct OnPartition<'a> {
 }
 
 impl Session {
-    /// Forwards a command that nothing is ahead of. Those behind it may begin before its answer has come.
+    /// Forwards a command when no other is in flight. Later commands may start before its reply arrives.
     pub(super) fn forward_first(&mut self, on: OnPartition<'_>) -> Execution {
         self.in_flight = InFlight { forwarded: 1, ..InFlight::default() };
         self.in_flight.add(on.slots, &Pending::Forwarded);
@@ -82,14 +85,15 @@ impl Session {
         Execution::Later(self.ask(on.partition, on.args))
     }
 
-    /// Waits for a command that nothing is ahead of, and that this node has begun.
+    /// Awaits a locally started command when no other is in flight.
     pub(super) fn await_first(&mut self, on: OnPartition<'_>, answering: Answering) -> Execution {
         self.in_flight = InFlight::default();
         let again = self.ask(on.partition, on.args);
         Execution::Later(self.in_flight.proposed(on.slots, answering, again))
     }
 
-    /// Begins a command behind others that are under way; `None`: it waits for them. `propose` does so for a write to a copy on this node.
+    /// Starts a command while others are in flight. Returns `None` if it must wait for them. `propose` starts
+    /// a write to a local replica.
     pub(super) fn begin_behind(
         &mut self,
         on: OnPartition<'_>,
@@ -108,14 +112,15 @@ impl Session {
             }
         }
         let is_free = on.slots.iter().all(|slot| !self.in_flight.slots.contains_key(slot));
-        // In its turn it reads this node's rows as they are, or its client is sent elsewhere.
+        // Such a command waits for its turn, and then reads the local rows directly or redirects the client.
         let is_direct = if is_here { self.reads_here } else { self.speaks_cluster };
         if !is_free || is_direct || on.command.waits != 0 || self.in_flight.forwarded >= FORWARDED_MAX {
             return None;
         }
         self.in_flight.forwarded += 1;
         self.in_flight.add(on.slots, &Pending::Forwarded);
-        // The task ends with the connection: a late retry could overwrite what the client has written over a new one.
+        // The task ends with the connection, because a late retry could overwrite what the client wrote on a
+        // new connection.
         let mut task = JoinSet::new();
         task.spawn(self.ask(on.partition, on.args));
         Some(Execution::Later(Box::pin(async move {

@@ -1,7 +1,8 @@
-//! `MULTI` on a partitioned table or database: all commands are on one partition, and a node that has it runs them as one transaction.
+//! `MULTI` on a partitioned table or database. All commands must use one partition, and a node that has it
+//! runs them as one transaction.
 //!
-//! What must stay true: a transaction is on one partition alone, also where several happen to be on the same node, so that what works today
-//! works after they have moved.
+//! Invariant: a transaction is limited to one partition even if several are on the same node, so that it
+//! keeps working after partitions move.
 
 use super::exec::Queue;
 use super::partitioned_tables::{request, targets};
@@ -24,7 +25,8 @@ const ANYWHERE: [&str; 5] = ["ping", "echo", "time", "publish", "spublish"];
 const KEYED: [&str; 5] = ["t.read", "t.write", "t.delete", "t.deleteobject", "t.counter"];
 
 impl Session {
-    /// Queues a command of a transaction on a partition; `None`: it is for others to say what becomes of it.
+    /// Queues a command in a transaction on a partition. Returns `None` to leave the command to the ordinary
+    /// path.
     #[cold]
     pub(super) fn enqueue_partitioned(
         &mut self,
@@ -52,7 +54,8 @@ impl Session {
         self.enqueue(command, request.as_args())
     }
 
-    /// The partition of a `T.` command, and the command as its node gets it; `None`: it is on no records of a partitioned table.
+    /// The partition of a `T.` command, and the command rewritten for it. Returns `None` if it accesses no
+    /// records of a partitioned table.
     fn partition_of_table(
         &self,
         command: &Command,
@@ -68,7 +71,7 @@ impl Session {
         }))
     }
 
-    /// The same for a command on the selected database.
+    /// Like `partition_of_table`, for a command on the selected database.
     fn partition_of_database(
         &self,
         command: &Command,
@@ -89,7 +92,7 @@ impl Session {
         Some(request.map(|request| (of.names()[place].clone(), request)))
     }
 
-    /// `EXEC` of such a transaction.
+    /// `EXEC` for a transaction on a partition.
     pub(super) fn exec_in_partition(&self, partition: String, queue: Queue, watches: &Watches) -> Execution {
         if !watches.is_empty() {
             return Execution::Done(CROSS_SLOT);

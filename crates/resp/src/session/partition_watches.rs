@@ -1,7 +1,8 @@
-//! `WATCH` on a partitioned database. A node that has the partition tells the versions of the keys, the client's node keeps them, and `EXEC` takes
-//! them along to the node that runs it.
+//! `WATCH` on a partitioned database. A node that has the partition returns the key versions, the client's
+//! node stores them, and `EXEC` sends them to the node that runs the transaction.
 //!
-//! Between nodes the command is `WATCH key token [key token ...]`. An empty token asks for the key as it is now; the reply has a token for each key.
+//! Between nodes the command is `WATCH key token [key token ...]`. An empty token requests the key's current
+//! state. The reply has one token per key.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use crate::protocol::{Args, ArgsBuf, Reply};
 #[derive(Debug)]
 pub(super) struct PartitionWatches {
     pub(super) partition: String,
-    /// By key. Filled when the replies come.
+    /// The tokens by key, filled in as replies arrive.
     tokens: Arc<Mutex<HashMap<Vec<u8>, Vec<u8>>>>,
 }
 
@@ -30,7 +31,7 @@ impl PartitionWatches {
         self.tokens.lock().len()
     }
 
-    /// The command by which another node watches the keys as they were.
+    /// The command that makes another node watch the keys at their recorded versions.
     pub(super) fn request(&self) -> Option<ArgsBuf> {
         let tokens = self.tokens.lock();
         (!tokens.is_empty()).then(|| request(tokens.iter().map(|(key, token)| [&key[..], &token[..]])))
@@ -42,7 +43,7 @@ fn request<'a>(pairs: impl Iterator<Item = [&'a [u8]; 2]>) -> ArgsBuf {
 }
 
 impl Session {
-    /// `None`: the selected database is not partitioned.
+    /// Returns `None` if the selected database is not partitioned.
     pub(super) fn watch_in_partition(&mut self, command: &Command, args: Args<'_>) -> Option<Execution> {
         if self.partition.is_some() {
             return Some(self.watch_for_node(args));
@@ -65,7 +66,7 @@ impl Session {
         Some(Execution::Later(Box::pin(async move {
             let answer = asked.await;
             let Reply::Array(replies) = decoded(&answer) else {
-                // An older version takes the command for that of a client.
+                // An older version treats this as an ordinary client `WATCH`.
                 let outdated = Answer::error("ERR the node that has the keys cannot watch them; upgrade it");
                 return if answer.is_error() { answer } else { outdated };
             };

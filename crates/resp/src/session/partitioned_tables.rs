@@ -1,7 +1,8 @@
-//! `T.` commands on a table that is divided: those on single records run where the partition of their keys is, as commands on databases do; what
-//! is asked of the whole table goes through its handle.
+//! `T.` commands on a partitioned table. Commands on single records run on the partition of their keys, like
+//! commands on databases. Whole-table commands go through the table's handle.
 //!
-//! What must stay true: commands that are not named here are refused by the catalog, which has no rows of such a table to show.
+//! Invariant: the catalog rejects commands that are not handled here, because it holds no rows for such a
+//! table.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use crate::error_reply;
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Reply};
 
-/// The command with the name of a partition in the place of the table's, and these arguments behind it.
+/// The command with a partition name in place of the table name, followed by `rest`.
 pub(super) fn request<'a>(
     args: Args<'a>,
     partition: &'a str,
@@ -28,10 +29,10 @@ pub(super) fn request<'a>(
     [args.name(), partition.as_bytes()].into_iter().chain(rest).collect()
 }
 
-/// The partitions that the keys or records of a command belong to, in their order.
+/// The partition of each key or record of a command, in argument order.
 ///
 /// # Errors
-/// The refusal of what is no key or record of the table.
+/// Returns an error reply if an argument is not a valid key or record for the table.
 pub(super) fn targets(
     of: &Partitioned,
     command: &Command,
@@ -41,7 +42,7 @@ pub(super) fn targets(
     Ok(slots(command, table, args)?.into_iter().map(|slot| of.of_slot(slot)).collect())
 }
 
-/// The same with their hash slots.
+/// Like `targets`, but returns hash slots.
 fn slots(command: &Command, table: &Table, args: Args<'_>) -> Result<Vec<u16>, Answer> {
     let takes_one = matches!(command.name, "t.write" | "t.counter");
     let words = args.skip(2).iter().take(if takes_one { 1 } else { usize::MAX });
@@ -59,10 +60,11 @@ fn is_on_keys(command: &Command) -> bool {
 }
 
 impl Session {
-    /// What a client hears that wants to write or change a partition by its name. Nodes do so for commands on the whole table.
+    /// The error for a client that tries to write or alter a partition by name. Only nodes may do that, for
+    /// whole-table commands.
     #[inline]
     pub(super) fn changes_partition(&self, command: &Command, args: Args<'_>) -> Option<Answer> {
-        // To cancel a move leaves the partition as it is.
+        // Cancelling a move does not change the partition.
         let changes =
             command.family == Family::Table && command.has(flag::WRITE) && command.name != "t.cancel";
         if !changes || self.serves_node {
@@ -73,7 +75,8 @@ impl Session {
         check_whole(name).err().map(|refused| error_reply::of_table(&refused))
     }
 
-    /// Runs a command on a table that is divided; `None`: it is none, or the command is not about its records.
+    /// Runs a command on a partitioned table. Returns `None` if the table is not partitioned or the command
+    /// does not access its records.
     #[cold]
     pub(super) fn run_partitioned(&mut self, command: &'static Command, args: Args<'_>) -> Option<Execution> {
         if command.family != Family::Table || self.queue.is_some() {
@@ -98,7 +101,7 @@ impl Session {
         Some(answer.unwrap_or_else(Execution::Done))
     }
 
-    /// Each key, or record, in its partition. Those of one partition are one commit.
+    /// Routes each key or record to its partition. Writes to the same partition form one commit.
     fn run_on_keys(
         &mut self,
         command: &'static Command,
@@ -120,7 +123,7 @@ impl Session {
             }));
         }
         if command.name == "t.read" {
-            // One after the other, so that the records come in the order of the keys.
+            // Send one request per key, so that the records are returned in key order.
             let read = |(word, place): (&&[u8], &usize)| {
                 let partition = &of.names()[*place];
                 self.ask(partition, request(args, partition, std::iter::once(*word)).as_args())
@@ -147,8 +150,8 @@ impl Session {
         }
     }
 
-    /// Begins a command on such a table behind others that are under way. The inner `None`: it waits for them; the outer one: it is on another
-    /// table.
+    /// Starts a command on a partitioned table while others are in flight. Returns `Some(None)` if it must
+    /// wait for them, and `None` if the table is not partitioned.
     pub(super) fn propose_partitioned(
         &mut self,
         command: &'static Command,

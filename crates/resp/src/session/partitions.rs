@@ -1,6 +1,7 @@
-//! Commands on a database that is divided: each runs where the partition of its keys is, here or on another node.
+//! Commands on a partitioned database. Each runs on the partition of its keys, locally or on another node.
 //!
-//! What must stay true: a command with keys of several partitions runs only if its parts can be told apart and its answers put together.
+//! Invariant: a command with keys in several partitions runs only if it can be split and its replies can be
+//! combined.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ use crate::host::Host;
 use crate::operator::decoded as reply;
 use crate::protocol::{Args, ArgsBuf, Reply, Version};
 
-/// How long a partition is waited for that is on its way to other nodes.
+/// Maximum wait for a partition that is moving to other nodes.
 const MOVED_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
@@ -29,7 +30,7 @@ const CROSS_SLOT: Answer = Answer::error(
     "CROSSSLOT the keys are in different partitions; keep them together with a {tag} in their names",
 );
 
-/// Bits of a cursor of `SCAN`.
+/// Width of a `SCAN` cursor in bits.
 const CURSOR_BITS: u32 = 53;
 
 /// Whether a command was rejected for a reason that ends when its partition has moved.
@@ -49,18 +50,18 @@ fn slots(command: &Command, args: Args<'_>) -> Vec<u16> {
 }
 
 impl Session {
-    /// How the selected database is divided, if it is and the command is about its keys.
+    /// The partitioning of the selected database, if it is partitioned and the command accesses its keys.
     fn divided(&self, command: &Command) -> Option<Arc<Partitioned>> {
         let is_about_keys = (matches!(command.run, Run::Data(_)) || command.run.has_steps())
             && command.family != Family::Table;
         let of = self.host.catalog.partitioned(self.number)?;
         let is_own = self.partition.is_none() && self.queue.is_none();
-        // Those concern other databases as well.
+        // These commands also access other databases.
         let is_wider = matches!(command.name, "flushall" | "swapdb" | "move");
         (is_own && is_about_keys && !is_wider).then_some(of)
     }
 
-    /// Runs a command on the partitions of the selected database; `None`: it is no matter of theirs.
+    /// Runs a command on the partitions of the selected database. Returns `None` if it does not involve them.
     #[cold]
     pub(super) fn run_divided(&mut self, command: &'static Command, args: Args<'_>) -> Option<Execution> {
         if matches!(command.name, "t.info" | "t.subscribe")
@@ -95,8 +96,8 @@ impl Session {
         })
     }
 
-    /// The partitions that a command without keys is about: all. Clients of Redis Cluster put the answers of the nodes together by themselves,
-    /// so each node tells of those of which it is the first to be asked.
+    /// The partitions that a keyless command covers, normally all. Redis Cluster clients combine the nodes'
+    /// replies themselves, so for them each node covers only the partitions for which it is listed first.
     fn asked_of(&self, of: &Partitioned) -> Vec<String> {
         let names = of.names().to_vec();
         let map = self.host.relay().filter(|_| self.speaks_cluster).map(|relay| relay.map(&names));
@@ -113,7 +114,7 @@ impl Session {
             .collect()
     }
 
-    /// Begins a command behind others that are under way; `None`: it waits for them.
+    /// Starts a command while others are in flight. Returns `None` if it must wait for them.
     pub(super) fn propose_divided(&mut self, command: &'static Command, args: Args<'_>) -> Option<Execution> {
         let of = self.divided(command)?;
         let partition = &of.names()[only_partition(&of, command, args)?];
@@ -123,7 +124,7 @@ impl Session {
         })
     }
 
-    /// What `T.INFO` tells of a database that is divided.
+    /// `T.INFO` for a partitioned database.
     fn describe(&self, number: usize, of: &Partitioned) -> Execution {
         let count: ArgsBuf = ["DBSIZE"].iter().collect();
         let counted = of.names().iter().map(|name| self.ask(name, count.as_args())).collect();
@@ -166,7 +167,7 @@ impl Session {
             };
         };
         match self.with_table(table.clone(), |session| session.run_here(command, args)) {
-            // It has left this node while it was read.
+            // The partition left this node during the read.
             _ if table.is_remote() && command.has(flag::READONLY) => self.forward_first(on),
             Execution::Done(answer) if is_passing(&answer) => self.forward_first(on),
             Execution::Later(answering) => self.await_first(on, answering),
@@ -174,14 +175,14 @@ impl Session {
         }
     }
 
-    /// Where a client of Redis Cluster has to ask for a key.
+    /// The `MOVED` redirection for a Redis Cluster client.
     fn sent_on(&self, name: &str, key: &[u8]) -> Option<Answer> {
         let map = self.host.relay()?.map(&[name.to_owned()]);
         let node = map.nodes.get(*map.holders.first()?.first()?)?;
         Some(Answer::failure(format!("MOVED {} {}:{}", slot(key), node.host, node.port)))
     }
 
-    /// The answer of the node that has a partition, this one or another.
+    /// Runs a command on the node that has a partition, which may be this one.
     pub(super) fn ask(&self, name: &str, args: Args<'_>) -> Answering {
         let (host, name, request) = (self.host.clone(), name.to_owned(), args.to_buf());
         let version = self.version;
@@ -198,7 +199,7 @@ impl Session {
         join_writes(self.ask_all(of.names(), flush.as_args()), Joined::Alike)
     }
 
-    /// Asks each partition for its own keys.
+    /// Splits a multi-key command by partition.
     fn split(&self, of: &Partitioned, command: &Command, args: Args<'_>) -> Execution {
         let mut parts: Vec<Vec<usize>> = vec![Vec::new(); of.names().len()];
         command.key_places(args).for_each(|place| parts[of.of_key(arg(args, place))].push(place));
@@ -215,7 +216,7 @@ impl Session {
         Execution::Later(join(answers, joined))
     }
 
-    /// One partition after the other: the first bits of a cursor say which.
+    /// Scans the partitions in sequence. The high bits of the cursor identify the partition.
     fn scan_divided(&self, names: &[String], args: Args<'_>) -> Execution {
         let cursor = match walk::cursor(arg(args, 1)) {
             Ok(cursor) => cursor,
@@ -226,7 +227,7 @@ impl Session {
         let shift = CURSOR_BITS - bits;
         let partition = usize::try_from(cursor >> shift).unwrap_or(usize::MAX);
         let Some(name) = names.get(partition) else {
-            // No cursor that was given.
+            // The server never returned this cursor.
             return Execution::Done(Answer::All(vec![Reply::bulk("0").into(), Answer::All(Vec::new())]));
         };
         let inner = (cursor & ((1 << shift) - 1)) << bits;
@@ -252,7 +253,7 @@ impl Session {
         }))
     }
 
-    /// A key of some partition, from a random one on.
+    /// Returns a key from the first non-empty partition, starting at a random one.
     fn random_key(&self, names: &[String], args: Args<'_>) -> Execution {
         let count = names.len();
         let first = self.host.rng.roll().checked_rem(count as u64).unwrap_or(0);
@@ -271,12 +272,12 @@ impl Session {
     }
 }
 
-/// Has the node that has a partition run a command, and waits while the partition is on its way to another one.
+/// Runs a command on the node that has a partition, retrying while the partition moves.
 async fn ask(host: &Arc<Host>, name: &str, request: &ArgsBuf, version: Version) -> Answer {
     ask_in_order(host, name, std::slice::from_ref(request), version).await
 }
 
-/// The same for several commands of one client. Gives the answer to the last one.
+/// Like `ask`, for several commands of one client. Returns the reply to the last one.
 pub(super) async fn ask_in_order(
     host: &Arc<Host>,
     name: &str,
@@ -303,7 +304,7 @@ pub(super) async fn ask_in_order(
             (Some(command), Some(relay)) => Some(relay.forward(command).await),
             _ => None,
         };
-        // Others may have begun it anew while those were waited for that had it.
+        // The partition may have been recreated in another group while this node waited for the old one.
         let has_gone_on = host.catalog.group_of(name) != group;
         // After an unknown outcome a read is safe to repeat, and another node may have a copy.
         let may_retry = |answer: &Answer| {

@@ -1,4 +1,4 @@
-//! Commands that are refused before they run.
+//! Commands that are rejected before they run.
 
 use super::{Execution, Session};
 use crate::answer::Answer;
@@ -7,7 +7,7 @@ use crate::error_reply;
 use crate::protocol::{Args, Reply};
 
 impl Session {
-    /// A command that is refused before it runs takes a transaction along.
+    /// Rejects a command before it runs, which also fails any open transaction.
     #[cold]
     pub(super) fn refuse(&mut self, command: &Command, refusal: Answer) -> Execution {
         Execution::Done(self.refuse_answer(command, refusal))
@@ -16,7 +16,7 @@ impl Session {
     pub(super) fn refuse_answer(&mut self, command: &Command, refusal: Answer) -> Answer {
         self.refused = true;
         if command.name == "exec" {
-            // So says Redis also where there is no transaction.
+            // Redis replies with `EXECABORT` even if there is no transaction.
             self.discard();
             return match refusal {
                 Answer::Reply(Reply::Error(text)) => {
@@ -50,7 +50,7 @@ impl Session {
     }
 }
 
-/// The place of the subcommand that the second word of a command names, or what is wrong with it.
+/// The index of the subcommand that the second argument names, or an error reply.
 pub(super) fn check_subcommand(command: &Command, args: Args<'_>) -> Result<Option<usize>, Answer> {
     let Some(name) = args.get(1) else { return Ok(None) };
     let named = |sub: &entry::Subcommand| sub.name.as_bytes().eq_ignore_ascii_case(name);
@@ -67,7 +67,7 @@ pub(super) fn check_subcommand(command: &Command, args: Args<'_>) -> Result<Opti
     }
 }
 
-/// In Redis's words: the name and the first 128 bytes of arguments.
+/// Redis's unknown-command error, with the name and the first 128 bytes of the arguments.
 fn unknown_command(args: Args<'_>) -> Answer {
     const SHOWN: usize = 128;
     let mut shown: Vec<u8> = Vec::new();

@@ -1,11 +1,12 @@
-//! Commands on tables whose copies agree. Reads see what any client of any node has been answered before; of writes the next one is
-//! submitted before the answer to the last has come.
+//! Commands on strongly consistent tables. Reads see every write already acknowledged to any client on any
+//! node. Writes are pipelined: the next is submitted before the previous reply arrives.
 //!
-//! What must stay true:
-//! - Writes are applied in the order of the commands. So a command that reads rows, decides by them or may have to give way to a
-//!   transaction waits until all before it are answered.
-//! - Before a command reads rows, this node's copy has caught up with what was agreed on when the command had arrived. That is asked
-//!   once a group for all commands that have arrived together. A database may have come to another group while it was asked.
+//! Invariants: writes are applied in command order. A command that reads rows, depends on them, or may have
+//! to yield to a transaction therefore waits for all earlier replies.
+//!
+//! Before a command reads rows, the local replica has caught up with everything that was committed when the
+//! command arrived. This is checked once per group for all commands that arrived together. A database may
+//! move to another group during the check.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,34 +19,34 @@ use crate::command::{Command, Found, Plan, Run, Target};
 use crate::error_reply;
 use crate::protocol::Args;
 
-/// Comes when this node has caught up.
+/// Completes when this node has caught up.
 pub type CatchingUp = Pin<Box<dyn Future<Output = Result<(), TableError>> + Send>>;
 
-/// The number of a table's group, and whether the group of all nodes has to say as well that the table is still there.
+/// The number of a table's group, and whether the main group must also confirm that the table is still there.
 type Source = (Option<u32>, bool);
 
-/// What is known of this node's copies since the commands at hand have arrived.
+/// What is known about the local replicas since the current commands arrived.
 #[derive(Debug, Default)]
 pub(super) enum Freshness {
-    /// Nothing.
+    /// No check has been made.
     #[default]
     Unknown,
-    /// The group is asked.
+    /// A check with the group is in progress.
     Asked(Source),
-    /// The copy of this group has all that was agreed on before.
+    /// This group's replica has everything committed before the commands arrived.
     Fresh(Source),
-    /// The group could not be asked.
+    /// The check failed.
     Failed(TableError),
 }
 
 impl Session {
-    /// More commands have arrived: what was agreed on meanwhile may be missing here.
+    /// Called when more commands arrive. Commits since the last check may be missing locally.
     #[inline]
     pub(crate) fn begin_arrival(&mut self) {
         self.freshness = Freshness::Unknown;
     }
 
-    /// How the wait of [`Execution::Behind`] has ended. The command is to be run again.
+    /// Records the result of waiting for [`Execution::Behind`]. The caller must then run the command again.
     pub fn caught_up(&mut self, answer: Result<(), TableError>) {
         self.freshness = match (answer, &self.freshness) {
             (Ok(()), Freshness::Asked(group)) => Freshness::Fresh(*group),
@@ -54,24 +55,25 @@ impl Session {
         };
     }
 
-    /// Whether reads go without asking what was agreed on elsewhere.
+    /// Sets whether reads use the local replica without catching up first.
     pub(crate) fn read_here(&mut self, reads_here: bool) {
         self.reads_here = reads_here;
     }
 
-    /// Whether the last command's commit is under way, so that others may be submitted behind it.
+    /// Whether the last command's commit is in flight, so that others may be submitted after it.
     pub(crate) fn take_proposed(&mut self) -> bool {
         std::mem::take(&mut self.proposed)
     }
 
-    /// Runs a command while answers to commits ahead of it are still to come; `None`: it has to wait for them.
+    /// Runs a command while earlier commits are in flight. Returns `None` if it must wait for them.
     pub(crate) fn execute_behind(&mut self, found: Found, args: Args<'_>) -> Option<Execution> {
         let (place, command) = found?;
         if self.reply_mode.is_muted() || !command.takes(args.len()) || !matches!(command.run, Run::Data(_)) {
             return None;
         }
         if self.changes_partition(command, args).is_some() || self.is_on_moving_table(command, args) {
-            // Refused in its turn, or tried again, which must not overtake others.
+            // The command is rejected or retried in its turn, because a retry must not be reordered with
+            // other commands.
             return None;
         }
         self.last = (place, None);
@@ -90,7 +92,7 @@ impl Session {
         self.propose(command, args)
     }
 
-    /// Submits the operations of a command that only writes, if they are answered later; else does nothing.
+    /// Submits a write-only command if its commit is asynchronous. Otherwise does nothing.
     pub(super) fn propose(&mut self, command: &Command, args: Args<'_>) -> Option<Execution> {
         let Run::Data(plan) = command.run else { return None };
         let context = context(&self.host, &self.database);
@@ -101,7 +103,8 @@ impl Session {
         self.submit(plan, args, epoch).ok()
     }
 
-    /// Runs a plan on a table whose copies agree, but for what is done as on any other once the rows are here.
+    /// Runs a plan on a strongly consistent table. Returns the plan if it should take the ordinary local
+    /// path, once the replica has caught up.
     pub(super) fn run_agreed<'a>(
         &mut self,
         plan: Plan<'a>,
@@ -138,7 +141,7 @@ impl Session {
         }
     }
 
-    /// What a command has to wait for before it reads a table whose copies agree; `None`: it can read.
+    /// The wait that a command needs before it reads a strongly consistent table; `None` if it can read now.
     pub(super) fn catch_up(&mut self, table: &Table) -> Option<Execution> {
         let group = (table.id().group(), table.may_have_moved());
         match std::mem::take(&mut self.freshness) {
@@ -161,7 +164,7 @@ impl Session {
         None
     }
 
-    /// Submits writes behind those that are under way. Gives the plan back when it may have to give way to a transaction.
+    /// Submits writes after those in flight. Returns the plan if it may have to yield to a transaction.
     fn submit<'a>(&mut self, plan: Plan<'a>, args: Args<'_>, epoch: u64) -> Result<Execution, Plan<'a>> {
         let execution = match plan {
             Plan::One(target, op, finish) => {
@@ -192,7 +195,7 @@ impl Session {
         }
     }
 
-    /// A table of the plan whose copies have to agree.
+    /// A strongly consistent table that the plan accesses, if any.
     fn agreeing(&self, plan: &Plan<'_>) -> Option<Arc<Table>> {
         let table = match plan {
             Plan::Answered(_) => return None,
@@ -207,7 +210,7 @@ impl Session {
     }
 }
 
-/// Whether a plan looks at rows before anything is submitted.
+/// Whether a plan reads rows before anything is submitted.
 fn reads_rows(plan: &Plan<'_>) -> bool {
     match plan {
         Plan::Answered(_) => false,

@@ -1,11 +1,11 @@
-//! `CLIENT REPLY`: whether a client hears replies. Push messages reach it in any case.
+//! `CLIENT REPLY`: controls whether a client receives replies. Push messages are always sent.
 
 use crate::answer::Answer;
 use crate::command::Found;
 use crate::protocol::Args;
 use crate::session::{Execution, Session};
 
-/// Whether the client hears replies.
+/// Which replies the client receives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum ReplyMode {
     /// All of them.
@@ -13,9 +13,9 @@ pub(crate) enum ReplyMode {
     On,
     /// None.
     Off,
-    /// All but that to the next command.
+    /// All except the reply to the next command.
     SkipNext,
-    /// All but that to the command that runs.
+    /// All except the reply to the current command.
     SkipThis,
 }
 
@@ -35,7 +35,7 @@ impl Session {
         self.reply_mode = reply_mode;
     }
 
-    /// Runs a command whose reply the client does not want, unless it switches replies on.
+    /// Runs a command and suppresses its reply, unless the command turns replies on.
     #[cold]
     pub(super) fn execute_muted(&mut self, found: Found, args: Args<'_>) -> Execution {
         let before = self.reply_mode;
@@ -44,7 +44,7 @@ impl Session {
         }
         let execution = self.perform(found, args);
         if matches!(execution, Execution::Behind(_)) {
-            // It is run again.
+            // The command will run again.
             self.reply_mode = before;
             return execution;
         }

@@ -1,4 +1,4 @@
-//! Scripts of a client, alone and in transactions.
+//! Runs a client's scripts, alone and in transactions.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -23,13 +23,13 @@ use crate::script::run::{LONGEST, Run, Work, refused, run_in};
 use crate::script::workspace::{Messages, Workspace};
 use crate::users::User;
 
-/// On whose behalf, and where, commands run that are not sent one by one.
+/// The user and database for commands that a script or transaction runs on a client's behalf.
 pub(crate) struct Base<'s> {
     pub(crate) user: Cow<'s, Arc<User>>,
     pub(crate) number: usize,
     pub(crate) database: Cow<'s, Arc<Table>>,
     pub(crate) partition: Option<Arc<str>>,
-    /// The partition whose keys alone can be used.
+    /// The partition to which keys are restricted.
     pub(crate) reach: Option<String>,
     pub(crate) version: Version,
 }
@@ -59,7 +59,7 @@ impl Session {
         }
     }
 
-    /// A session that does what another one may.
+    /// A session with the user and database of another one.
     pub(crate) fn on_behalf(host: &Arc<Host>, base: &Base<'_>) -> Self {
         let mut session = Self::forwarded(host, base.number, base.version);
         session.user = Arc::clone(&base.user);
@@ -72,7 +72,7 @@ impl Session {
         &self.database
     }
 
-    /// Runs a script where the rows of the selected database are, if other nodes may have them; `None`: they are here.
+    /// Routes a script if the selected database is remote or partitioned. Returns `None` if it is local.
     #[cold]
     pub(super) fn run_script_elsewhere(
         &mut self,
@@ -92,7 +92,7 @@ impl Session {
         self.run_divided(command, args).or_else(|| self.forward(command, args))
     }
 
-    /// The call of a script as another node can run it, which knows neither the script nor the user.
+    /// Rewrites a script call for another node, which knows neither the script nor the user.
     pub(super) fn script_for_other_node(
         &self,
         command: &command::Command,
@@ -114,7 +114,7 @@ impl Session {
         self.run_steps(Work::Script(call), args)
     }
 
-    /// Runs what reads and writes in steps.
+    /// Runs work that reads and writes in steps.
     pub(crate) fn run_steps(&mut self, work: Work, args: Args<'_>) -> Execution {
         // Inside the script this would become an ordinary error, and the sending node could not try another replica.
         if self.serves_node
@@ -136,7 +136,7 @@ impl Session {
         }
     }
 
-    /// `EXEC` of a transaction with scripts: all its commands run one after another, as if they were one script.
+    /// `EXEC` for a transaction with scripts. All its commands run in sequence, as if they were one script.
     pub(super) fn exec_with_scripts(&mut self, queue: Box<Queue>, watches: Watches) -> Execution {
         if queue.commands.iter().any(|(command, _)| command.family == Family::Table) {
             let text = "ERR scripts and commands on tables cannot be in one transaction; nothing was done";
@@ -150,14 +150,14 @@ impl Session {
                 return Execution::Done(Reply::NullArray.into());
             }
         }
-        // What concerns the session runs now, as the future has none.
+        // Session commands run now, because the future has no session.
         let is_script =
             |(command, _): &(&command::Command, ArgsBuf)| matches!(command.run, command::Run::Script(_));
         let scripts_end = queue.commands.iter().rposition(is_script).unwrap_or(0);
         let mut own = |(place, (command, args)): (usize, &(&command::Command, ArgsBuf))| match command.run {
             command::Run::Session(run) => Step::Answered(run(self, args.as_args())),
             command::Run::Host(_) if command.family == Family::PubSub => Step::InWorkspace,
-            // A script behind it may need what `SCRIPT LOAD` does.
+            // A later script may depend on this `SCRIPT LOAD`.
             command::Run::Host(run) if place < scripts_end => Step::Answered(run(&self.host, args.as_args())),
             command::Run::Host(run) => Step::AfterCommit(run),
             _ => Step::InWorkspace,
@@ -178,7 +178,7 @@ type Submitted = CommitResult<Result<Applied, TableError>>;
 
 /// When a command of a transaction with scripts runs.
 enum Step {
-    /// It has run, once for all attempts.
+    /// The command has already run, and its reply is reused for all attempts.
     Answered(Answer),
     InWorkspace,
     AfterCommit(fn(&Host, Args<'_>) -> Answer),
@@ -195,7 +195,8 @@ struct Scripted {
 }
 
 impl Scripted {
-    /// Runs the transaction as often as it takes. An error is the answer of one that was not applied.
+    /// Runs the transaction, retrying on conflicts. `Err` holds the reply for a transaction that was not
+    /// applied.
     async fn run(self: Arc<Self>) -> Result<Answer, Answer> {
         let database = &self.base.database;
         if !database.answers_at_once() {
@@ -267,7 +268,7 @@ impl Scripted {
         let answer = answer.map_or_else(refused, reply::answer_of);
         (workspace.is_script, workspace.may_write) = (false, true);
         workspace.return_to(selected);
-        // What a script that was stopped has done would be half of it.
+        // A stopped script must abort the transaction, because its writes are incomplete.
         if is_whole { Ok(answer) } else { Err(answer) }
     }
 }

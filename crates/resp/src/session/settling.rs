@@ -1,4 +1,4 @@
-//! From the outcomes of operations to the answer of their command, at once or when they are there.
+//! Builds a command's reply from the outcomes of its operations, immediately or when they arrive.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::command::{FinishMany, FinishOne, Outcomes};
 use crate::error_reply;
 use crate::protocol::Args;
 
-/// The verdict on one operation.
+/// The result of one operation.
 type OneResult = CommitResult<Result<Result<Outcome, mnemon_store::OpError>, mnemon_table::TableError>>;
 
 pub(super) fn settle_one(
@@ -34,7 +34,7 @@ pub(super) fn settle_one(
     }
 }
 
-/// That on several.
+/// The result of several operations.
 type ManyResults = CommitResult<Result<mnemon_store::Applied, mnemon_table::TableError>>;
 
 pub(super) fn settle_many(

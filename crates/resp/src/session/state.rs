@@ -1,4 +1,4 @@
-//! What a session knows of its client, and the small changes that commands make to it.
+//! Accessors and small updates for a session's client state.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,7 +15,7 @@ use crate::session::{ReplyMode, Session, context};
 use crate::users::User;
 
 impl Session {
-    /// The session of one command that a client of another node has sent, and may run.
+    /// A session for one forwarded command, which the sending node has already authorized.
     pub(crate) fn forwarded(host: &Arc<Host>, database: usize, version: Version) -> Self {
         let mut session = Self::new(host.clone(), "another node");
         (session.authenticated, session.may_wait) = (true, false);
@@ -35,12 +35,12 @@ impl Session {
         self.partition.is_some()
     }
 
-    /// The commands are those of another node, or of this one to itself.
+    /// Marks the commands as coming from a node, possibly this one.
     pub(crate) fn serve_node(&mut self) {
         self.serves_node = true;
     }
 
-    /// The client takes this node for one of Redis Cluster: there is one database, and keys of other nodes are asked for there.
+    /// Enables Redis Cluster behaviour: there is one database, and clients are redirected for remote keys.
     pub(crate) fn speak_cluster(&mut self) {
         self.speaks_cluster = true;
     }
@@ -53,18 +53,18 @@ impl Session {
         &self.host
     }
 
-    /// The client's number.
+    /// The client ID.
     #[must_use]
     pub fn id(&self) -> u64 {
         self.client_handle.id
     }
 
-    /// What others may know of the client.
+    /// The client state that is shared with other threads.
     pub(crate) fn client_handle(&self) -> &Arc<ClientHandle> {
         &self.client_handle
     }
 
-    /// Notes who is to be woken when there is something for this client to do. Cheap when it is who it was.
+    /// Registers the waker for this client. Does nothing if the waker is unchanged.
     #[inline]
     pub(crate) fn attend(&mut self, waker: &Waker) {
         if !self.waker.as_ref().is_some_and(|known| known.will_wake(waker)) {
@@ -73,7 +73,7 @@ impl Session {
         }
     }
 
-    /// Shows others what the client does: a few plain stores.
+    /// Publishes the client's activity to its shared handle. Costs a few relaxed stores.
     #[inline]
     pub(crate) fn show(&self) {
         let (place, subcommand) = self.last;
@@ -84,7 +84,8 @@ impl Session {
         self.client_handle.watched.store(u32::try_from(self.watched()).unwrap_or(u32::MAX), Relaxed);
     }
 
-    /// The place of the last command in the command table and that of its subcommand; past the end: it is unknown.
+    /// The indexes of the last command and its subcommand in the command table. Out of range for an unknown
+    /// command.
     #[inline]
     pub(crate) fn last_command(&self) -> (usize, Option<usize>) {
         self.last
@@ -127,7 +128,7 @@ impl Session {
         command::named_table(&context(&self.host, &self.database), name)
     }
 
-    /// The same for who follows it: a partitioned one is followed from every node.
+    /// Looks up a table to subscribe to. A partitioned table can be subscribed to from any node.
     pub(crate) fn followable(&self, name: &[u8]) -> Result<Arc<Table>, Answer> {
         let whole =
             std::str::from_utf8(name).ok().and_then(|name| self.host.catalog.table_as_whole(name).ok());
@@ -145,7 +146,7 @@ impl Session {
         &self.user
     }
 
-    /// Whether the credentials are right; if so, the client is that user from now on.
+    /// Checks the credentials and, if they are valid, switches the client to that user.
     pub(crate) fn authenticate(&mut self, user: &[u8], password: &[u8]) -> bool {
         let Some(user) = self.host.users.authenticate(user, password) else { return false };
         self.client_handle.set_user(user.name().clone());
@@ -155,7 +156,7 @@ impl Session {
         true
     }
 
-    /// Whether the connection is to be closed once all that was answered is written.
+    /// Whether the connection should close once all replies are written.
     #[inline]
     #[must_use]
     pub fn is_closing(&self) -> bool {
@@ -166,7 +167,8 @@ impl Session {
         self.closing = true;
     }
 
-    /// Acts for the user of this name, who may also run commands that concern the server or others if it `administers`. `false`: there is no such user.
+    /// Switches to the named user. With `administers`, the user may also run commands that affect the server
+    /// or other clients. Returns `false` if the user does not exist.
     pub(crate) fn act_for(&mut self, user: &[u8], administers: bool) -> bool {
         let Some(user) = self.host.users.find(user) else { return false };
         self.client_handle.set_user(user.name().clone());
@@ -175,7 +177,7 @@ impl Session {
         true
     }
 
-    /// Back to the state of a client that has just connected; number and address stay.
+    /// Resets the session to that of a new client, keeping its ID and address.
     pub(crate) fn reset(&mut self) {
         self.discard();
         self.follows.clear();
@@ -192,7 +194,7 @@ impl Session {
         self.look_again();
     }
 
-    /// Notes whether commands must be looked at before they run, and tells others what has changed.
+    /// Recomputes whether commands need extra checks, and publishes the state to the shared handle.
     pub(super) fn look_again(&mut self) {
         self.special = !self.authenticated
             || self.queue.is_some()

@@ -1,4 +1,4 @@
-//! Commands on databases whose rows cannot be used: they are still read from the disc, or damaged there.
+//! Commands on databases that are unavailable because they are still loading from disk or are damaged.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::failure::{Failure, Rejection};
 use crate::session::Session;
 
 impl Session {
-    /// The answer while rows that a command needs are not there: Redis's own for loading. `T.` commands name their table and
-    /// are answered by it.
+    /// The error if rows that a command needs are unavailable, using Redis's `LOADING` code while they load.
+    /// `T.` commands get their errors from the table that they name.
     pub(super) fn misses_rows(&self, command: &Command) -> Option<Answer> {
         let needs_rows = command.has(flag::READONLY | flag::WRITE) && !command.has(flag::LOADING);
         if !self.host.catalog.has_closed_tables() || !needs_rows || command.family == Family::Table {
@@ -22,10 +22,10 @@ impl Session {
     }
 
     fn loading(&self, command: &Command) -> Option<Answer> {
-        // Some commands go from one database to another, which they name in their own ways.
+        // These commands access other databases, each with its own syntax.
         let goes_across = matches!(command.name, "copy" | "move" | "swapdb" | "flushall");
         let databases = self.host.catalog.databases().map(|(_, table)| table);
-        // What other nodes have is asked of them.
+        // Remote databases are checked by the nodes that host them.
         let is_here = |table: &&Arc<Table>| self.host.catalog.remote_group(&table.name()).is_none();
         let databases = databases.filter(is_here);
         let mut needed = databases.filter(|table| goes_across || table.id() == self.database.id());
@@ -37,8 +37,8 @@ impl Session {
         })
     }
 
-    /// Damage lasts, so commands that go across are refused by the commit that meets it, not by all that might. To give
-    /// all rows up is the way out.
+    /// Damage is permanent, so a cross-database command is rejected only by the commit that accesses the
+    /// damaged database. Flushing stays allowed, because discarding all rows is the way to recover.
     fn damaged(&self, command: &Command) -> Option<Answer> {
         let is_remote = || self.host.catalog.remote_group(&self.database.name()).is_some();
         if matches!(command.name, "flushdb" | "flushall") || is_remote() {

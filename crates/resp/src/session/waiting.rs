@@ -1,7 +1,8 @@
-//! Commands that wait for an element when there is none: `BLPOP` and the like.
+//! Blocking commands such as `BLPOP`, which wait for an element.
 //!
-//! Such a command is tried at once, and again whenever something may have arrived under its keys. Who has waited longest is told
-//! first. Inside `MULTI`, in scripts and where there is nobody to wait, it is tried once.
+//! A blocking command is tried immediately, and again whenever an element may have arrived at its keys. The
+//! longest waiter is notified first. Inside `MULTI`, in scripts and in sessions without a client, it is tried
+//! only once.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -20,17 +21,17 @@ use crate::command::{Command, START_IDS};
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Reply, Version};
 
-/// After this long a list is looked at anew without being told: its rows may have come to another place, as by a restore.
+/// Interval for rechecking without a notification, because the rows may have moved, for example by a restore.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
-/// The same where other nodes have the rows, which tell nobody here: at first, and at most.
+/// The initial and maximum polling intervals for remote rows, which send no notifications to this node.
 const LOOK_ELSEWHERE: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(250)];
-/// The wait of clients that set no limit: longer than any process runs.
+/// The timeout used when a client sets none. It is longer than any process runs.
 const NO_LIMIT: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 
-/// How long a command may wait.
+/// How long a command may block.
 ///
 /// # Errors
-/// The refusal to answer, which comes also where nobody waits.
+/// Returns an error reply for an invalid timeout, even where the command would not block.
 pub(crate) fn wait_of(command: &Command, args: Args<'_>) -> Result<Duration, Answer> {
     let place = usize::from(command.waits.unsigned_abs());
     match command.waits {
@@ -44,14 +45,14 @@ pub(crate) fn wait_of(command: &Command, args: Args<'_>) -> Result<Duration, Ans
     }
 }
 
-/// The same of `XREAD`; 0: without a limit.
+/// Parses an `XREAD` timeout in milliseconds; 0 means no limit.
 fn milliseconds(text: &[u8]) -> Result<Duration, Answer> {
     let wait = integer(text).ok_or(Answer::error("ERR timeout is not an integer or out of range"))?;
     let wait = u64::try_from(wait).map_err(|_| Answer::error("ERR timeout is negative"))?;
     Ok(if wait == 0 { NO_LIMIT } else { Duration::from_millis(wait).min(NO_LIMIT) })
 }
 
-/// A time-out in seconds; 0: without a limit.
+/// Parses a timeout in seconds; 0 means no limit.
 fn seconds(text: &[u8]) -> Result<Duration, Answer> {
     const NO_NUMBER: Answer = Answer::error("ERR timeout is not a float or out of range");
     let seconds: f64 = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()).ok_or(NO_NUMBER)?;
@@ -67,7 +68,7 @@ fn seconds(text: &[u8]) -> Result<Duration, Answer> {
     Ok(if seconds == 0.0 { NO_LIMIT } else { Duration::from_secs_f64(seconds) })
 }
 
-/// Whether an answer says that there was nothing to take.
+/// Whether a reply means that no element was available.
 fn is_nothing(answer: &Answer) -> bool {
     match answer {
         Answer::Reply(Reply::Null | Reply::NullArray) => true,
@@ -76,12 +77,12 @@ fn is_nothing(answer: &Answer) -> bool {
     }
 }
 
-/// What waits.
+/// A blocked command.
 struct Waiting {
     host: Arc<Host>,
     database: usize,
     version: Version,
-    /// The table whose arrivals are told here; `None`: other nodes have the rows, or some of them.
+    /// The local table that signals new elements; `None` if some or all rows are on other nodes.
     table: Option<Arc<Table>>,
     keys: Vec<Box<[u8]>>,
     request: ArgsBuf,
@@ -91,7 +92,7 @@ struct Waiting {
 }
 
 impl Session {
-    /// Tries a command, and waits if there is nothing to take.
+    /// Tries a command, and blocks if no element is available.
     #[cold]
     pub(super) fn run_waiting(&mut self, command: &'static Command, args: Args<'_>) -> Execution {
         let wait = match wait_of(command, args) {
@@ -133,7 +134,7 @@ impl Session {
 
     fn try_then_wait(&mut self, command: &'static Command, args: Args<'_>, wait: Duration) -> Execution {
         let waiting = self.waiting(command, args);
-        // What arrives after the first look is told from here on.
+        // Register before the first attempt, so that no later element is missed.
         let place = waiting.expect();
         self.client_handle.may_stop_waiting.store(false, Relaxed);
         let first: Answering = match self.run_anywhere(command, args) {
@@ -150,7 +151,7 @@ impl Session {
     }
 
     fn waiting(&self, command: &Command, args: Args<'_>) -> Waiting {
-        // Of two keys the second one is where the element goes.
+        // With two keys, the second is the destination.
         let sources = if command.keys == (1, 2, 1) { 1 } else { usize::MAX };
         let keys = command.key_places(args).take(sources).map(|place| arg(args, place).into());
         let catalog = &self.host.catalog;
@@ -172,7 +173,7 @@ impl Session {
 }
 
 impl Waiting {
-    /// Takes a place among those who wait here; `None`: other nodes have the rows.
+    /// Joins the table's wait queue. Returns `None` if the rows are on other nodes.
     fn expect(&self) -> Option<KeyWaiter> {
         self.table.as_ref().map(|table| table.expect(self.keys.clone()))
     }
@@ -183,7 +184,7 @@ impl Waiting {
         session.answer(self.request.as_args()).await
     }
 
-    /// Tries again whenever something may have arrived; gives up at a time.
+    /// Retries whenever an element may have arrived, until the deadline.
     async fn until(self, until: Instant, mut place: Option<KeyWaiter>) -> Answer {
         let mut pause = LOOK_ELSEWHERE[0];
         loop {
@@ -195,7 +196,7 @@ impl Waiting {
                 if timeout_at(until.min(Instant::now() + LOOK_AGAIN), own.arrived()).await.is_err()
                     && let Some(fresh) = self.expect().filter(|fresh| !fresh.is_beside(own))
                 {
-                    // The table has another queue now.
+                    // The table's wait queue has been replaced.
                     place = Some(fresh);
                 }
             } else {
@@ -204,7 +205,7 @@ impl Waiting {
             }
             self.client_handle.may_stop_waiting.store(false, Relaxed);
             let answer = self.attempt().await;
-            // A value of another type has come while the client waits, which is none of its concern.
+            // A blocked client ignores a value of another type that was written while it waited.
             let is_other_type = self.ignores_wrong_type && matches!(answer, Answer::WrongType);
             if !is_nothing(&answer) && !is_other_type {
                 return answer;

@@ -1,7 +1,8 @@
-//! `WATCH`: the versions that keys had, which `EXEC` requires them to have still.
+//! `WATCH`: records key versions, which `EXEC` requires to be unchanged.
 //!
-//! An absent key has no version, so one that was made and removed again is found by the clock. That is looked at just
-//! before the commit: what it is to tell, that somebody was there since `WATCH`, cannot be taken back.
+//! An absent key has no version, so a key that was created and deleted again is detected by the commit clock.
+//! This check can run just before the commit, because once a key has been touched since `WATCH`, that stays
+//! true.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -14,23 +15,23 @@ use crate::host::Host;
 use crate::session::Session;
 use crate::session::partition_watches::PartitionWatches;
 
-/// A key as it was.
+/// The state of a key when it was watched.
 #[derive(Debug)]
 struct Watch {
     table: Arc<Table>,
     /// Its row's version; 0: absent.
     version: u64,
-    /// When the database was last exchanged with another one. A key that was there counts as changed then, in Redis too.
+    /// When the database was last swapped. As in Redis, a swap counts as a change to a key that existed.
     swapped: u64,
-    /// The commit clock before the key was looked at.
+    /// The commit clock before the key was read.
     clock: u64,
 }
 
-/// Keys as they were.
+/// A client's watched keys.
 #[derive(Debug, Default)]
 pub(super) struct Watches {
     keys: HashMap<(TableId, Box<[u8]>), Watch>,
-    /// Those of a partitioned database, which the methods here leave out.
+    /// Watches on a partitioned database. The methods here ignore them.
     pub(super) in_partition: Option<Box<PartitionWatches>>,
 }
 
@@ -39,18 +40,18 @@ impl Watches {
         self.keys.is_empty()
     }
 
-    /// Whether an absent key was there in between.
+    /// Whether a key that was absent has existed since it was watched.
     pub(super) fn came_and_went(&self) -> bool {
         let mut watches = self.keys.iter();
         watches.any(|((_, key), watch)| watch.version == 0 && watch.table.may_have_been(key, watch.clock))
     }
 
-    /// Whether all is as it was.
+    /// Whether all watched keys are unchanged.
     pub(super) async fn hold(&self, host: &Host) -> bool {
         self.is_empty() || host.catalog.submit(self.checks().collect(), Vec::new()).applied().await.is_ok()
     }
 
-    /// That all is as it was.
+    /// The commit conditions that all watched keys are unchanged.
     pub(super) fn checks(&self) -> impl Iterator<Item = Check<'_>> {
         self.keys.iter().flat_map(|((table, key), watch)| {
             let there = (watch.version != 0).then_some(watch.swapped);
@@ -76,7 +77,8 @@ impl Session {
         })
     }
 
-    /// Watches a key as it was when any copy of its partition gave this token; with an empty one, as it is now. Gives its token.
+    /// Watches a key in the state given by a token from any replica of its partition, or in its current state
+    /// if the token is empty. Returns the key's token.
     pub(super) fn watch_as_of(&mut self, key: &[u8], token: &[u8]) -> Vec<u8> {
         let watch = self.watch_of(key);
         let table = u64::from(watch.table.id().0).to_le_bytes();

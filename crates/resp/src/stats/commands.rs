@@ -1,4 +1,4 @@
-//! How often each command was called, by one thread.
+//! Per-command call counts for one thread.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -19,18 +19,18 @@ struct Row {
 #[derive(Debug)]
 pub(crate) struct CommandCounters(Box<[Row]>);
 
-/// What is known of the calls of one command.
+/// Call statistics for one command.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CommandTotals {
     /// The command's name.
     pub name: &'static str,
     /// Calls that ran.
     pub calls: u64,
-    /// Of these, such as were answered by an error.
+    /// Calls that ran and returned an error.
     pub failed: u64,
     /// Calls that were refused before they ran.
     pub rejected: u64,
-    /// The time they took, in nanoseconds; for commands of constant cost estimated from one in 64.
+    /// Total time in nanoseconds. For constant-cost commands it is estimated by sampling one call in 64.
     pub time_ns: u64,
 }
 
@@ -59,7 +59,7 @@ impl CommandCounters {
         }
     }
 
-    /// Records the time of a call of the command at `place`, which stands for `weight` calls.
+    /// Records the duration of a call of the command at `place`, as a sample that represents `weight` calls.
     pub(crate) fn add_time(&self, place: usize, time_ns: u64, weight: u64) {
         if let Some(row) = self.0.get(place) {
             add(&row.time_ns, time_ns.saturating_mul(weight));
@@ -67,7 +67,7 @@ impl CommandCounters {
         }
     }
 
-    /// Forgets everything. Counts that run meanwhile may survive.
+    /// Resets all counters. Concurrent updates may survive.
     pub(crate) fn reset(&self) {
         for row in &self.0 {
             [&row.calls, &row.failed, &row.rejected, &row.time_ns].iter().for_each(|it| it.store(0, Relaxed));

@@ -1,4 +1,4 @@
-//! How often clients were told which error, by its first word, for `INFO errorstats`.
+//! Error reply counts by error code, for `INFO errorstats`.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use parking_lot::Mutex;
 use crate::answer::Answer;
 use crate::protocol::Version;
 
-/// Words that are counted by themselves. Redis has as many.
+/// Maximum number of distinct error codes, as in Redis.
 const WORDS_MAX: usize = 128;
-/// The longest word.
+/// Maximum length of an error code.
 const WORD_LEN: usize = 32;
 
 /// The counts.

@@ -1,16 +1,16 @@
-//! How long commands run, as histograms of fixed buckets, one for each family of commands.
+//! Command latency histograms with fixed buckets, one per command family.
 //!
-//! A command that was timed for several counts as so many. What must stay true: recording takes no lock and allocates
-//! nothing; a command that is not timed costs nothing here.
+//! A sampled command is weighted by the number of commands it represents. Invariants: recording takes no lock
+//! and does not allocate, and a command that is not timed costs nothing here.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use crate::command::Family;
 
-/// The longest duration of the first bucket, in nanoseconds; each further bucket reaches twice as far.
+/// Upper bound of the first bucket in nanoseconds. Each further bound is twice the previous one.
 const FIRST_NS: u64 = 250;
-/// The buckets; the last one ends at 2.1 s.
+/// Number of buckets. The last one ends at 2.1 s.
 const BUCKETS: usize = 24;
 
 /// A histogram for each family of commands.
@@ -27,19 +27,19 @@ struct Histogram {
 /// The durations of one family's commands.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FamilyLatency {
-    /// The family's name, as `COMMAND DOCS` has it.
+    /// The family's name, as in `COMMAND DOCS`.
     pub family: &'static str,
-    /// The longest duration of each bucket in nanoseconds, and the commands in this bucket alone.
+    /// Each bucket's upper bound in nanoseconds, and its non-cumulative count.
     pub buckets: Vec<(u64, u64)>,
     /// Commands that took longer than any bucket.
     pub longer: u64,
-    /// All durations together, in nanoseconds.
+    /// The sum of all durations in nanoseconds.
     pub sum_ns: u64,
 }
 
 impl Latencies {
-    /// Notes how long a command took that stands for `weight` of its kind. Only one thread calls this for one set, so it
-    /// costs no bus lock.
+    /// Records a duration that represents `weight` commands. Each set has a single writer, so no atomic
+    /// read-modify-write is needed.
     pub(crate) fn record(&self, family: Family, took: Duration, weight: u64) {
         let Some(histogram) = self.0.get(family as usize) else { return };
         let took_ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
@@ -69,7 +69,7 @@ impl Latencies {
     }
 }
 
-/// The place of the first bucket that reaches so far.
+/// The index of the first bucket whose upper bound is at least `took_ns`.
 fn bucket(took_ns: u64) -> usize {
     let steps = took_ns.saturating_sub(1) / FIRST_NS;
     (u64::BITS - steps.leading_zeros()) as usize

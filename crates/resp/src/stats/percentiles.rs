@@ -5,9 +5,9 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// The bits behind the highest one that choose the bucket.
+/// Number of bits after the leading one that select the bucket.
 const PRECISION: u32 = 4;
-/// Longer durations count as this one, 69 s.
+/// Longer durations are clamped to this value, 69 s.
 const MAX_NS: u64 = (1 << 36) - 1;
 const BUCKETS: usize = bucket(MAX_NS) + 1;
 
@@ -22,12 +22,12 @@ fn upper_bound_ns(bucket: usize) -> u64 {
     (((bucket - (exponent << PRECISION)) as u64 + 1) << exponent) - 1
 }
 
-/// A histogram that only one thread records in.
+/// A histogram with a single writer.
 #[derive(Debug, Default)]
 pub(super) struct Durations(OnceLock<Box<[AtomicU64]>>);
 
 impl Durations {
-    /// Records a call that stands for `weight` calls.
+    /// Records a sample that represents `weight` calls.
     pub(super) fn record(&self, took_ns: u64, weight: u64) {
         let buckets = self.0.get_or_init(|| (0..BUCKETS).map(|_| AtomicU64::new(0)).collect());
         if let Some(count) = buckets.get(bucket(took_ns.min(MAX_NS))) {

@@ -1,4 +1,4 @@
-//! What a user may do with tables, and how it is written in a setting.
+//! Table permissions and their configuration syntax.
 
 use std::str::FromStr;
 
@@ -7,14 +7,14 @@ use crate::glob;
 /// The longest name of a user, in bytes.
 const NAME_MAX: usize = 64;
 
-/// What may be done with the tables of some names.
+/// Permissions on the tables that match some patterns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grant {
     /// Their rows may be read.
     pub read: bool,
-    /// Their rows may be written, and the tables made and dropped.
+    /// Their rows may be written, and the tables may be created and dropped.
     pub write: bool,
-    /// Names; `*`, `?` and `[…]` mean what they mean to `KEYS`.
+    /// Name patterns. `*`, `?` and `[…]` work as in `KEYS`.
     pub tables: Vec<String>,
 }
 
@@ -44,7 +44,8 @@ impl std::fmt::Display for Grant {
     }
 }
 
-/// A named user as settings describe it: `name:password:rights:tables`, with more pairs of rights and tables behind.
+/// The configuration of a named user: `name:password:rights:tables`, optionally followed by more
+/// `rights:tables` pairs.
 ///
 /// ```
 /// use mnemon_resp::UserSpec;
@@ -58,7 +59,7 @@ impl std::fmt::Display for Grant {
 pub struct UserSpec {
     /// The name; not `default`.
     pub name: String,
-    /// The password; it may not be empty and, in the text form, hold no colon.
+    /// The password. It must not be empty, and in the text form it must not contain a colon.
     pub password: String,
     /// What the user may do; nothing else is allowed.
     pub grants: Vec<Grant>,

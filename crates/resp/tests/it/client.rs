@@ -54,15 +54,15 @@ impl Client {
         self.receive().0
     }
 
-    /// Sends words that are separated by blanks.
+    /// Sends a command given as space-separated words.
     pub(crate) fn say(&mut self, command: &str) -> Reply {
         self.call(&command.split(' ').collect::<Vec<_>>())
     }
 
-    /// What comes until the server closes the connection.
+    /// Reads until the server closes the connection.
     pub(crate) fn rest(&mut self) -> Vec<u8> {
         let mut rest = std::mem::take(&mut self.received);
-        // A reset is an end too: the server does not read what it has refused.
+        // A reset also counts as a close, because the server does not read input that it has rejected.
         if let Err(error) = self.stream.read_to_end(&mut rest) {
             assert_eq!(error.kind(), ErrorKind::ConnectionReset, "{error}");
         }
@@ -71,14 +71,14 @@ impl Client {
 }
 
 impl Client {
-    /// Whether what comes next is this; anything else, or the end, is no.
+    /// Whether the next bytes equal `expected`. Returns false at the end of the stream.
     pub(crate) fn rest_starts_with(&mut self, expected: &[u8]) -> bool {
         let mut start = vec![0; expected.len()];
         self.stream.read_exact(&mut start).is_ok() && start == expected
     }
 }
 
-/// What has come, as `read` gives it. A wait with a deadline is interrupted when the process is paused: it goes on.
+/// Like `read`, but retries when a timed wait is interrupted because the process was paused.
 pub(crate) fn read_some(stream: &mut impl Read, piece: &mut [u8]) -> std::io::Result<usize> {
     loop {
         match stream.read(piece) {
@@ -88,9 +88,9 @@ pub(crate) fn read_some(stream: &mut impl Read, piece: &mut [u8]) -> std::io::Re
     }
 }
 
-/// Whether the server closes the connection, in order or by a reset, and says nothing before.
+/// Whether the server closes the connection, gracefully or with a reset, without sending anything first.
 pub(crate) fn is_closed(stream: &mut impl Read) -> bool {
-    // Unlike `read`, it goes on when the process is paused meanwhile.
+    // Unlike `read`, this retries if the process is paused.
     match stream.read_to_end(&mut Vec::new()) {
         Ok(count) => count == 0,
         Err(cause) => cause.kind() == ErrorKind::ConnectionReset,

@@ -1,14 +1,15 @@
-//! Clients that others wrote, against this server, as their users use them.
+//! Runs third-party clients against this server, the way their users do.
 //!
-//! A test whose client is not installed says so and passes; with `MNEMON_REQUIRE_CLIENTS=1` it fails. Debian's
-//! `python3-redis` brings the one for Python; those for JavaScript are the packages `ioredis` and `redis`, in a directory
-//! that `MNEMON_NODE_MODULES` names. So are programs: `bullmq`, `connect-redis`, `rate-limiter-flexible` and `socket.io` with its adapters there;
-//! `celery`, `django-redis`, `flask-limiter` and `rq` in the directory that `MNEMON_PYTHON_PACKAGES` names.
+//! A test whose client is not installed reports that and passes; with `MNEMON_REQUIRE_CLIENTS=1` it fails.
+//! The Python client comes from Debian's `python3-redis`. The JavaScript clients are the `ioredis` and
+//! `redis` packages in the directory named by `MNEMON_NODE_MODULES`, which also holds `bullmq`,
+//! `connect-redis`, `rate-limiter-flexible` and `socket.io` with its adapters. `celery`, `django-redis`,
+//! `flask-limiter` and `rq` are in the directory named by `MNEMON_PYTHON_PACKAGES`.
 
 mod redis_rs;
 mod scripted;
 
-/// Whether a client that is not there is a failure.
+/// Skips a test whose client is missing, or fails if clients are required.
 fn skip(client: &str, why: &str) {
     let required = std::env::var_os("MNEMON_REQUIRE_CLIENTS").is_some_and(|value| value == "1");
     assert!(!required, "{client} cannot be used and MNEMON_REQUIRE_CLIENTS is set: {why}");

@@ -1,7 +1,8 @@
-//! The same random commands to this server and to Redis: the replies must be equal byte for byte.
+//! Differential test: sends the same random commands to this server and to Redis, and requires identical
+//! replies.
 //!
-//! `MNEMON_SEED` replays a run, `MNEMON_COMMANDS` sets its length, `MNEMON_REQUIRE_PEERS=1` makes a missing
-//! `redis-server` a failure.
+//! `MNEMON_SEED` replays a run, `MNEMON_COMMANDS` sets its length, and `MNEMON_REQUIRE_PEERS=1` makes a
+//! missing `redis-server` a failure.
 
 pub(crate) mod commands;
 mod redis;
@@ -21,10 +22,10 @@ use crate::client::{Client, serve};
 use commands::Random;
 use redis::Redis;
 
-/// Commands of a run, both protocol versions together.
+/// Number of commands per run, across both protocol versions.
 const COMMANDS: usize = 20_000;
 
-/// A client of each server, in step.
+/// One client for each server, run in lockstep.
 struct Pair {
     ours: Client,
     theirs: Client,
@@ -39,7 +40,7 @@ type Command = Vec<Vec<u8>>;
 impl Pair {
     fn ask(&mut self, command: &Command) -> (Reply, Reply) {
         if self.is_cluster && command[0].eq_ignore_ascii_case(b"SWAPDB") {
-            // Databases of several nodes refuse it.
+            // Replicated databases reject this command.
             return self.ask(&vec![b"PING".to_vec()]);
         }
         let shown = command.iter().map(|arg| arg.escape_ascii().to_string()).collect::<Vec<_>>().join(" ");
@@ -87,7 +88,8 @@ impl Pair {
 fn equal_enough(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
     let name = command[0].to_ascii_uppercase();
     if let Some(called) = commands::called(command) {
-        // Numbers of Lua are doubles, and C leaves open which integer one beyond all of them becomes.
+        // Lua numbers are doubles, and C does not define the conversion of an out-of-range double to an
+        // integer.
         let is_beyond = *ours == Reply::Int(i64::MAX) && *theirs == Reply::Int(i64::MIN);
         return ours == theirs
             || is_beyond
@@ -95,7 +97,8 @@ fn equal_enough(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
             || equal_enough(&called, ours, theirs);
     }
     let is_large = command.get(1).is_some_and(|key| key == commands::LARGE);
-    // Of a command on streams with several faults another one may be told: all arguments are read before the stream is looked for.
+    // A stream command with several faults may report a different one, because all arguments are parsed
+    // before the stream is looked up.
     let of_names = matches!(ours, Reply::Error(text) if text.starts_with("ERR Invalid stream ID"));
     let tells_nothing = !matches!(theirs, Reply::Bulk(_) | Reply::Simple(_));
     if name.starts_with(b"X") && (ours.is_error() && theirs.is_error() || of_names && tells_nothing) {
@@ -109,11 +112,11 @@ fn equal_enough(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
             (ours - theirs).abs() <= 3_000 && *ours > 0
         }
         (b"MEMORY", Reply::Int(_), Reply::Int(_)) => true,
-        // Redis does not always know how many entries a group has had.
+        // Redis does not always know how many entries a group has read.
         (b"XINFO", Reply::Array(ours), Reply::Array(theirs)) => ours.len() == theirs.len(),
-        // Redis counts those who hold a value at the moment, and small integers as held by very many.
+        // Redis reports a value's actual reference count, which is very large for shared small integers.
         (b"OBJECT", Reply::Int(1), Reply::Int(theirs)) => *theirs >= 1,
-        // Redis changes the form of a sorted set for `SORT`.
+        // Redis changes the encoding of a sorted set for `SORT`.
         (b"OBJECT", ours, theirs) if *theirs == Reply::bulk("skiplist") => *ours == Reply::bulk("listpack"),
         (b"OBJECT", ours, theirs) => is_text(ours) && is_text(theirs),
         (b"KEYS", ours, theirs) => sorted(ours) == sorted(theirs),
@@ -129,13 +132,13 @@ fn equal_enough(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
     }
 }
 
-/// A reply without the line from which a script has raised it.
+/// A reply without the script position at which it was raised.
 fn without_place(reply: &Reply) -> String {
     let Reply::Error(text) = reply else { return format!("{reply:?}") };
     text.split_once(", on @user_script").map_or(&**text, |(text, _)| text).to_owned()
 }
 
-/// The forms of a short string that Redis tells apart by how it was made.
+/// The encodings of a short string that Redis distinguishes by how the string was created.
 fn is_text(reply: &Reply) -> bool {
     ["int", "embstr", "raw", "intset", "hashtable"].iter().any(|form| *reply == Reply::bulk(form))
 }
@@ -151,7 +154,8 @@ fn drawn_alike(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
     }
 }
 
-/// The parts of a reply in an order of their own; pairs of a flat `HGETALL` fall apart, values are checked by `HGET`.
+/// The elements of a reply, sorted. This separates the pairs of a flat `HGETALL`, so values are checked by
+/// `HGET`.
 fn sorted(reply: &Reply) -> Vec<String> {
     let mut parts: Vec<String> = match reply {
         Reply::Array(items) | Reply::Set(items) => items.iter().map(|item| format!("{item:?}")).collect(),
@@ -224,7 +228,7 @@ fn compare_with_redis(server: SocketAddr, commands: usize, is_cluster: bool) {
     }
 }
 
-/// One scene: a few commands alone, or a transaction. How many commands were asked.
+/// Runs one scenario: a few single commands, or a transaction. Returns the number of commands sent.
 fn play(random: &mut Random, pair: &mut Pair, other: &mut Pair) -> usize {
     if !random.one_in(12) {
         pair.ask(&random.command());
@@ -239,7 +243,7 @@ fn play(random: &mut Random, pair: &mut Pair, other: &mut Pair) -> usize {
             pair.history.push(format!("(another client) {}", shown.join(" ")));
             other.ask(&disturbance);
         }
-        // Last: where the rows went that a database had, a key that is written then may stand for one that went with them.
+        // Swap last: a key written after a swap may be mistaken for one that moved with the swapped rows.
         for _ in 0..random.below(3) {
             pair.history.push("(another client) SWAPDB 0 1".to_owned());
             other.ask(&[b"SWAPDB".to_vec(), b"0".to_vec(), b"1".to_vec()].into());
@@ -254,7 +258,7 @@ fn play(random: &mut Random, pair: &mut Pair, other: &mut Pair) -> usize {
     pair.history.len() - before
 }
 
-/// All that is left in both databases that were written to.
+/// Compares the final contents of both databases that were written to.
 fn compare_all(pair: &mut Pair) {
     let words = |words: &[&[u8]]| words.iter().map(|word| word.to_vec()).collect::<Command>();
     for database in [b"0", b"1"] {

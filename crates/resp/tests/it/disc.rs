@@ -1,4 +1,4 @@
-//! A catalog on a disc in memory.
+//! A catalog on an in-memory disk.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ impl From<TableError> for Failure {
     }
 }
 
-/// What the disc holds, its rows not yet read.
+/// Recovers the catalog from the disk, without loading its rows.
 pub(crate) fn recover(disc: &FaultyDisc, clock: Box<dyn Clock>) -> (Arc<Catalog>, Loading, Workers) {
     let directory = DataDirectory::on(Arc::new(disc.clone()), || [7; 16]).unwrap();
     let mut begun: Option<(Opened, Loading)> = None;

@@ -11,8 +11,8 @@ use mnemon_resp::protocol::{Parser, Progress, ProtocolError};
 /// A command as owned arguments.
 type Command = Vec<Vec<u8>>;
 
-/// Plays a connection: `chunks` arrive one by one behind what was not consumed yet. The commands found until the end or
-/// the first error, and that error.
+/// Simulates a connection by appending `chunks` one at a time to the unconsumed input. Returns the commands
+/// found and the first error, if any.
 fn receive<'a>(
     parser: &mut Parser,
     chunks: impl IntoIterator<Item = &'a [u8]>,
@@ -45,7 +45,7 @@ fn receive<'a>(
     (commands, None)
 }
 
-/// [`receive`] for bytes that break no rule.
+/// [`receive`] for valid input.
 fn commands<'a>(chunks: impl IntoIterator<Item = &'a [u8]>) -> Vec<Command> {
     let (commands, error) = receive(&mut Parser::default(), chunks);
     assert_eq!(error, None);

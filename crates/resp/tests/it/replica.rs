@@ -1,5 +1,5 @@
-//! Random commands over the test replica: every commit becomes bytes and is applied to three stores that hash and shard
-//! differently; they must answer alike and end equal.
+//! Random commands on the test replica. Every commit is serialized and applied to three stores that hash and
+//! shard differently. They must give the same replies and end in the same state.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::differential::commands::Random;
 
 const COMMANDS: usize = 6_000;
 
-/// Runs one command; whatever it answers.
+/// Runs one command and ignores its reply.
 fn run(session: &mut Session, command: &[Vec<u8>]) {
     let args: ArgsBuf = command.iter().collect();
     if let Execution::Later(answering) = session.execute(args.as_args()) {
@@ -53,7 +53,7 @@ fn ask(make: fn(StoreConfig) -> Triple) {
         }
     }
     triple.assert_equal();
-    // Most commands change something, else nothing was tried.
+    // Enough commands must have committed for the test to be meaningful.
     assert!(catalog.commits() > COMMANDS as u64 / 10, "{} commits", catalog.commits());
 }
 

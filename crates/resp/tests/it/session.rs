@@ -33,7 +33,7 @@ use mnemon_table::Catalog;
 /// The time at which tests begin, in milliseconds.
 const START_MS: u64 = 1_000_000;
 
-/// A server's inside with a clock that stands still.
+/// A server's shared state with a manual clock.
 struct Node {
     host: Arc<Host>,
     clock: Arc<ManualClock>,
@@ -71,7 +71,7 @@ impl Client {
         let answer = match self.session.execute(args.as_args()) {
             Execution::Done(answer) => answer,
             Execution::Later(answering) => runtime().block_on(answering),
-            // This client does not wait for what another one may bring.
+            // This client does not wait for another client's writes.
             Execution::Waiting(answering) => runtime()
                 .block_on(async { tokio::time::timeout(Duration::from_millis(10), answering).await })
                 .unwrap_or(Reply::NullArray.into()),
@@ -80,7 +80,8 @@ impl Client {
         answer.to_bytes(self.session.version())
     }
 
-    /// Runs words that are separated by blanks; a word may be quoted with `'`. The reply's bytes as text.
+    /// Runs a command given as space-separated words, which may be quoted with `'`. Returns the reply as
+    /// text.
     fn say(&mut self, command: &str) -> String {
         let mut words: Vec<Vec<u8>> = Vec::new();
         for (at, part) in command.split('\'').enumerate() {
@@ -94,7 +95,7 @@ impl Client {
         String::from_utf8(self.call(&words)).unwrap()
     }
 
-    /// The bulk strings of a reply that is an array of such.
+    /// The elements of a reply that is an array of bulk strings.
     fn strings(&mut self, command: &str) -> Vec<String> {
         let reply = self.say(command);
         assert!(reply.starts_with('*'), "{command}: {reply}");
@@ -118,7 +119,8 @@ fn check(client: &mut Client, script: &[(&str, &str)]) {
 
 #[test]
 fn sessions_do_the_same_where_commits_are_answered_later() {
-    // There all databases are made at the start, and a table may be over its bound by rows that are about to be deleted.
+    // In that mode all databases are created at startup, and a table may exceed its limit by rows that are
+    // about to be deleted.
     let local = ["tables_are_listed_described_and_dropped", "a_bounded_table_stays_within_its_bound"];
     mnemon_sim::run_again_late(&["session::"], &local);
 }

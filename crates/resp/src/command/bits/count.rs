@@ -11,7 +11,7 @@ use crate::command::string::part::span;
 use crate::error_reply;
 use crate::protocol::Args;
 
-/// Whether a range is given in bits; `BYTE` is what it is else.
+/// Whether a range is given in bits. The default unit is `BYTE`.
 fn in_bits(unit: Option<&[u8]>) -> Result<bool, Answer> {
     match unit {
         None => Ok(false),
@@ -21,7 +21,7 @@ fn in_bits(unit: Option<&[u8]>) -> Result<bool, Answer> {
     }
 }
 
-/// The bits from `start` to `end`, both included, of a string: first and last.
+/// Converts the inclusive range `start` to `end` into the indexes of its first and last bit.
 fn bits_of(start: i64, end: i64, bits: bool, len: usize) -> Option<(usize, usize)> {
     if bits {
         return span(start, end, len as i64 * 8);
@@ -67,7 +67,7 @@ fn count(body: &[u8], first: usize, last: usize) -> i64 {
     let (words, rest) = bytes.as_chunks::<8>();
     let all: i64 = words.iter().map(|word| i64::from(u64::from_ne_bytes(*word).count_ones())).sum();
     let rest: i64 = rest.iter().map(|byte| i64::from(byte.count_ones())).sum();
-    // Bits of the first and the last byte that are outside.
+    // Bits of the first and last byte that are outside the range.
     let before = bytes.first().map_or(0, |byte| byte & !(u8::MAX >> (first % 8)));
     let behind = bytes.last().map_or(0, |byte| byte & !(u8::MAX << (7 - last % 8)));
     all + rest - i64::from(before.count_ones()) - i64::from(behind.count_ones())
@@ -86,14 +86,14 @@ fn finish_pos(_: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>) -> A
     let set = integer(arg(args, 2)) == Some(1);
     let row = match string(outcome) {
         Ok(Some(row)) => row,
-        // A key that is not there has zeros only.
+        // A missing key is treated as all zeros.
         Ok(None) => return Answer::Int(if set { -1 } else { 0 }),
         Err(refusal) => return refusal,
     };
     match pos_range(args, row.body().len()) {
         Ok(Some((first, last))) => Answer::Int(match position(row.body(), first, last, set) {
             Some(place) => place as i64,
-            // Without an end the string is followed by zeros.
+            // If no end is given, the string is treated as padded with zeros.
             None if !set && args.len() < 5 => last as i64 + 1,
             None => -1,
         }),
@@ -109,7 +109,7 @@ fn pos_range(args: Args<'_>, len: usize) -> Result<Option<(usize, usize)>, Answe
     let start = args.get(3).map_or(Some(0), integer).ok_or(error_reply::NOT_AN_INTEGER)?;
     let bits = in_bits(args.get(5))?;
     let end = args.get(4).map_or(Some(-1), integer).ok_or(error_reply::NOT_AN_INTEGER)?;
-    // Here, unlike in BITCOUNT, two negative places are not compared before they are counted from the end.
+    // Unlike BITCOUNT, this does not compare two negative indexes before resolving them from the end.
     let clamped = |place: i64| {
         let len = if bits { len as i64 * 8 } else { len as i64 };
         if place < 0 { place.saturating_add(len).max(0) } else { place }
@@ -120,7 +120,7 @@ fn pos_range(args: Args<'_>, len: usize) -> Result<Option<(usize, usize)>, Answe
 fn position(body: &[u8], first: usize, last: usize, set: bool) -> Option<usize> {
     let bytes = body.get(first / 8..=last / 8)?;
     let end = bytes.len() - 1;
-    // What holds no such bit is skipped; bits outside of the range are blanked out so that none of them is found.
+    // Skip bytes without a matching bit, and mask out the bits outside the range.
     let empty = if set { 0 } else { u8::MAX };
     let hit = |(at, byte): (usize, &u8)| {
         let mut inside = u8::MAX;

@@ -1,4 +1,4 @@
-//! `CLIENT KILL`: closes connections, one by its address or all that fit every filter.
+//! `CLIENT KILL`: closes one connection by address, or all connections that match every filter.
 
 use crate::answer::Answer;
 use crate::client_handle::{ClientHandle, Order};
@@ -8,7 +8,7 @@ use crate::error_reply;
 use crate::protocol::Args;
 use crate::session::Session;
 
-/// What the clients to be killed have in common.
+/// Filters that select the clients to kill.
 struct Filters<'a> {
     id: Option<u64>,
     address: Option<&'a [u8]>,
@@ -25,7 +25,7 @@ impl Filters<'_> {
             && self.local.is_none_or(|local| local == client.local.as_bytes())
             && self.kind.is_none_or(|kind| kind == ClientType::of(client))
             && self.user.is_none_or(|user| user == client.user().as_bytes())
-            // One that is to go anyway is not killed twice.
+            // A client that is already closing is not killed twice.
             && client.ordered().is_none()
     }
 }
@@ -84,7 +84,7 @@ pub(super) fn kill(session: &mut Session, args: Args<'_>) -> Answer {
         } else if filters.spare_me {
             continue;
         } else {
-            // Its answer is still to reach it.
+            // The client must still receive the reply to this command.
             session.close();
         }
         killed += 1;

@@ -1,4 +1,4 @@
-//! `CLIENT LIST` and `CLIENT INFO`: a line for each client, with the fields that Redis's tools read.
+//! `CLIENT LIST` and `CLIENT INFO`: one line per client, with the fields that Redis tools read.
 
 use std::fmt::Write;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,20 +11,20 @@ use crate::error_reply;
 use crate::protocol::{Args, Reply};
 use crate::session::Session;
 
-/// The kinds of clients that Redis knows.
+/// Redis's client types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ClientType {
     Normal,
     PubSub,
-    /// Replicas and masters: there are none.
+    /// Replicas and masters, which never match a client here.
     Other,
 }
 
 impl ClientType {
-    /// The kind of this name.
+    /// Parses a client type name.
     ///
     /// # Errors
-    /// The refusal to answer.
+    /// Returns the error reply for the client.
     pub(super) fn parse(name: &[u8]) -> Result<Self, Answer> {
         if is("NORMAL", name) {
             Ok(Self::Normal)
@@ -42,12 +42,12 @@ impl ClientType {
     }
 }
 
-/// A command and its subcommand as one number.
+/// Packs a command and its subcommand into one number.
 pub(crate) fn command_code(place: usize, subcommand: Option<usize>) -> usize {
     if place > 0xffff { usize::MAX } else { place | subcommand.map_or(0, |sub| (sub + 1) << 16) }
 }
 
-/// The name that such a number stands for.
+/// The command name for a number from `command_code`.
 pub(crate) fn command_name(code: usize) -> String {
     let Some(command) = COMMANDS.get(code & 0xffff).filter(|_| code != usize::MAX) else {
         return "NULL".to_owned();

@@ -1,4 +1,4 @@
-//! `CLIENT TRACKING`: there is no client-side caching, so it can only be switched off.
+//! `CLIENT TRACKING`. Client-side caching is not supported, so tracking can only be turned off.
 
 use crate::answer::Answer;
 use crate::command::argument::{arg, integer, is};

@@ -1,4 +1,4 @@
-//! The parameters of `CONFIG`: bounds that can be changed, and truths that tools ask for and that cannot.
+//! The `CONFIG` parameters: adjustable limits, and fixed values that tools query.
 
 use super::value::{
     client_memory, memory, natural, number, output_limits, set_client_memory, set_output_limits, size,
@@ -9,15 +9,15 @@ use crate::host::Host;
 /// How a parameter is changed.
 #[derive(Clone, Copy)]
 pub(super) enum Setter {
-    /// It is one of the bounds.
+    /// One of the limits in `Bounds`.
     Bound(fn(&mut Bounds, &str) -> Result<(), String>),
-    /// It is the password of the user `default`.
+    /// The password of the `default` user.
     Password,
-    /// It is the classes of keyspace events.
+    /// The enabled classes of keyspace events.
     KeyspaceEvents,
-    /// It is what it is; setting it to that is no error.
+    /// A fixed value. Setting it to that value is not an error.
     Constant,
-    /// It is given at the start.
+    /// Fixed at startup.
     Immutable,
 }
 
@@ -55,7 +55,7 @@ fn nothing(_: &Host, _: &Bounds) -> String {
     String::new()
 }
 
-/// All parameters, in the order of their names.
+/// All parameters, sorted by name.
 pub(super) const PARAMETERS: &[Parameter] = &[
     constant("activedefrag", no),
     constant("appendonly", no),
@@ -110,7 +110,7 @@ pub(super) const PARAMETERS: &[Parameter] = &[
             if text.eq_ignore_ascii_case("noeviction") {
                 return Ok(());
             }
-            // Tables evict by bounds of their own: `T.CREATE … MAXBYTES`.
+            // Eviction is configured per table, with `T.CREATE … MAXBYTES`.
             Err("argument(s) must be one of the following: noeviction".to_owned())
         },
     ),
@@ -154,7 +154,7 @@ pub(super) const PARAMETERS: &[Parameter] = &[
     ),
 ];
 
-/// Only the hash of a password is kept, so this tells whether there is one.
+/// Only the password hash is stored, so this just shows whether a password is set.
 fn password(host: &Host, _: &Bounds) -> String {
     if host.users.need_password() { "(redacted)".to_owned() } else { String::new() }
 }

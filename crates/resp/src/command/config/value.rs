@@ -1,13 +1,13 @@
-//! Values of parameters as text, in the forms and with the refusals of Redis.
+//! Parsing and formatting of parameter values, with Redis's syntax and error messages.
 
 use std::ops::RangeInclusive;
 
 use crate::bounds::{Bounds, ClientMemoryLimit, OutputLimit};
 
-/// An integer within bounds.
+/// Parses an integer within `range`.
 ///
 /// # Errors
-/// What is wrong, in Redis's words.
+/// Returns Redis's error message for an invalid value.
 pub(super) fn number(text: &str, range: RangeInclusive<i64>) -> Result<i64, String> {
     let number: i64 = text.parse().map_err(|_| "argument couldn't be parsed into an integer".to_owned())?;
     if range.contains(&number) {
@@ -16,12 +16,12 @@ pub(super) fn number(text: &str, range: RangeInclusive<i64>) -> Result<i64, Stri
     Err(format!("argument must be between {} and {} inclusive", range.start(), range.end()))
 }
 
-/// The same, as a number from 0.
+/// Like `number`, for non-negative values.
 pub(super) fn natural(text: &str, range: RangeInclusive<i64>) -> Result<u64, String> {
     number(text, range).map(|number| u64::try_from(number).unwrap_or(0))
 }
 
-/// Bytes, with one of Redis's units: `k` is 1000, `kb` is 1024, and so on.
+/// Parses a byte count with one of Redis's units: `k` is 1000, `kb` is 1024, and so on.
 pub(super) fn bytes(text: &str) -> Option<u64> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at_checked(digits)?;
@@ -38,17 +38,17 @@ pub(super) fn bytes(text: &str) -> Option<u64> {
     number.parse::<u64>().ok()?.checked_mul(factor)
 }
 
-/// Bytes of memory within bounds.
+/// Parses a memory size within `range`.
 ///
 /// # Errors
-/// What is wrong, in Redis's words.
+/// Returns Redis's error message for an invalid value.
 pub(super) fn memory(text: &str, range: RangeInclusive<i64>) -> Result<u64, String> {
     let bytes = bytes(text).and_then(|bytes| i64::try_from(bytes).ok());
     let bytes = bytes.ok_or("argument must be a memory value")?;
     number(&bytes.to_string(), range).map(|bytes| u64::try_from(bytes).unwrap_or(0))
 }
 
-/// A size in memory as this machine counts it.
+/// Converts a byte count to `usize`, saturating.
 pub(super) fn size(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
 }
@@ -56,7 +56,7 @@ pub(super) fn size(bytes: u64) -> usize {
 /// `client-output-buffer-limit`: groups of class, hard limit, soft limit and seconds.
 ///
 /// # Errors
-/// What is wrong, in Redis's words.
+/// Returns Redis's error message for an invalid value.
 pub(super) fn set_output_limits(bounds: &mut Bounds, text: &str) -> Result<(), String> {
     let words: Vec<&str> = text.split_ascii_whitespace().collect();
     if words.is_empty() || !words.len().is_multiple_of(4) {
@@ -82,16 +82,16 @@ pub(super) fn set_output_limits(bounds: &mut Bounds, text: &str) -> Result<(), S
     Ok(())
 }
 
-/// The same as `CONFIG GET` shows it.
+/// Formats the output limits for `CONFIG GET`.
 pub(super) fn output_limits(bounds: &Bounds) -> String {
     let show = |limit: OutputLimit| format!("{} {} {}", limit.hard, limit.soft, limit.soft_seconds);
     format!("normal {} slave 0 0 0 pubsub {}", show(bounds.output_normal), show(bounds.output_pubsub))
 }
 
-/// `maxmemory-clients`: bytes, or a share of `maxmemory`.
+/// `maxmemory-clients`: bytes, or a percentage of `maxmemory`.
 ///
 /// # Errors
-/// What is wrong, in Redis's words.
+/// Returns Redis's error message for an invalid value.
 pub(super) fn set_client_memory(bounds: &mut Bounds, text: &str) -> Result<(), String> {
     bounds.max_client_memory = match text.strip_suffix('%').map(str::parse::<u8>) {
         Some(Ok(percent @ 0..=100)) => ClientMemoryLimit::PercentOfMaxMemory(percent),
@@ -106,7 +106,7 @@ pub(super) fn set_client_memory(bounds: &mut Bounds, text: &str) -> Result<(), S
     Ok(())
 }
 
-/// The same as `CONFIG GET` shows it.
+/// Formats `maxmemory-clients` for `CONFIG GET`.
 pub(super) fn client_memory(bounds: &Bounds) -> String {
     match bounds.max_client_memory {
         ClientMemoryLimit::Bytes(bytes) => bytes.to_string(),

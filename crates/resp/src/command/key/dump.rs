@@ -1,4 +1,4 @@
-//! `DUMP` and `RESTORE`: values in Redis's own form.
+//! `DUMP` and `RESTORE`: values in Redis's serialization format.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ struct Options {
     is_absolute: bool,
 }
 
-/// How often and when the value was used is taken and forgotten: eviction has its own account.
+/// `IDLETIME` and `FREQ` are accepted and ignored, because eviction keeps its own statistics.
 fn options(args: Args<'_>) -> Result<Options, Answer> {
     let mut options = Options::default();
     let mut place = 4;
@@ -90,7 +90,7 @@ fn done(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Answer {
     outcome.map_or_else(error_reply::of_string, |_| Answer::OK)
 }
 
-/// The operation that puts the value there; its options are read already.
+/// The operation that stores the value. The options have already been validated.
 fn op<'a>(table: &Table, args: Args<'a>) -> Result<Op<'a>, Answer> {
     let ttl = integer(arg(args, 2)).ok_or(error_reply::NOT_AN_INTEGER)?;
     let ttl = u64::try_from(ttl).map_err(|_| BAD_TTL)?;

@@ -1,4 +1,4 @@
-//! What is known of a key beside its value: `OBJECT` and `MEMORY`.
+//! Key metadata: `OBJECT` and `MEMORY`.
 
 use mnemon_store::{Collection, Op, OpError, Outcome, Row};
 use mnemon_table::Table;
@@ -84,7 +84,7 @@ fn finish_object(_: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>) -
     )
 }
 
-/// The form of a value, by Redis's name for the form that does the same.
+/// The name of the Redis encoding that corresponds to the value's representation.
 fn encoding(row: &Row) -> &'static str {
     /// The longest string that Redis keeps in one allocation with its header.
     const EMBEDDED: usize = 44;
@@ -115,7 +115,7 @@ pub(in crate::command) fn memory<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a
     })
 }
 
-/// Sizes are counted as rows change, so nothing is sampled; the option is only checked.
+/// Sizes are updated as rows change, so no sampling is needed. The option is only validated.
 fn samples(options: Args<'_>) -> Result<(), Answer> {
     let mut place = 0;
     while let Some(option) = options.get(place) {

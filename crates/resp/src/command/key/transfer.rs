@@ -1,7 +1,7 @@
-//! Commands that carry a value with its expiry from one key to another: `RENAME`, `RENAMENX`, `COPY`, `MOVE`.
+//! Commands that move or copy a value and its expiry to another key: `RENAME`, `RENAMENX`, `COPY`, `MOVE`.
 //!
-//! A string's bytes are copied, a collection is shared until one of the two changes, so large ones cost no more than
-//! small ones. The row gets a version of its own.
+//! Strings are copied. Collections are shared copy-on-write, so their size does not affect the cost. The new
+//! row gets a new version.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -99,7 +99,7 @@ fn copy_options(context: &Context<'_>, args: Args<'_>) -> Result<(Arc<Table>, bo
     Ok((to, replace))
 }
 
-/// Whether the options, which the planner has read already, have `REPLACE` among them.
+/// Whether the options, already validated by the planner, include `REPLACE`.
 fn replaces(args: Args<'_>) -> bool {
     args.skip(3).iter().any(|option| is("REPLACE", option))
 }

@@ -1,7 +1,7 @@
-//! Walks over the keys of a database: `SCAN`, `KEYS`, `RANDOMKEY`.
+//! Iteration over the keys of a database: `SCAN`, `KEYS`, `RANDOMKEY`.
 //!
-//! A cursor is a place in the order of hashes and needs no memory on the server: every key that is there during the
-//! whole walk is given at least once, however the database grows or shrinks.
+//! A cursor is a position in hash order and needs no server-side state. Every key that exists throughout the
+//! scan is returned at least once, however the database grows or shrinks.
 
 use mnemon_store::{Overlay, Row};
 use mnemon_table::{State, Table, TableError};
@@ -15,20 +15,20 @@ use crate::glob;
 use crate::protocol::{Args, Reply};
 use crate::random_source;
 
-/// Up to this many rows are looked at on the I/O thread.
+/// Maximum number of rows examined on the I/O thread.
 const SHORT: usize = 4096;
-/// Rows among which `RANDOMKEY` draws.
+/// Number of rows that `RANDOMKEY` chooses from.
 const DRAWN_FROM: usize = 64;
-/// Bits of a place.
+/// Width of a cursor position in bits.
 const PLACE_BITS: u32 = 53;
 
-/// What is wanted of the keys.
+/// A request for keys.
 pub(crate) enum KeyWalk {
-    /// About so many keys from a place on.
+    /// Approximately `count` keys, starting at a cursor.
     Scan(Scan),
-    /// All keys that match a pattern, as of one state.
+    /// All keys that match a pattern, from one consistent state.
     Keys(Vec<u8>),
-    /// Any key; with a random number.
+    /// A random key, selected by this random number.
     Random(u64),
 }
 
@@ -40,10 +40,10 @@ pub(crate) struct Scan {
     kind: Option<Vec<u8>>,
 }
 
-/// A cursor as `strtoul` reads it, which is what Redis asks.
+/// Parses a cursor like `strtoul`, which Redis uses.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(crate) fn cursor(text: &[u8]) -> Result<u64, Answer> {
     const REFUSED: Answer = Answer::error("ERR invalid cursor");
     let (negative, digits) = match text {
@@ -61,10 +61,10 @@ pub(crate) fn cursor(text: &[u8]) -> Result<u64, Answer> {
     Ok(if negative { number.wrapping_neg() } else { number })
 }
 
-/// Reads `[MATCH pattern] [COUNT count]` and, where keys are walked, `[TYPE type]`.
+/// Parses `[MATCH pattern] [COUNT count]` and, for key scans, `[TYPE type]`.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(crate) fn scan_options(from: u64, options: Args<'_>, of_keys: bool) -> Result<Scan, Answer> {
     let mut scan = Scan { from, count: 10, pattern: None, kind: None };
     let mut place = 0;
@@ -120,7 +120,7 @@ impl Scan {
 }
 
 impl KeyWalk {
-    /// Whether so few rows are looked at that others may wait.
+    /// Whether the request examines few enough rows to run on the I/O thread.
     pub(crate) fn is_short(&self, table: &Table) -> bool {
         match self {
             Self::Scan(scan) => scan.count <= SHORT,
@@ -129,10 +129,10 @@ impl KeyWalk {
         }
     }
 
-    /// Answers from the present state.
+    /// Computes the reply from the current state.
     pub(crate) fn answer(&self, table: &Table) -> Answer {
         match self {
-            // Only a snapshot shows all keys of one moment.
+            // Only a snapshot gives a consistent view of all keys.
             Self::Keys(_) => match table.snapshot() {
                 Ok(snapshot) => self.answer_in(table, State::Snapshot(&snapshot)),
                 Err(error) => error_reply::of_table(&error),
@@ -141,7 +141,7 @@ impl KeyWalk {
         }
     }
 
-    /// Answers from some state.
+    /// Computes the reply from the given state.
     pub(crate) fn answer_in(&self, table: &Table, state: State<'_>) -> Answer {
         let answer = match self {
             Self::Scan(scan) => scan_page(scan, table, state),
@@ -153,7 +153,7 @@ impl KeyWalk {
 }
 
 impl KeyWalk {
-    /// Answers from the present state with the writes of an overlay.
+    /// Computes the reply from the current state plus the writes in an overlay.
     pub(crate) fn answer_after(&self, table: &Table, overlay: &Overlay) -> Answer {
         if !overlay.is_cleared(table.id()) && overlay.writes().all(|(entry, _)| entry.table != table.id()) {
             return self.answer(table);
@@ -173,7 +173,8 @@ impl KeyWalk {
 fn scan_after(scan: &Scan, table: &Table, overlay: &Overlay) -> Result<Answer, TableError> {
     let scanned = table.hash_scan(State::Present, scan.from, scan.count)?;
     let (id, is_cleared) = (table.id(), overlay.is_cleared(table.id()));
-    // A stored key stays on its page, whatever was written to it. New ones come with the first page: a scan that has begun need not meet them.
+    // A stored key stays on its page even if it was overwritten. New keys are returned with the first page,
+    // because a scan in progress need not return them.
     let stored = scanned.rows.into_iter().filter(|_| !is_cleared).filter_map(|row| {
         if overlay.hides(id, row.key()) { overlay.row(id, row.key()).flatten().cloned() } else { Some(row) }
     });
@@ -209,7 +210,8 @@ fn scan_page(scan: &Scan, table: &Table, state: State<'_>) -> Result<Answer, Tab
 }
 
 fn matching(pattern: &[u8], table: &Table, state: State<'_>) -> Result<Answer, TableError> {
-    // Copied: the thread that writes the answer has other clients, and shall not wait for the memory of all rows.
+    // Copy the keys here, so that the I/O thread, which has other clients, does not incur a cache miss per
+    // row.
     let mut keys = Vec::new();
     table.scan_each(state, 0, &mut |row| {
         if pattern == b"*" || glob::matches_exactly(pattern, row.key()) {
@@ -220,8 +222,8 @@ fn matching(pattern: &[u8], table: &Table, state: State<'_>) -> Result<Answer, T
     Ok(Reply::Array(keys).into())
 }
 
-/// One of the rows behind a random place, on a ring: the first row comes after the last. All rows of a small table have the
-/// same chance; of a big one, those in a region with wide gaps are drawn a little more often.
+/// Picks one of the rows after a random position, wrapping around at the end. The choice is uniform in a
+/// small table. In a large one, rows in sparse regions are slightly more likely.
 fn any_key(random: u64, table: &Table, state: State<'_>) -> Result<Answer, TableError> {
     let scanned = table.hash_scan(state, random >> (u64::BITS - PLACE_BITS), DRAWN_FROM)?;
     let mut rows = scanned.rows;

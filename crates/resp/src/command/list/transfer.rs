@@ -1,5 +1,5 @@
-//! Commands that take elements off one of several lists, or carry one to another list: `LMPOP`, `LMOVE` and those that wait for an
-//! element.
+//! Commands that pop from one of several lists or move an element between lists: `LMPOP`, `LMOVE` and their
+//! blocking variants.
 
 use mnemon_store::collection::{End, List};
 use mnemon_store::op::ListStep;
@@ -57,7 +57,7 @@ pub(in crate::command) fn lmove<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a>
     })
 }
 
-/// Where the element comes from, and where it goes.
+/// The source end and the destination end.
 fn ends(args: Args<'_>) -> Result<(End, End), Answer> {
     Ok((end::<List>(arg(args, 3))?, end::<List>(arg(args, 4))?))
 }
@@ -86,7 +86,7 @@ fn decide_carry<'a>(args: Args<'a>, rows: &[Option<Row>], from: End, to: End) ->
     let push = Op::ChangeList { key: arg(args, 2).into(), step };
     let mut ops = vec![List::popped(arg(args, 1), from, 1), push];
     if arg(args, 1) == arg(args, 2) {
-        // A list that is never empty keeps its time to live.
+        // Push first, so that the list never becomes empty and keeps its TTL.
         ops.reverse();
     }
     Decision::Commit(ops, finish_carry)

@@ -10,7 +10,7 @@ use crate::command::plan::{Context, Decision, Outcomes, Plan};
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
 
-/// What several sets, or sorted sets, make together.
+/// An operation that combines several sets or sorted sets.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::command) enum Joined {
     Union,
@@ -23,7 +23,7 @@ fn sets(rows: &[Option<Row>]) -> Result<Vec<Option<&Set>>, Answer> {
     rows.iter().map(|row| of_row(row.as_ref())).collect()
 }
 
-/// The members that all sets have, in the order of the smallest.
+/// The intersection, in the iteration order of the smallest set.
 fn common<'s>(sets: &[Option<&'s Set>]) -> impl Iterator<Item = &'s [u8]> {
     let all: Option<Vec<&Set>> = sets.iter().copied().collect();
     let all = all.unwrap_or_default();
@@ -36,7 +36,7 @@ fn joined(how: Joined, sets: &[Option<&Set>]) -> Set {
     match how {
         Joined::Union => {
             let largest = sets.iter().flatten().max_by_key(|set| set.len());
-            // It shares its members with the result.
+            // The clone shares its members with the largest set.
             let mut union = largest.copied().cloned().unwrap_or_default();
             let others = sets
                 .iter()
@@ -100,7 +100,7 @@ pub(in crate::command) fn sdiffstore<'a>(_: &Context<'_>, args: Args<'a>) -> Pla
     Plan::Guarded(args.skip(2).iter().collect(), |_, args, rows| store(args, rows, Joined::Difference))
 }
 
-/// The keys of `SINTERCARD` and `ZINTERCARD`, and how far they count.
+/// The keys and the `LIMIT` of `SINTERCARD` and `ZINTERCARD`.
 pub(in crate::command) fn counted<'a>(
     keys: Args<'a>,
     options: Args<'a>,

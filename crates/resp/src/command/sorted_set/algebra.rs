@@ -24,7 +24,7 @@ enum Aggregate {
 impl Aggregate {
     fn of(self, one: f64, other: f64) -> f64 {
         match self {
-            // The infinities together make nothing, and not a number that is none.
+            // The sum of opposite infinities is 0, not NaN.
             Self::Sum if (one + other).is_nan() => 0.0,
             Self::Sum => one + other,
             Self::Min => one.min(other),
@@ -33,7 +33,7 @@ impl Aggregate {
     }
 }
 
-/// What is to be joined, and how.
+/// The options of a union, intersection or difference.
 struct Join {
     weights: Vec<f64>,
     aggregate: Aggregate,
@@ -41,7 +41,7 @@ struct Join {
 }
 
 impl Join {
-    /// Reads `numkeys key [key ...]` at a place, and the options behind.
+    /// Parses `numkeys key [key ...]` at index `at`, and the options that follow.
     fn parse(args: Args<'_>, at: usize, how: Joined) -> Result<Self, Answer> {
         let stores = at == 2;
         let keys = input_keys(args, at)?;
@@ -139,7 +139,7 @@ fn input_keys(args: Args<'_>, at: usize) -> Result<Args<'_>, Answer> {
     if count > keys.len() { Err(error_reply::SYNTAX) } else { Ok(keys.first(count)) }
 }
 
-/// A set or sorted set; `None`: there is none.
+/// A set or sorted set; `None` if the key does not exist.
 struct Input<'r>(Option<&'r Collection>);
 
 impl<'r> Input<'r> {
@@ -175,7 +175,7 @@ impl<'r> Input<'r> {
     }
 }
 
-// As in Redis, the options are looked at after the values.
+// As in Redis, the options are validated after the values.
 fn tell<'a>(context: &Context<'_>, args: Args<'a>, finish: FinishMany) -> Plan<'a> {
     match input_keys(args, 1) {
         Ok(keys) => read_all(context, keys.iter(), finish),

@@ -1,4 +1,4 @@
-//! Taking members off the ends of sorted sets: `ZPOPMIN`, `ZPOPMAX`, `ZMPOP` and those that wait for a member.
+//! Pops from the ends of sorted sets: `ZPOPMIN`, `ZPOPMAX`, `ZMPOP` and their blocking variants.
 
 use mnemon_store::collection::{End, SortedSet};
 use mnemon_store::op::SortedSetStep;

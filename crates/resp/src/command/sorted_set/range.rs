@@ -1,4 +1,4 @@
-//! Members that stand side by side: by rank, by score, or by their bytes where all scores are equal.
+//! Ranges of a sorted set: by rank, by score, or lexicographically when all scores are equal.
 
 use std::ops::Range;
 
@@ -17,7 +17,7 @@ use crate::protocol::{Args, Reply};
 const NO_SCORES: Answer = Answer::error("ERR min or max is not a float");
 const NO_MEMBERS: Answer = Answer::error("ERR min or max not valid string range item");
 
-/// What a range is counted in.
+/// The kind of a range's bounds.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum By {
     Rank,
@@ -30,7 +30,7 @@ fn score_bound(text: &[u8]) -> Option<ScoreBound> {
         [b'(', number @ ..] => (true, number),
         number => (false, number),
     };
-    // C's `strtod`, which Redis asks, takes nothing for zero.
+    // Redis uses C's `strtod`, which parses an empty string as zero.
     let score = if number.is_empty() { 0.0 } else { score(number)? };
     Some(ScoreBound { score, excluded })
 }
@@ -62,17 +62,18 @@ fn span(by: By, min: &[u8], max: &[u8]) -> Result<Span, Answer> {
     }
 }
 
-/// A question for a range.
+/// A range query.
 struct Query {
     span: Span,
     reversed: bool,
-    /// How many are passed over, and how many are wanted then; negative: all.
+    /// The offset and count. A negative count means all.
     limit: Option<(i64, i64)>,
     with_scores: bool,
 }
 
 impl Query {
-    /// Reads `min max` at a place and the options behind. Where the name of the command says how to count, `by` and `reversed` are given.
+    /// Parses `min max` at index `at`, and the options that follow. `given` holds `by` and `reversed` if the
+    /// command name implies them.
     fn parse(
         args: Args<'_>,
         at: usize,
@@ -97,7 +98,7 @@ impl Query {
                 () => return Err(error_reply::SYNTAX),
             }
         }
-        // One that limits nothing passes in Redis.
+        // Redis accepts a `LIMIT` that does not limit the count.
         if by == By::Rank && limit.take().is_some_and(|(_, wanted)| wanted != -1) {
             let text =
                 "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX";

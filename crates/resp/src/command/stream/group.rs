@@ -1,4 +1,4 @@
-//! Groups of consumers: `XGROUP`, `XACK`, `XPENDING`, `XCLAIM`, `XAUTOCLAIM`.
+//! Consumer groups: `XGROUP`, `XACK`, `XPENDING`, `XCLAIM`, `XAUTOCLAIM`.
 
 use mnemon_store::collection::{Claim, Group, Stream, StreamId};
 use mnemon_store::op::{GroupStep, StreamStep};
@@ -45,12 +45,12 @@ const HELP: &[&str] = &[
     "    Prints this help.",
 ];
 
-/// The error for a group that is not there, in the words of most commands.
+/// The error that most commands return for a missing group.
 fn no_group(key: &[u8], group: &[u8]) -> Answer {
     Answer::RawError([b"NOGROUP No such key '", key, b"' or consumer group '", group, b"'"].concat())
 }
 
-/// A name, or the last one for `$`.
+/// Parses an ID. Returns `None` for `$`, which means the last ID.
 fn last_id(text: &[u8]) -> Result<Option<StreamId>, Answer> {
     if text == b"$" { Ok(None) } else { id_of(text, 0).map(Some) }
 }
@@ -132,7 +132,7 @@ pub(in crate::command) fn xack<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> 
     })
 }
 
-/// The options of `XPENDING` behind the group.
+/// The options of `XPENDING` after the group name.
 struct Question {
     idle_ms: u64,
     from: StreamId,
@@ -231,7 +231,7 @@ fn finish_claim(_: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>) ->
     }
 }
 
-/// A time of `XCLAIM`, from 0.
+/// Parses an `XCLAIM` idle time. Negative values become 0.
 fn idle(text: &[u8]) -> Result<u64, Answer> {
     const NO_TIME: Answer = Answer::error("ERR Invalid min-idle-time argument for XCLAIM");
     Ok(u64::try_from(integer(text).ok_or(NO_TIME)?).unwrap_or(0))

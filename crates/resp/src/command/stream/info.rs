@@ -1,4 +1,4 @@
-//! `XINFO`: what is known of a stream, its groups and their consumers.
+//! `XINFO`: information about a stream, its groups and their consumers.
 
 use mnemon_store::collection::{Group, Stream, StreamId};
 
@@ -32,7 +32,7 @@ const HELP: &[&str] = &[
     "    Prints this help.",
 ];
 
-/// Entries that `STREAM … FULL` shows unless told otherwise.
+/// Number of entries that `STREAM … FULL` returns by default.
 const SHOWN: usize = 10;
 
 fn count(number: usize) -> Reply {
@@ -47,7 +47,7 @@ fn map(facts: Vec<(&'static str, Reply)>) -> Reply {
     Reply::Map(facts.into_iter().map(|(name, fact)| (Reply::StaticBulk(name), fact)).collect())
 }
 
-/// How many entries a group has not had yet.
+/// Number of entries not yet delivered to a group.
 fn lag(stream: &Stream, group: &Group) -> usize {
     group.last.next().map_or(0, |next| stream.len() - stream.place(next))
 }

@@ -1,4 +1,4 @@
-//! `XREAD` and `XREADGROUP`: what is new in several streams.
+//! `XREAD` and `XREADGROUP`: read new entries from several streams.
 
 use mnemon_store::collection::{Stream, StreamId};
 use mnemon_store::op::{GroupStep, StreamStep};
@@ -15,7 +15,7 @@ use crate::error_reply;
 use crate::operator::decoded;
 use crate::protocol::{Args, ArgsBuf, Reply};
 
-/// What is asked of which streams.
+/// The parsed arguments of a stream read.
 struct Reading<'a> {
     group: Option<(&'a [u8], &'a [u8])>,
     count: usize,
@@ -24,7 +24,7 @@ struct Reading<'a> {
     ids: Args<'a>,
 }
 
-/// Where the time-out of a command stands that waits; `None`: it does not wait.
+/// The index of the `BLOCK` timeout; `None` if the command does not block.
 pub(crate) fn timeout_place(args: Args<'_>) -> Option<usize> {
     let streams = args.iter().position(|word| is("STREAMS", word))?;
     args.first(streams).iter().position(|word| is("BLOCK", word)).map(|place| place + 1)
@@ -79,7 +79,7 @@ impl<'a> Reading<'a> {
     }
 }
 
-/// Answers with the streams that have entries, or that there is nothing.
+/// Replies with the streams that have entries, or with null if none has any.
 fn answer(keys: Args<'_>, entries: Vec<Option<Vec<Reply>>>) -> Answer {
     let found = keys
         .iter()
@@ -116,7 +116,7 @@ pub(in crate::command) fn xread<'a>(context: &Context<'_>, args: Args<'a>) -> Pl
                 Ok(stream) => stream,
                 Err(refusal) => return refusal,
             };
-            // Behind the last one there is nothing yet.
+            // `$` refers to the last entry, so there is nothing to read yet.
             let first = id_of(id, 0).ok().and_then(StreamId::next);
             let entries: Vec<Reply> = stream
                 .zip(first)
@@ -208,7 +208,7 @@ fn finish_group(_: &Table, args: Args<'_>, outcomes: &mut Outcomes<'_>) -> Answe
     for ((outcome, key), id) in outcomes.zip(reading.keys).zip(reading.ids) {
         match outcome {
             Ok(Outcome::Entries(entries)) => {
-                // What a consumer has already is told of also when it is nothing.
+                // A read of a consumer's history includes the stream even if there are no entries.
                 let is_history = id != b">";
                 let entries: Vec<Reply> = entries.into_iter().map(taken_reply).collect();
                 all.push((is_history || !entries.is_empty()).then_some(entries));

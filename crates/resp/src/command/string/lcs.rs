@@ -1,8 +1,8 @@
 //! `LCS`: the longest common subsequence of two strings.
 //!
-//! Lengths are computed row by row; for the way back one bit a cell remembers which neighbour was longer, so a
-//! comparison needs a thirtieth of the memory that a full table would. Which of several equally long subsequences is
-//! found is the same as in Redis.
+//! Uses dynamic programming, one row at a time. For backtracking, one bit per cell records which neighbour
+//! was longer, which needs about a thirtieth of the memory of a full table. Ties between equally long
+//! subsequences are broken as in Redis.
 
 use mnemon_store::{Op, Outcome, Row};
 
@@ -12,7 +12,7 @@ use crate::command::plan::{Context, Outcomes, Plan};
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
 
-/// Cells of a comparison: what Redis allows with `proto-max-bulk-len` as it is set by default.
+/// Maximum number of cells, equal to Redis's limit with the default `proto-max-bulk-len`.
 const CELLS_MAX: u64 = (512 << 20) / 4;
 
 /// `LCS key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]`
@@ -90,16 +90,16 @@ fn answer(args: Args<'_>, outcomes: &mut Outcomes<'_>) -> Answer {
     Reply::Bulk(common).into()
 }
 
-/// What is left of a comparison.
+/// The result of a comparison.
 struct Table {
     /// The length of the longest common subsequence.
     len: usize,
-    /// A bit a cell, rows of one string by columns of the other: whether the way back leads to the row above.
+    /// One bit per cell, in row-major order: whether backtracking moves to the row above.
     up: Vec<u64>,
 }
 
 impl Table {
-    /// O(one × other) time, a bit of memory a cell when the way back is wanted.
+    /// O(one × other) time, plus one bit of memory per cell if `way_back` is set.
     fn compare(one: &[u8], other: &[u8], way_back: bool) -> Self {
         let cells = if way_back { one.len() * other.len() } else { 0 };
         let mut up = vec![0_u64; cells.div_ceil(64)];
@@ -127,8 +127,8 @@ impl Table {
         Self { len: row.last().copied().unwrap_or_default() as usize, up }
     }
 
-    /// Walks from the ends of both strings to the beginning of either; `visit` is shown the places of each common byte,
-    /// and `None` where the strings differ.
+    /// Backtracks from the ends of both strings until either is exhausted. Calls `visit` with the positions
+    /// of each common byte, and with `None` where the strings differ.
     fn walk_back(&self, one: &[u8], other: &[u8], mut visit: impl FnMut(Option<(usize, usize)>)) {
         let (mut rows, mut columns) = (one.len(), other.len());
         while rows > 0 && columns > 0 {
@@ -150,10 +150,10 @@ impl Table {
     }
 }
 
-/// The common parts, from the last to the first, and the length.
+/// The matching ranges, from last to first, and the total length.
 fn indexes(table: &Table, one: &[u8], other: &[u8], options: &Options) -> Answer {
     let mut matches = Vec::new();
-    // The part that is being walked through: its first places in both, and its length.
+    // The current match: its start in each string, and its length.
     let mut part: Option<(usize, usize, usize)> = None;
     let mut end = |part: &mut Option<(usize, usize, usize)>| {
         if let Some((first, place, len)) = part.take()

@@ -25,7 +25,7 @@ fn finish_getrange(_: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>)
         Ok(_) => return Reply::StaticBulk("").into(),
         Err(error) => return error_reply::of_string(error),
     };
-    // The planner has read them already.
+    // The planner has already validated the bounds.
     let bound = |place| integer(arg(args, place)).unwrap_or_default();
     let body = row.body();
     match span(bound(2), bound(3), body.len() as i64) {
@@ -34,8 +34,8 @@ fn finish_getrange(_: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>)
     }
 }
 
-/// The places from `start` to `end`, both included, of a string (or a row of bits) of this length. Negative places
-/// count from the end. `None`: there are none.
+/// Resolves the inclusive range `start` to `end` in a string (or bit string) of length `len`. Negative
+/// indexes count from the end. Returns `None` if the range is empty.
 pub(in crate::command) fn span(start: i64, end: i64, len: i64) -> Option<(usize, usize)> {
     if start < 0 && end < 0 && start > end {
         return None;

@@ -1,21 +1,21 @@
-//! How the request parser reads: first lines, argument headers, arguments.
+//! The request parser's steps: first lines, argument headers and arguments.
 //!
-//! What must stay true: every step either moves on or leaves all it has learnt in the parser, so that nothing is read twice;
-//! common lines (at most three digits, whole) take a fast road that means the same as the slow one. Positions are relative to
-//! the request's first byte. What a caller sees is left to the parent.
+//! Invariants: every step either advances or saves its progress in the parser, so nothing is read twice.
+//! Common lines (complete, with at most three digits) take a fast path that is equivalent to the slow path.
+//! Positions are relative to the request's first byte. The public interface is in the parent module.
 
 use memchr::memchr;
 
 use super::{Parser, Progress, Stage};
 use crate::protocol::{args::Span, error::ProtocolError, inline, integer};
 
-/// Least number of bytes a connection should offer to one read, and the floor of [`Progress::Incomplete`]'s hint.
+/// Minimum read size for a connection, and the floor of [`Progress::Incomplete`]'s hint.
 const MIN_READ: usize = 16 * 1024;
-/// How many times what has arrived of a request its buffer may be grown by. Each growth moves what is there; more of it at
-/// once moves a long argument less often.
+/// Maximum buffer growth, as a multiple of the request bytes received. Each growth copies the contents, so a
+/// larger factor copies a long argument less often.
 const GROWTH: usize = 7;
-/// Least limit of a line: what the fast road reads before it looks at limits, a tag and three digits. With less it would
-/// depend on how a line arrives whether it is too long.
+/// Minimum line limit: a tag and three digits, which the fast path reads without checking limits. With a
+/// lower limit, whether a line is too long would depend on how it is fragmented.
 const MIN_LINE: usize = 4;
 
 /// The first line of a request.
@@ -64,7 +64,7 @@ impl Parser {
         }
     }
 
-    /// The slow road of `*<count>\r\n`.
+    /// The slow path for `*<count>\r\n`.
     #[cold]
     fn read_count(&mut self, request: &[u8]) -> Result<Opening, ProtocolError> {
         let Some((digits, len)) = self.read_length_line(request, ProtocolError::CountLineTooLong)? else {
@@ -125,7 +125,7 @@ impl Parser {
         Ok(Progress::Command { consumed: self.start + self.position })
     }
 
-    /// Reads `$<length>\r\n` and moves behind it. The length it returns fits into the request.
+    /// Consumes `$<length>\r\n`. The returned length is within the request size limit.
     #[inline]
     fn read_bulk_header(&mut self, request: &[u8]) -> Result<Option<usize>, ProtocolError> {
         let rest = request.get(self.position..).unwrap_or_default();
@@ -144,7 +144,7 @@ impl Parser {
         Ok(Some(len))
     }
 
-    /// The slow road of `$<length>\r\n`: the number and the length of its line.
+    /// The slow path for `$<length>\r\n`. Returns the number and the length of its line.
     fn read_bulk_len(&mut self, request: &[u8]) -> Result<Option<(usize, usize)>, ProtocolError> {
         let Some((digits, header)) = self.read_length_line(request, ProtocolError::BulkLineTooLong)? else {
             return Ok(None);
@@ -161,7 +161,7 @@ impl Parser {
         }
     }
 
-    /// The line at `position` without its first byte, and its length with `\r` and the byte behind that.
+    /// The line at `position` without its first byte, and its length including `\r` and the following byte.
     fn read_length_line<'a>(
         &mut self,
         request: &'a [u8],
@@ -177,7 +177,7 @@ impl Parser {
         }
     }
 
-    /// Where the line at `position` ends. Remembers how far it has looked.
+    /// Finds the end of the line at `position`, and records how far it has searched.
     fn find(
         &mut self,
         end: u8,
@@ -196,7 +196,7 @@ impl Parser {
         if request.len() > last { Err(too_long) } else { Ok(None) }
     }
 
-    /// Gives up for now: what stands before the request may be dropped.
+    /// Reports an incomplete request. The bytes before the request may be dropped.
     fn incomplete(&mut self, request: &[u8], missing: usize) -> Progress {
         let consumed = std::mem::take(&mut self.start);
         Progress::Incomplete {

@@ -1,7 +1,7 @@
-//! The rows that the guarded commands of a transaction read, as the operations ahead of them leave them.
+//! The rows that a transaction's guarded commands read, including the effects of earlier operations.
 //!
-//! An operation reaches the overlay at most once, and only when a later command reads its key. So planning takes linear time, and
-//! keys that are only written cause no conflicts.
+//! An operation is applied to the overlay at most once, and only when a later command reads its key. Planning
+//! therefore takes linear time, and keys that are only written cause no conflicts.
 
 use std::collections::HashMap;
 
@@ -45,7 +45,7 @@ impl<'q> GuardedReads<'q> {
         keys.iter().map(row).collect()
     }
 
-    /// The conditions under which those rows were right.
+    /// The commit conditions that validate these reads.
     pub(super) fn into_checks(self) -> Vec<Check<'q>> {
         self.checks
     }

@@ -1,4 +1,4 @@
-//! Planning the commands of a transaction and submitting them, as often as it takes.
+//! Plans and submits the commands of a transaction, once per attempt.
 
 use std::sync::Arc;
 
@@ -17,16 +17,16 @@ use crate::session::waiting::wait_of;
 use crate::session::watching::Watches;
 use crate::session::{Session, context};
 
-/// What has become of a transaction.
+/// The result of submitting a transaction.
 type Submitted = CommitResult<Result<Applied, TableError>>;
 
-/// What a planned command still needs for its answer.
+/// The state needed to build a planned command's reply.
 pub(super) enum Piece {
     Answered(Answer),
     One(Arc<Table>, FinishOne),
     Read(FinishRead),
     Many(Arc<Table>, usize, FinishMany),
-    /// With the number of operations ahead of it.
+    /// A query and the number of operations before it.
     Query(Box<Request>, usize),
     Session(fn(&mut Session, Args<'_>) -> Answer),
     Host(Arc<Host>, fn(&Host, Args<'_>) -> Answer),
@@ -43,12 +43,12 @@ struct Planned<'q> {
 /// A transaction that was planned and submitted.
 pub(super) struct Attempt {
     pub(super) pieces: Vec<Piece>,
-    /// Some of its commands have looked at rows. If only those have changed, it is planned again.
+    /// Whether some commands read rows. If only those rows have changed, the transaction is planned again.
     pub(super) is_guarded: bool,
     pub(super) submitted: Submitted,
 }
 
-/// What planning needs to know of a session.
+/// The session state that planning needs.
 #[derive(Clone, Copy)]
 pub(super) struct Planner<'s> {
     pub(super) host: &'s Arc<Host>,
@@ -57,7 +57,7 @@ pub(super) struct Planner<'s> {
 }
 
 impl Planner<'_> {
-    /// Plans all commands by the present rows and submits them.
+    /// Plans all commands against the current rows and submits them.
     pub(super) fn attempt(self, queue: &Queue, watches: &Watches) -> Attempt {
         let epoch = self.host.catalog.schema_epoch();
         let Planned { pieces, ops, reads } = self.plan_all(queue);
@@ -67,7 +67,7 @@ impl Planner<'_> {
         let submitted = if pieces.iter().any(|piece| matches!(piece, Piece::Query(..))) {
             self.host.catalog.submit_around(checks, ops)
         } else if is_guarded {
-            // It does not queue: the rows that it has read would change meanwhile.
+            // Bypass the queue, because the rows that were read could change while it waits.
             self.host.catalog.submit_at_once(checks, ops)
         } else {
             self.submit(checks, ops)
@@ -82,7 +82,7 @@ impl Planner<'_> {
         self.host.catalog.submit(checks, ops)
     }
 
-    /// Asks whether the watched keys are as they were.
+    /// Checks whether the watched keys are unchanged.
     pub(super) fn hold(self, watches: &Watches) -> Submitted {
         self.submit(watches.checks().collect(), Vec::new())
     }
@@ -107,7 +107,8 @@ impl Planner<'_> {
                     Piece::Session(run)
                 }
                 Run::Host(run) => Piece::Host(self.host.clone(), run),
-                // `WAIT`, which does not wait here, as in Redis. All others are refused before they are queued.
+                // This is `WAIT`, which does not block inside a transaction, as in Redis. Other schema
+                // commands are rejected before they are queued.
                 Run::Schema(change) => {
                     let checked = change(&context(self.host, &database), args);
                     Piece::Answered(checked.err().unwrap_or(Answer::ZERO))
@@ -162,7 +163,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Reads what a guarded command looks at, as it will be when the operations before it have been applied.
+    /// Plans a guarded command against the rows as they will be after the preceding operations.
     fn plan_guarded<'q>(
         self,
         planned: &mut Planned<'q>,
@@ -184,7 +185,7 @@ impl Planner<'_> {
 }
 
 impl Piece {
-    /// Whether its answer should be made aside.
+    /// Whether the reply should be built on a blocking thread.
     pub(super) fn takes_time(&self) -> bool {
         matches!(self, Self::Query(request, _) if !request.is_short())
     }

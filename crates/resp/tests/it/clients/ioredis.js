@@ -1,4 +1,4 @@
-// What a program that uses ioredis does, with the results it relies on.
+// Typical use of ioredis, with checks of the results that programs rely on.
 const assert = require('assert');
 const Redis = require('ioredis');
 
@@ -32,7 +32,7 @@ async function main() {
   assert.equal(await sub.punsubscribe('n*'), 0);
   assert.equal(await sub.get('k'), 'v');
 
-  // A client looks for such fields in INFO before it begins.
+  // Clients look for these fields in INFO when they connect.
   for (const name of ['loading', 'role', 'redis_version']) await r.call('T.CREATE', name);
   const follower = r.duplicate();
   const followed = await follower.call('T.SUBSCRIBE', 'db0');

@@ -1,4 +1,4 @@
-// What a program that uses node-redis does, with the results it relies on, in both versions of the protocol.
+// Typical use of node-redis in both protocol versions, with checks of the results that programs rely on.
 const assert = require('assert');
 const { createClient } = require('redis');
 

@@ -1,4 +1,4 @@
-//! Clients for Python and JavaScript: a script each, which fails with a status when something is not as it should be.
+//! Python and JavaScript clients. Each has a script that exits with an error status if a check fails.
 
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 use super::skip;
 use crate::client::serve;
 
-/// Runs a command and gives what it wrote; `Err`: why it cannot be.
+/// Runs a command and returns its output, or the reason it failed.
 fn run(command: &mut Command) -> Result<Output, String> {
     let output = command.output().map_err(|cause| cause.to_string())?;
     if output.status.success() {
@@ -48,7 +48,7 @@ fn python_s_redis_works() {
     }
 }
 
-/// Python with the packages that stand in a directory of their own.
+/// Python with the packages from a separate directory.
 fn python_with_programs() -> Command {
     let mut python = Command::new("python3");
     if let Some(packages) = std::env::var_os("MNEMON_PYTHON_PACKAGES") {

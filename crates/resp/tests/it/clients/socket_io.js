@@ -75,7 +75,7 @@ async function talks(make) {
   }
 }
 
-// What was said while a client was away is in the stream.
+// Messages sent while a client was disconnected are in the stream.
 async function recovers(one, two) {
   const left = new Promise((resolve) => {
     for (const socket of two.io.sockets.sockets.values()) socket.once('disconnect', resolve);

@@ -1,4 +1,4 @@
-//! Random commands over a small space of keys, so that they meet one another's values; one in a few is wrong somehow.
+//! Random commands over a small key space, so that they interact. Some are deliberately invalid.
 
 mod collections;
 mod keys;
@@ -12,7 +12,7 @@ pub(super) use scripts::called;
 
 use super::Command;
 
-/// The key of a hash that outgrows the size to which both servers keep the order of insertion.
+/// The key of a hash that grows beyond the size up to which both servers keep insertion order.
 pub(super) const LARGE: &[u8] = b"large";
 
 const KEYS: [&str; 16] =
@@ -52,7 +52,7 @@ const INTEGERS: [&str; 11] = [
 ];
 const FLOATS: [&str; 12] = ["0.5", "1", "-2.5", "1e2", "5e-1", "0.1e1", "100", "x", "", " 1", "nan", "inf"];
 
-/// A small generator of its own, so that a seed means the same everywhere (SplitMix64).
+/// A small local generator (SplitMix64), so that a seed gives the same sequence everywhere.
 pub(crate) struct Random(u64);
 
 impl Random {
@@ -60,7 +60,7 @@ impl Random {
         Self(seed)
     }
 
-    /// A seed nobody has chosen.
+    /// A random seed.
     pub(crate) fn seed() -> u64 {
         RandomState::new().hash_one(0) >> 20
     }
@@ -102,7 +102,8 @@ impl Random {
         self.pick(&VALUES).into()
     }
 
-    /// A time from now that nobody sees pass, and that is hardly drawn twice; sometimes none at all.
+    /// A relative time that is too long to elapse during the test and rarely repeats. Sometimes it is
+    /// invalid.
     fn seconds(&mut self) -> String {
         match self.below(12) {
             0 => {
@@ -142,7 +143,7 @@ impl Random {
         }
     }
 
-    /// Options of `SET` and `GETEX`, mostly such as fit.
+    /// Options for `SET` and `GETEX`, most of them valid.
     fn value_options(&mut self, all: &[&str]) -> Vec<Vec<u8>> {
         let mut options = Vec::new();
         for _ in 0..[0, 0, 1, 1, 2, 3][self.below(6)] {
@@ -215,7 +216,8 @@ impl Random {
             6 => vec![b"SETEX".to_vec(), key, self.seconds().into_bytes(), value],
             7 => vec![b"PSETEX".to_vec(), key, self.milliseconds().into_bytes(), value],
             8 => vec![b"STRLEN".to_vec(), key],
-            // Not to keys that are counted in with fractions: long digits part 80-bit floats from decimal arithmetic.
+            // Avoid keys used for float increments: with many digits, 80-bit floats and decimal arithmetic
+            // diverge.
             9 => vec![b"APPEND".to_vec(), self.bitten(), value],
             10 => vec![b"GETEX".to_vec(), key],
             11 => [words(&["MGET"]), (0..=self.below(3)).map(|_| self.key()).collect()].concat(),

@@ -1,4 +1,4 @@
-//! A Redis server of one's own.
+//! A Redis server started for the test.
 
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpListener};
@@ -10,7 +10,7 @@ pub(super) struct Redis {
 }
 
 impl Redis {
-    /// Starts one that keeps nothing on disc. `None` when Redis is not installed, unless it is required.
+    /// Starts a server without persistence. Returns `None` if Redis is not installed and not required.
     pub(super) fn start() -> Option<Self> {
         let free = TcpListener::bind(("127.0.0.1", 0)).unwrap();
         let addr = free.local_addr().unwrap();
@@ -41,7 +41,7 @@ impl Redis {
 
 impl Drop for Redis {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // It may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

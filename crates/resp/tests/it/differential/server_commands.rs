@@ -1,9 +1,9 @@
-//! Scripts of server-side commands, to this server and to Redis: the replies must be equal byte for byte.
+//! Sends fixed sequences of server commands to this server and to Redis, and requires identical replies.
 
 use crate::client::{Client, serve};
 use crate::differential::redis::Redis;
 
-/// How many replies a command brings, and the command.
+/// Each command with the number of replies it produces.
 type Script = &'static [(usize, &'static str)];
 
 const CLIENTS: Script = &[
@@ -161,7 +161,7 @@ const CHANNELS: Script = &[
     (1, "RESET"),
 ];
 
-/// What only a RESP2 subscriber hears.
+/// Replies that are specific to RESP2 subscribers.
 const SUBSCRIBER: Script = &[
     (1, "SUBSCRIBE a"),
     (1, "GET x"),
@@ -204,7 +204,7 @@ fn server_commands_get_the_replies_of_redis() {
         }
         for script in [CLIENTS, CONFIGURATION, CHANNELS] {
             play(script, &mut ours, &mut theirs);
-            // `RESET` goes back to the second version.
+            // `RESET` switches back to RESP2.
             [&mut ours, &mut theirs].iter_mut().for_each(|client| drop(client.call(&["HELLO", version])));
         }
     }
@@ -223,7 +223,8 @@ fn messages_reach_clients_as_those_of_redis() {
     }
 }
 
-/// What a subscriber hears of a fixed course of messages, sorted where Redis's order is one of its hash tables.
+/// What a subscriber receives from a fixed sequence of messages, sorted where Redis's order depends on its
+/// hash tables.
 fn listen(addr: std::net::SocketAddr, version: &str) -> Vec<u8> {
     let (mut listener, mut speaker) = (Client::connect(addr), Client::connect(addr));
     assert!(!listener.call(&["HELLO", version]).is_error());

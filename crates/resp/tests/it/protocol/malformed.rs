@@ -122,7 +122,8 @@ fn limits_are_inclusive() {
     assert_eq!(refused(b"123456789\n"), Some(ProtocolError::InlineTooLong));
 }
 
-/// Whole short lines were taken before the limit was looked at, and refused when they came in pieces.
+/// Regression test: complete short lines were accepted before the limit was checked, but rejected when they
+/// arrived in pieces.
 #[test]
 fn a_limit_below_any_line_means_the_same_however_the_line_arrives() {
     let limits = Limits { max_inline_len: 1, ..Limits::default() };
@@ -147,7 +148,7 @@ fn a_request_is_bounded_as_a_whole_and_refused_on_announcement() {
         receive(&mut Parser::new(tight), [&request[..]]).1,
         Some(ProtocolError::RequestTooLong { limit })
     );
-    // The bound is for one request, not for what a pipeline holds.
+    // The limit applies to one request, not to a whole pipeline.
     let pipeline = b"PING\r\n".repeat(100);
     assert_eq!(receive(&mut Parser::new(tight), [&pipeline[..]]).0.len(), 100);
 }
@@ -165,7 +166,7 @@ fn a_stranger_may_send_only_little() {
     };
     assert_eq!(refused(b"*11\r\n"), Some(b"unauthenticated multibulk length".to_vec()));
     assert_eq!(refused(b"*1\r\n$16385\r\n"), Some(b"unauthenticated bulk length".to_vec()));
-    // What nobody may send is refused in the usual words.
+    // A request that is invalid for every client gets the usual error.
     assert_eq!(refused(b"*1\r\n$536870913\r\n"), Some(BULK.into()));
     assert_eq!(refused(b"*2147483648\r\n"), Some(COUNT.into()));
 

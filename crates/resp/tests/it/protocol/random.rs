@@ -9,7 +9,7 @@ fn any_command() -> impl Strategy<Value = Command> {
     vec(prop_oneof![4 => vec(any::<u8>(), 0..20), 1 => vec(any::<u8>(), 90..1200)], 1..8)
 }
 
-/// Bytes that look enough like the protocol to reach its corners.
+/// Bytes that resemble the protocol enough to reach its edge cases.
 fn any_noise() -> impl Strategy<Value = Vec<u8>> {
     let piece = prop_oneof![
         4 => prop::sample::select(vec![
@@ -48,7 +48,7 @@ fn any_reply() -> impl Strategy<Value = Reply> {
     })
 }
 
-/// `bytes` in pieces of the lengths `cuts` name, over and over.
+/// Splits `bytes` into pieces, cycling through the lengths in `cuts`.
 fn pieces<'a>(bytes: &'a [u8], cuts: &[usize]) -> Vec<&'a [u8]> {
     let (mut rest, mut pieces) = (bytes, Vec::new());
     for &len in cuts.iter().cycle() {
@@ -62,7 +62,7 @@ fn pieces<'a>(bytes: &'a [u8], cuts: &[usize]) -> Vec<&'a [u8]> {
     pieces
 }
 
-/// A line that means `command` to the inline parser, whatever its bytes are.
+/// An inline request that parses as `command`, whatever bytes it contains.
 fn quoted(command: &Command) -> Vec<u8> {
     let mut line = Vec::new();
     for arg in command {
@@ -106,7 +106,7 @@ proptest! {
     fn raw_bytes_never_panic(noise in vec(any::<u8>(), 0..300)) {
         let whole = receive(&mut Parser::default(), [&noise[..]]);
         prop_assert_eq!(receive(&mut Parser::default(), noise.chunks(1)), whole);
-        // The outcome is not the point here; that there is one is.
+        // Any result is acceptable, as long as decoding returns.
         let _ = decode(&noise, &DecodeLimits::default());
     }
 
@@ -137,7 +137,7 @@ proptest! {
         let mut decoder = Decoder::new(limits);
         let steps = (0..=noise.len()).map(|end| decoder.advance(&noise[..end]));
         let first = steps.into_iter().find(|step| *step != Ok(None)).unwrap_or(Ok(None));
-        // NaN is not equal to itself; the texts are.
+        // NaN is not equal to itself, so compare the debug output.
         prop_assert_eq!(format!("{first:?}"), format!("{whole:?}"));
     }
 }

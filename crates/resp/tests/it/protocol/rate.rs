@@ -1,4 +1,4 @@
-//! How fast the parser and the writer are on this machine. Run on purpose:
+//! Measures the speed of the parser and the writer. Run it explicitly:
 //! `cargo test --release -p mnemon-resp --test it rate -- --ignored --nocapture`.
 
 use std::{hint::black_box, time::Instant};
@@ -9,7 +9,7 @@ use mnemon_resp::protocol::{Parser, Progress, Reply, Version, writer};
 const PIPELINE: usize = 512;
 const ROUNDS: usize = 40_000;
 
-/// Prints what `round`, which handles one pipeline, achieves.
+/// Prints the throughput of `round`, which handles one pipeline.
 #[expect(
     clippy::disallowed_methods,
     clippy::print_stdout,

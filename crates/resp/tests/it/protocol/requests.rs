@@ -1,4 +1,4 @@
-//! Well-formed requests: whatever way the bytes are cut, the same commands come out.
+//! Well-formed requests parse to the same commands however the bytes are split.
 
 use mnemon_resp::protocol::{Limits, Parser, Progress, ProtocolError, writer};
 
@@ -99,7 +99,7 @@ fn a_large_argument_that_trickles_in_arrives_whole() {
     assert!(received[0][2] == value);
 }
 
-/// A million arguments in pieces of one to seven bytes: only resuming makes this end soon.
+/// A million arguments in pieces of one to seven bytes. This finishes quickly only if the parser resumes.
 #[test]
 fn many_arguments_that_trickle_in_are_read_once() {
     let count = 1024 * 1024;

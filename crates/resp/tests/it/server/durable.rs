@@ -1,4 +1,4 @@
-//! Answers that must wait until what they show is durable.
+//! Replies that must wait until their data is durable.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use crate::client::Client;
 use crate::disc::recover;
 
-/// A clock at which queries that run aside stop: each tells of itself and waits until it may go on.
+/// A clock that blocks queries on blocking threads. Each query signals its arrival and waits to be released.
 struct Gate {
     arrived: Sender<()>,
     opened: Mutex<Receiver<()>>,
@@ -22,7 +22,7 @@ struct Gate {
 impl Clock for Gate {
     fn now_ms(&self) -> u64 {
         if std::thread::current().name().is_some_and(|name| name.ends_with("-query")) {
-            // The test has gone, or lets it go.
+            // Either the test has ended or it releases the query.
             let _ = self.arrived.send(());
             let _ = self.opened.lock().recv();
         }
@@ -30,7 +30,7 @@ impl Clock for Gate {
     }
 }
 
-/// A server over a new directory on this disc.
+/// A server with a new data directory on this disk.
 fn serve_on(disc: &FaultyDisc, clock: Gate) -> (Server, Workers) {
     let (catalog, loading, workers) = recover(disc, Box::new(clock));
     catalog.load(loading, |_| ()).unwrap();
@@ -45,10 +45,10 @@ fn a_query_that_ran_long_shows_nothing_that_the_disc_has_not_kept() {
     let (server, _workers) = serve_on(&disc, Gate { arrived, opened: Mutex::new(opened) });
     let [mut writer, mut reader] = [(); 2].map(|()| Client::connect(server.local_addr()));
     assert_eq!(writer.say("T.CREATE t ATTRS id STORAGE disc DURABILITY commit"), Reply::OK);
-    // With an end, so that the query asks for the time when it has read it.
+    // The row has a TTL, so the query reads the clock after reading it.
     assert_eq!(writer.say("T.WRITE t {\"id\":1} TTL 1000000"), Reply::OK);
     reader.send_bytes(b"*3\r\n$7\r\nT.MATCH\r\n$1\r\nt\r\n$2\r\n{}\r\n");
-    // All that was written before is durable, so nothing was to be waited for.
+    // All earlier writes are durable, so the query had nothing to wait for at the start.
     query_arrived.recv().unwrap();
     disc.fail_at(disc.steps(), Fault::Stop);
     let Reply::Error(refused) = writer.say("T.WRITE t {\"id\":2}") else { panic!("it was kept") };

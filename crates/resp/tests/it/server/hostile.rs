@@ -1,4 +1,4 @@
-//! Clients that mean harm, or have gone wrong: the server goes on, and its memory stays bounded.
+//! Malicious or broken clients. The server must keep running with bounded memory.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -28,7 +28,7 @@ fn is_alive(server: &Server) {
     assert_eq!(Client::connect(server.local_addr()).say("PING"), Reply::simple("PONG"));
 }
 
-/// Memory that this process holds, in bytes; `None` where the operating system does not tell.
+/// The resident memory of this process in bytes; `None` if the operating system does not report it.
 fn resident() -> Option<usize> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
@@ -48,14 +48,14 @@ fn what_is_only_announced_takes_no_memory() {
     until("all of it is read", || server.host().stats().totals().bytes_in > 20 * 100_000);
     is_alive(&server);
     if let (Some(before), Some(after)) = (before, resident()) {
-        // Other tests of this process run meanwhile; 20 announced values would be 8 GB.
+        // Other tests run concurrently in this process. The 20 announced values would take 8 GB.
         let grown = after.saturating_sub(before);
         println!("20 half-sent values of 400 MB: {grown} bytes of memory");
         assert!(grown < 1 << 30, "{grown}");
     }
 }
 
-/// Sends so much of a value of 400 MB, or as much as the server takes before it closes the connection.
+/// Sends part of a 400 MB value, stopping early if the server closes the connection.
 fn send_part(server: &Server, mebibytes: usize) -> TcpStream {
     let mut stream = TcpStream::connect(server.local_addr()).unwrap();
     stream.set_write_timeout(Some(PATIENCE)).unwrap();
@@ -74,7 +74,7 @@ fn half_sent_requests_take_no_more_memory_than_all_clients_may() {
     let before = resident();
     let mut most = 0;
     std::thread::scope(|scope| {
-        // Who has sent its part stays connected until the end.
+        // Each sender stays connected until the end.
         let senders: Vec<_> = (0..20).map(|_| scope.spawn(|| send_part(&server, 48))).collect();
         while !senders.iter().all(|sender| sender.is_finished()) {
             assert_eq!(bystander.say("PING"), Reply::simple("PONG"));
@@ -87,11 +87,11 @@ fn half_sent_requests_take_no_more_memory_than_all_clients_may() {
         println!(
             "20 values of 400 MB, 48 MB sent of each: {grown} bytes of memory, {evicted} clients sent away"
         );
-        // Other tests of this process run meanwhile; what was sent is 960 MB.
+        // Other tests run concurrently in this process. The clients sent 960 MB.
         assert!(grown < 4 * MAX, "{grown}");
     }
     assert!(evicted >= 10, "{evicted}");
-    // The last of them may not have heard of it yet.
+    // The last evicted clients may not have been closed yet.
     until("INFO tells of all who were sent away", || {
         let evicted = server.host().stats().totals().evicted;
         let Reply::Bulk(info) = bystander.say("INFO stats") else { panic!("no text") };
@@ -204,12 +204,13 @@ fn idle_clients_are_closed_and_others_are_not() {
 
 /// How many idle connections are opened.
 const IDLE: usize = 10_000;
-/// Tells the other end where to connect to.
+/// The environment variable that gives the child process the address to connect to.
 const OTHER_END: &str = "MNEMON_TEST_OTHER_END";
 
 #[test]
 fn ten_thousand_idle_connections_are_held() {
-    // The other ends are in a process of their own, so that each process has one file a connection.
+    // The client ends are in a separate process, so that each process needs one file descriptor per
+    // connection.
     let needed = IDLE as u64 + 1_000;
     let raised = rlimit::increase_nofile_limit(needed);
     if !raised.as_ref().is_ok_and(|limit| *limit >= needed) {
@@ -233,7 +234,7 @@ fn ten_thousand_idle_connections_are_held() {
     let mut one = Client::connect(server.local_addr());
     let Reply::Bulk(text) = one.say("INFO clients") else { panic!("INFO answers text") };
     assert!(String::from_utf8_lossy(&text).contains("connected_clients:1000"));
-    // It ends with its standard input.
+    // The child exits when its standard input closes.
     drop(other_end.stdin.take());
     assert!(other_end.wait().unwrap().success());
     until("all have gone", || server.host().stats().totals().connected <= 1);

@@ -1,4 +1,4 @@
-//! Events of keys that change, as Redis tells them.
+//! Redis-compatible keyspace events.
 
 use mnemon_resp::protocol::Reply;
 
@@ -57,7 +57,7 @@ fn each_change_of_a_key_is_told_by_its_name() {
         }
     }
     while client.say("GET short") != Reply::Null {}
-    // Who writes finds it, if nobody has looked before.
+    // A write detects the expiry if nothing else has yet.
     assert_eq!(client.say("DEL short"), Reply::Int(0));
     assert_eq!(next(&mut listener), ("__keyevent@3__:expired".to_owned(), "short".to_owned()));
     client.say("FLUSHALL");

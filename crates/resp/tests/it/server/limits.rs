@@ -29,7 +29,7 @@ fn too_many_clients_are_told_and_closed() {
     assert_eq!(server.host().stats().totals().rejected, 1);
     assert_eq!(clients[0].say("QUIT"), Reply::OK);
     assert_eq!(clients[0].rest(), b"");
-    // The place is free once the server has noticed; until then a newcomer is refused.
+    // The slot is released once the server notices the close. Until then new clients are rejected.
     loop {
         let mut next = Client::connect(server.local_addr());
         next.send(&["PING"]);
@@ -48,7 +48,7 @@ fn a_client_that_reads_nothing_is_not_read_from_for_ever() {
     (0..1_000).for_each(|_| writer::write_command(&mut bytes, ["GET", "k"]));
     let mut lazy = Client::connect(server.local_addr());
     lazy.send_bytes(&bytes);
-    // Answers to all of them would be a gibibyte; what the server has written so far stays far below.
+    // Replying to all of them would take a gibibyte. The server has written far less than that.
     assert_eq!(reader.say("PING"), Reply::simple("PONG"));
     let before = server.host().stats().totals();
     assert!(before.bytes_out < 64 << 20, "{before:?}");

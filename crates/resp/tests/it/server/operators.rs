@@ -1,4 +1,4 @@
-//! What operators do to running clients: kill, pause, watch slow commands, change settings.
+//! Operator commands: killing and pausing clients, the slow log, and changing settings.
 
 use mnemon_resp::protocol::{Reply, writer};
 
@@ -21,7 +21,7 @@ fn reads_are_counted_by_whether_the_key_was_there() {
         client.say(command);
     }
     let stats = text(client.say("INFO stats"));
-    // Of a hash it counts that the key was there, as in Redis.
+    // As in Redis, a hash read counts as a hit if the key exists.
     assert!(
         stats.contains("\r\nkeyspace_hits:3\r\n") && stats.contains("\r\nkeyspace_misses:4\r\n"),
         "{stats}"
@@ -110,7 +110,7 @@ fn slow_commands_are_logged_with_who_sent_them() {
     let Reply::Array(entries) = client.say("SLOWLOG GET") else { panic!("an array was expected") };
     let Some(Reply::Array(newest)) = entries.first() else { panic!("an entry was expected") };
     let words = |words: &[&str]| Reply::Array(words.iter().map(Reply::bulk).collect());
-    // The command that switched the log off was measured by the bounds of its own batch.
+    // The command that disabled the log was measured with the limits in effect for its batch.
     let set = words(&["SET", "k", "v"]);
     let logged: Vec<&Reply> = entries
         .iter()
@@ -172,7 +172,7 @@ fn the_memory_bound_holds_while_clients_write() {
     }
     let (written, text) = refused.expect("the bound is met");
     assert_eq!(text, "OOM command not allowed when used memory > 'maxmemory'.");
-    // 128 values are the bound; a mebibyte more may have slipped in.
+    // The limit allows 128 values, and usage may overshoot by one MiB.
     assert!((128..160).contains(&written), "{written}");
     assert_eq!(client.say("FLUSHALL"), Reply::OK);
     while client.call(&[b"SET", &b"k"[..], b"v"]).is_error() {}

@@ -24,7 +24,7 @@ fn messages_a_second_to_a_hundred_subscribers() {
     #[expect(clippy::disallowed_methods, reason = "a measurement")]
     let start = std::time::Instant::now();
     std::thread::scope(|scope| {
-        // One thread reads for all, so that the readers do not take the processors from the server.
+        // One thread reads for all subscribers, so that the readers do not take CPU time from the server.
         scope.spawn(|| {
             let mut left = vec![expected; SUBSCRIBERS];
             let mut chunk = vec![0; 64 * 1024];

@@ -81,7 +81,7 @@ fn scripts_that_conflict_each_take_effect_once() {
     let script = "local n = (redis.call('GET', 'n') or 0) + 1 for _ = 1, ARGV[1] do end
         redis.call('SET', 'n', n) redis.call('RPUSH', 'log', n) return n";
     let server = serve(|config| config.threads = 2);
-    // The slow ones leave the I/O thread, and others commit between their read and their write.
+    // The slow scripts leave the I/O thread, and others commit between their read and their write.
     let mut clients =
         ["0", "0", "300000", "300000"].map(|steps| (Client::connect(server.local_addr()), steps));
     let mut numbers = Vec::new();

@@ -16,7 +16,7 @@ use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, Stream
 
 use crate::client::{Client, read_some, serve};
 
-/// A certificate for `localhost`, in files of its own.
+/// A certificate for `localhost`, in temporary files.
 struct Identity {
     directory: PathBuf,
     roots: RootCertStore,
@@ -112,7 +112,7 @@ fn who_is_sent_away_over_tls_is_told_that_it_is_the_end() {
     let mut secure = identity.connect(server.tls_addr().unwrap());
     assert_eq!(secure.call(&[b"PING"]), Reply::simple("PONG"));
     Client::connect(server.local_addr()).say("CLIENT KILL TYPE normal SKIPME yes");
-    // Without the last message of TLS this is an error.
+    // Without TLS `close_notify` this would be an error.
     assert_eq!(read_some(&mut secure.stream, &mut [0; 16]).unwrap(), 0, "killed");
     let mut idle = identity.connect(server.tls_addr().unwrap());
     assert_eq!(idle.call(&[b"PING"]), Reply::simple("PONG"));
@@ -124,7 +124,7 @@ fn the_only_address_can_be_one_of_tls() {
     let identity = Identity::new("only");
     let server = serve(|config| config.tls = Some(identity.settings(None)));
     assert_eq!(server.tls_addr(), Some(server.local_addr()));
-    // Who speaks plainly is not understood, and its place is free again.
+    // A plaintext client is rejected, and its slot is released.
     let mut plain = Client::connect(server.local_addr());
     plain.send_bytes(b"PING\r\n");
     assert!(!plain.rest().starts_with(b"+PONG"));

@@ -1,4 +1,4 @@
-//! What clients see of a server that stops.
+//! What clients observe when the server stops.
 
 use std::net::TcpListener;
 use std::sync::mpsc::{Sender, channel};
@@ -9,7 +9,8 @@ use crate::client::{Client, is_closed, read_some, serve};
 
 const BATCH: usize = 100;
 
-/// Sends batches of INCR and reads their answers until the server hangs up; the last number that was answered.
+/// Sends batches of INCR and reads the replies until the server closes the connection. Returns the last value
+/// received.
 fn count_until_the_end(mut client: Client, number: usize, started: &Sender<usize>) -> i64 {
     let key = &format!("n{number}");
     let mut batch = Vec::new();
@@ -51,7 +52,7 @@ fn what_was_applied_is_answered_before_the_end() {
             std::thread::spawn(move || count_until_the_end(client, number, &started))
         })
         .collect();
-    // Stop amid the traffic of all of them.
+    // Stop while all clients are sending.
     let mut batches = [0; 4];
     while batches.contains(&0) || batches.iter().sum::<usize>() < 40 {
         batches[starts.recv().expect("they count")] += 1;

@@ -1,4 +1,4 @@
-//! What a client may send in which pieces.
+//! Requests that are pipelined or split in various ways.
 
 use mnemon_resp::protocol::{Reply, writer};
 
@@ -24,13 +24,13 @@ fn commands_may_arrive_byte_by_byte() {
     assert_eq!(client.receive().0, Reply::simple("PONG"));
 }
 
-/// So many that rows and fields are fetched ahead.
+/// Enough commands to trigger prefetching of rows and fields.
 #[test]
 fn pipelines_on_many_keys_and_fields_find_what_was_written() {
     const MANY: usize = 10_000;
     let server = serve(|config| config.threads = 2);
     let mut client = Client::connect(server.local_addr());
-    // Some too long to stand beside others.
+    // Some values are too long to be stored inline.
     let value = |number: usize| if number.is_multiple_of(50) { "x".repeat(700) } else { number.to_string() };
     let mut ask = |command: &dyn Fn(usize) -> Vec<String>, expected: &dyn Fn(usize) -> Reply| {
         let mut bytes = Vec::new();
@@ -48,7 +48,7 @@ fn pipelines_on_many_keys_and_fields_find_what_was_written() {
     ask(&|number| words(&["HSET", "hash", &name(number), &value(number)]), &|_| Reply::Int(1));
     ask(&|number| words(&["GET", &name(number)]), &|number| Reply::bulk(value(number)));
     ask(&|number| words(&["HGET", "hash", &name(number)]), &|number| Reply::bulk(value(number)));
-    // Mixed, with what is absent and what is of another type.
+    // Mixed commands, including missing keys and wrong types.
     let mixed = |number: usize| match number % 5 {
         0 => words(&["GET", &name(number)]),
         1 => words(&["HGET", "hash", &name(number)]),

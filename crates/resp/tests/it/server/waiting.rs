@@ -11,7 +11,7 @@ pub(super) fn array(words: &[&str]) -> Reply {
     Reply::Array(words.iter().map(Reply::bulk).collect())
 }
 
-/// Comes back when so many clients wait.
+/// Returns once `count` clients are blocked.
 pub(super) fn until_waiting(watcher: &mut Client, count: usize) {
     loop {
         let Reply::Bulk(list) = watcher.say("CLIENT LIST") else { panic!("no list of clients") };
@@ -22,7 +22,7 @@ pub(super) fn until_waiting(watcher: &mut Client, count: usize) {
     }
 }
 
-/// Clients that wait one after another, each with its command.
+/// Blocks one client per command, in order.
 pub(super) fn waiting(server: &Server, watcher: &mut Client, commands: &[&str]) -> Vec<Client> {
     let mut clients = Vec::new();
     for command in commands {
@@ -44,7 +44,7 @@ fn who_has_waited_longest_is_served_first() {
     assert_eq!(clients[0].receive().0, array(&["q", "1"]));
     assert_eq!(clients[1].receive().0, array(&["q", "2"]));
     until_waiting(&mut other, 2);
-    // What a transaction leaves is what counts.
+    // Only the final state of a transaction counts.
     for command in ["MULTI", "RPUSH q 3", "DEL q", "RPUSH q 4 5 6", "EXEC"] {
         other.say(command);
     }

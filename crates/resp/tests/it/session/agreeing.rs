@@ -1,4 +1,4 @@
-//! Sessions on databases whose copies agree before a commit is answered, while other nodes write.
+//! Sessions on strongly consistent databases while other nodes write.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ fn client(host: &Arc<Host>) -> Client {
     Client { session: Session::new(host.clone(), "test") }
 }
 
-/// Lets another node's client say something before the next commit.
+/// Runs a command from another node's client before the next commit.
 fn meanwhile(host: &Arc<Host>, late: &Late, command: &'static str) {
     let host = host.clone();
     late.before_next(move || drop(client(&host).say(command)));

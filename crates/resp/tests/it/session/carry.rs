@@ -1,4 +1,4 @@
-//! Values that go from one key, or one database, to another.
+//! Moving values between keys and databases.
 
 use super::{Node, check};
 
@@ -163,7 +163,7 @@ fn a_watched_key_of_an_exchanged_database_has_changed_if_it_is_in_either() {
         other.set_up(&["SWAPDB 3 0"]);
         let answer = client.say("EXEC");
         assert_eq!(answer.starts_with("*1\r\n"), runs, "{here} {there}: {answer}");
-        // Back again is a change too.
+        // Swapping back still counts as a change.
         client.set_up(&["SET w 1", "WATCH w", "MULTI"]);
         client.say("DBSIZE");
         other.set_up(&["SWAPDB 3 0", "SWAPDB 0 3"]);

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 
 use super::{Client, Node, check};
 
-/// The push messages that are there, as text.
+/// The queued push messages, as text.
 fn pushes(client: &mut Client) -> String {
     let version = client.session.version();
     let mut context = Context::from_waker(Waker::noop());

@@ -1,4 +1,4 @@
-//! Values in Redis's own form.
+//! Values in Redis's serialization format.
 
 use super::{Node, check};
 

@@ -1,4 +1,4 @@
-//! Commands whose thread pauses between the planning and the commit: the table has another shape by then.
+//! Commands whose thread pauses between planning and commit while the table's schema changes.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ fn client(host: &Arc<Host>) -> Client {
     Client { session: Session::new(host.clone(), "test") }
 }
 
-/// What a command answers in whose middle two attributes change places, and the record that is there then.
+/// Swaps two attributes in the middle of a command. Returns its reply and the resulting record.
 fn transformed_meanwhile(commands: &[&str]) -> (String, Vec<String>) {
     let pause = Pause::default();
     let catalog = Arc::new(Catalog::local(Box::new(pause.clone())));

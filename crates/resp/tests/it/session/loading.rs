@@ -1,4 +1,4 @@
-//! What clients hear while tables are still being read from the disc.
+//! Replies while tables are still loading from disk.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use mnemon_store::{Loading, ManualClock};
 use super::{Client, Node, START_MS};
 use crate::disc::recover;
 
-/// A node on a disc, its rows not yet read.
+/// A node on a disk whose rows have not been loaded yet.
 fn node(disc: &FaultyDisc) -> (Node, Loading, Workers) {
     let clock = Arc::new(ManualClock::at(START_MS));
     let (catalog, loading, workers) = recover(disc, Box::new(clock.clone()));

@@ -1,4 +1,4 @@
-//! Whatever a client sends is answered: no command panics, and every answer is well-formed.
+//! Every request gets a well-formed reply, and no command panics.
 
 use mnemon_resp::protocol::{DecodeLimits, decode};
 use proptest::collection::vec;

@@ -1,4 +1,4 @@
-//! Streams and their groups of consumers.
+//! Streams and their consumer groups.
 
 use super::{Node, check};
 

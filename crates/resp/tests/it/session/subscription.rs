@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 
 use super::{Client, Node, check};
 
-/// The push message that is there, as text.
+/// The next queued push message, as text.
 fn push(client: &mut Client) -> Option<String> {
     let version = client.session.version();
     let mut context = Context::from_waker(Waker::noop());
@@ -221,7 +221,7 @@ fn a_channel_carries_the_events_of_its_table_as_json() {
     assert_eq!(hash[0]["key"], "h");
     assert_eq!(hash.last().unwrap(), &json!({ "event": "fields", "key": "h", "fields": { "f": null } }));
 
-    // The end of a table is the end of its channel, and of no other.
+    // Dropping a table ends the subscription to its channel and no other.
     other.say("T.DROP t");
     assert_eq!(parts(&mut client).unwrap(), ["unsubscribe", "__mnemon__:table:t", ":3"]);
     client.say("UNSUBSCRIBE __mnemon__:table:b");

@@ -308,7 +308,7 @@ fn a_table_that_is_being_restored_asks_writers_to_try_again_and_answers_readers(
     assert_eq!(client.say("T.DELETE users 1"), ":1\r\n");
 }
 
-/// As a string it found, deleted or counted in the row of another key.
+/// Regression test: such a key was treated as a string, so it read, deleted or incremented another key's row.
 #[test]
 fn a_key_that_is_json_but_no_term_is_refused() {
     let mut client = Node::new().client();
@@ -325,7 +325,7 @@ fn a_key_that_is_json_but_no_term_is_refused() {
         assert!(client.say(command).starts_with("-BADRECORD"), "{command}: {}", client.say(command));
     }
     assert_eq!(client.strings(r#"T.READ mixed '"9223372036854775808"'"#).len(), 1);
-    // No JSON, so it is a string as it stands.
+    // This is not JSON, so it is taken literally as a string.
     assert_eq!(client.say("T.READ mixed 9223372036854775808b"), "*0\r\n");
 }
 

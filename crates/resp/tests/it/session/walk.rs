@@ -1,4 +1,4 @@
-//! Walks over keys and fields, and random draws.
+//! Scans over keys and fields, and random selection.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ fn step(client: &mut Client, command: &str) -> (String, Vec<String>) {
     (parts[2].to_owned(), strings.map(|part| (*part).to_owned()).collect())
 }
 
-/// All that a walk gives; `between` runs after each step.
+/// Collects all results of a scan. `between` runs after each step.
 fn walk(
     client: &mut Client,
     name: &str,
@@ -136,7 +136,7 @@ fn every_key_is_drawn_as_often_as_the_others() {
         for _ in 0..100 * keys {
             *drawn.entry(client.say("RANDOMKEY")).or_default() += 1;
         }
-        // 100 each, give or take 10: five times that is no chance.
+        // Expect 100 each with a standard deviation of 10, and allow five standard deviations.
         assert_eq!(drawn.len(), keys);
         assert!(drawn.values().all(|times| (50..=150).contains(times)), "{drawn:?}");
     }

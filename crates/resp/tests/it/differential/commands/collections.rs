@@ -1,4 +1,5 @@
-//! Lists, sets and sorted sets. What is drawn at random is drawn whole, so that both servers are left with the same.
+//! Lists, sets and sorted sets. Random pops take the whole collection, so that both servers end in the same
+//! state.
 
 use super::{Command, Random};
 
@@ -91,7 +92,7 @@ impl Random {
         command(&words)
     }
 
-    /// Without what Redis's way of sorting leaves to chance: texts of other keys that may be equal.
+    /// Avoids cases where Redis's order is unspecified: sorting by strings of other keys that may be equal.
     pub(super) fn sort_command(&mut self) -> Command {
         let (name, key) =
             (self.pick(&["SORT", "SORT", "sort_ro"]), self.pick(&["l0", "l1", "s0", "z0", "k0"]));
@@ -181,7 +182,7 @@ impl Random {
             }
             15 => {
                 let name = self.pick(&["ZLEXCOUNT", "ZREMRANGEBYLEX"]);
-                // Only where all scores are equal is this defined.
+                // The result is defined only if all scores are equal.
                 command(&[name, "lex", self.pick(&MEMBER_BOUNDS), self.pick(&MEMBER_BOUNDS)])
             }
             16 => {

@@ -1,12 +1,12 @@
-//! Random commands on keys as wholes: carrying values, walking, looking at them; and on parts of hashes.
+//! Random commands on whole keys (moving, scanning and inspecting) and on parts of hashes.
 
 use super::{BITTEN, Command, KEYS, LARGE, Random, words};
 
-/// The keys that fractions may be added to.
+/// The keys used for float increments.
 const COUNTED: [&str; 4] = ["k0", "k1", "k2", "h0"];
 
 impl Random {
-    /// Two keys between which values may be carried: both are counted in with fractions, or neither.
+    /// Two keys between which values may be moved: either both or neither are used for float increments.
     fn two_alike(&mut self) -> [Vec<u8>; 2] {
         let from: &[&str] = if self.one_in(2) { &COUNTED } else { &BITTEN };
         [self.pick(from).into(), self.pick(from).into()]
@@ -48,7 +48,7 @@ impl Random {
                 words(&["KEYS", pattern])
             }
             3 => words(&["DBSIZE"]),
-            // With so great a count all keys come at once.
+            // With such a large count, all keys are returned at once.
             4 | 5 => {
                 let mut command =
                     words(&["SCAN", self.pick(&["0", "0", "0", "", "x", " 1", "18446744073709551616"])]);

@@ -1,15 +1,15 @@
-//! Scripts: some of their own, and any other command called by one.
+//! Scripts: a fixed set, and wrappers that call any other command.
 
 use super::{Command, Random};
 
-/// Scripts that call what they are given.
+/// Scripts that call the command in their arguments.
 const CALLING: [&str; 2] = ["return redis.pcall(unpack(ARGV))", "return redis.call(unpack(ARGV))"];
 
-/// Scripts on two keys and a value, with what their users want of them.
+/// Typical user scripts that take two keys and a value.
 const SCRIPTS: [&str; 12] = [
-    // A lock is released by the one who holds it.
+    // Releases a lock if the caller holds it.
     "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end",
-    // A limit of calls.
+    // A rate limiter.
     "local n = redis.call('incr', KEYS[1]) if n == 1 then redis.call('expire', KEYS[1], 1000) end return n",
     "redis.call('set', KEYS[1], ARGV[1]) return {redis.call('get', KEYS[1]), redis.call('strlen', KEYS[2])}",
     "redis.call('del', KEYS[1]) redis.call('rpush', KEYS[1], 1, 2, 3) return redis.call('lrange', KEYS[1], 0, -1)",
@@ -23,7 +23,7 @@ const SCRIPTS: [&str; 12] = [
     "local t = {} for i = 1, 5 do t[i] = redis.call('incr', KEYS[2]) end return t",
 ];
 
-/// The command that a script only passes on.
+/// The command that a wrapper script calls.
 pub(in crate::differential) fn called(command: &Command) -> Option<Command> {
     let is_script = command[0].eq_ignore_ascii_case(b"EVAL");
     let passes_on = is_script
@@ -38,7 +38,7 @@ impl Random {
         if self.one_in(2) {
             let mut command = words(&["EVAL", self.pick(&CALLING), "0"]);
             let mut called = self.transaction_command();
-            // Times are read a moment apart, and walks and large values have an order of their own.
+            // Times are read a moment apart, and scans and large values have server-specific orders.
             while called[0].eq_ignore_ascii_case(b"EVAL") || called[0].eq_ignore_ascii_case(b"SELECT") {
                 called = self.transaction_command();
             }

@@ -1,4 +1,4 @@
-//! Streams. Entries have names that are given, as times differ between the servers.
+//! Streams. Entries have explicit IDs, because the servers' clocks differ.
 
 use super::{Command, Random};
 

@@ -7,7 +7,8 @@ const PLACES: [&str; 14] =
 const UNITS: [&str; 5] = ["BIT", "BYTE", "bit", "byte", "ZZ"];
 
 impl Random {
-    /// A key that no fraction is ever added to: long digits part 80-bit floats from decimal arithmetic.
+    /// A key that is never used for float increments: with many digits, 80-bit floats and decimal arithmetic
+    /// diverge.
     pub(super) fn bitten(&mut self) -> Vec<u8> {
         self.pick(&BITTEN).into()
     }
@@ -112,7 +113,7 @@ impl Random {
         command
     }
 
-    /// Not the least of all numbers: `OVERFLOW SAT` makes it the greatest in Redis.
+    /// Avoids the minimum integer, which Redis's `OVERFLOW SAT` turns into the maximum.
     fn number(&mut self) -> Vec<u8> {
         match self.below(6) {
             0 => {
