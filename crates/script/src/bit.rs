@@ -1,13 +1,13 @@
-//! The library `bit`: numbers as 32 bits.
+//! The `bit` library: 32-bit operations on numbers.
 
 use mlua::{Lua, Value, Variadic};
 
 use crate::native::{Answer, bad, good, number};
 
-/// A number as 32 bits: the nearest integer, and of it the lowest ones.
+/// Rounds a number to the nearest integer and keeps its low 32 bits.
 fn bits(value: Option<&Value>) -> Result<i32, String> {
     let value = number(value)?;
-    // Beyond these no double has a fraction, and those that the lowest bits are asked of are rare.
+    // Reduce modulo 2^32 first, so that the cast to `i64` does not saturate.
     Ok((value.round_ties_even() % 4_294_967_296.0) as i64 as i32)
 }
 

@@ -1,7 +1,7 @@
-//! Lends the functions of an interpreter, which live as long as it does, a [`Calls`] for one run.
+//! Lends a [`Calls`] to an interpreter's long-lived functions for the duration of one run.
 //!
-//! Why that is sound: the pointer is there only while [`lend`] holds the exclusive reference that it was made of, and it is reached through the
-//! lock of the run alone, by functions that run on the lender's thread.
+//! Soundness: the pointer exists only while [`lend`] holds the exclusive reference from which it was made. It
+//! is accessed only through the run's lock, by functions that run on the lender's thread.
 #![expect(
     unsafe_code,
     reason = "a short script that owns what answers its calls spends a sixth of its time on copies"
@@ -12,7 +12,7 @@ use std::ptr::NonNull;
 use crate::Calls;
 use crate::running::Shared;
 
-/// What answers the calls of the script that runs, if one does.
+/// The command handler of the running script, if there is one.
 #[derive(Default)]
 pub(crate) struct BorrowedCalls(Option<NonNull<dyn Calls>>);
 
@@ -26,7 +26,7 @@ impl BorrowedCalls {
     }
 }
 
-/// Takes the pointer back, also after a panic.
+/// Clears the pointer on drop, including after a panic.
 struct Loan<'s>(&'s Shared);
 
 impl Drop for Loan<'_> {

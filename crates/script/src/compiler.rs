@@ -1,4 +1,4 @@
-//! Compiles the text of scripts, and keeps it away from the faults of Lua 5.1.5's parser.
+//! Compiles scripts, and guards against the known bugs of the Lua 5.1.5 parser.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ pub(crate) const CHUNK: &str = "@user_script";
 /// Bytes that the parser reads between two checks for a stop. It takes quadratic time for a long chain of `and` or `elseif`.
 const PIECE: usize = 1 << 10;
 
-/// The only way from a text to a function.
+/// The only way to compile source text into a function.
 #[derive(Clone)]
 pub(crate) struct Compiler {
     /// Lua's own `load`.
@@ -44,7 +44,7 @@ impl Compiler {
             self.load.call::<(Option<Function>, mlua::Value)>((read, &self.name))
         });
         match loaded {
-            // The parser has seen only a part of the text, which may be valid by itself.
+            // The parser saw only a prefix of the text, which may happen to be valid.
             _ if self.signals.stopped().is_some() => Err(STOPPED.to_owned()),
             Ok((Some(function), _)) => Ok(function),
             Ok((None, mlua::Value::String(message))) => {

@@ -15,22 +15,22 @@ use crate::signals::{STOPPED, Signals, Stop};
 use crate::stack::{self, Context};
 use crate::{Calls, Script, ScriptError, Value, native};
 
-/// Instructions between two looks at whether to stop.
+/// Instructions between checks for a stop.
 const LOOK_EVERY: u32 = 1_000;
-/// Scripts whose functions are kept.
+/// Maximum number of compiled scripts that are cached.
 const KEPT: usize = 1_000;
-/// Multiplier of the generator of seeds (Knuth's MMIX).
+/// Multiplier of the seed generator (Knuth's MMIX LCG).
 const RANDOM_STEP: u64 = 6_364_136_223_846_793_005;
-/// Bytes that are held for nothing. Lua collects whenever its heap has doubled, and visits all libraries for that: with a heap of just those,
-/// after every hundred short scripts.
+/// Heap ballast in bytes. Lua collects whenever its heap has doubled, and each collection traverses all
+/// libraries. Without ballast that would happen after every hundred short scripts.
 const BALLAST: usize = 192 << 10;
 /// How long a script may take to compile.
 const COMPILE_TIME: Duration = Duration::from_secs(2);
 
-/// What a script may take.
+/// Resource limits for scripts.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Bytes of an interpreter.
+    /// Maximum memory of an interpreter in bytes.
     pub memory: usize,
 }
 
@@ -50,7 +50,8 @@ pub struct Interpreter {
     /// The seed of the last run's random numbers.
     random: u64,
     compiler: Compiler,
-    /// Functions of the interpreter know its address. It is the last field, so it goes after the interpreter.
+    /// The interpreter's functions hold its address. It is the last field, so it is dropped after the
+    /// interpreter.
     _context: Box<Context>,
 }
 
@@ -68,7 +69,7 @@ fn failed(cause: &mlua::Error) -> ScriptError {
 }
 
 impl Interpreter {
-    /// An interpreter with nothing in it.
+    /// Creates an interpreter with no cached scripts.
     ///
     /// # Errors
     /// `Interpreter`, `Memory`.
@@ -103,22 +104,23 @@ impl Interpreter {
         Ok(Self { lua, run, functions, running, signals, random, compiler, _context: context })
     }
 
-    /// By which the script that runs can be stopped.
+    /// The signals for stopping the running script.
     #[must_use]
     pub fn signals(&self) -> &Arc<Signals> {
         &self.signals
     }
 
-    /// Bytes that it holds, garbage included.
+    /// Memory in use in bytes, including garbage.
     #[must_use]
     pub fn used_memory(&self) -> usize {
         self.lua.used_memory()
     }
 
-    /// Whether a script can be read.
+    /// Compiles a script to check that it is valid.
     ///
     /// # Errors
-    /// `Invalid`, also if it takes too long to compile; `Stopped` if it is killed meanwhile.
+    /// Returns `Invalid` if it does not compile or takes too long, and `Stopped` if it is killed during
+    /// compilation.
     pub fn check(&mut self, script: &Script) -> Result<(), ScriptError> {
         if self.functions.contains_key(script.digest()) {
             return Ok(());
@@ -139,10 +141,11 @@ impl Interpreter {
         Ok(())
     }
 
-    /// Runs a script, whose commands go to `calls`. The interpreter is good for the next script unless the error is `Memory` or `Interpreter`.
+    /// Runs a script and sends its commands to `calls`. The interpreter can be reused unless the error is
+    /// `Memory` or `Interpreter`.
     ///
     /// # Errors
-    /// Why the script gave no answer.
+    /// Returns the reason the script failed.
     pub fn run(
         &mut self,
         script: &Script,
@@ -153,10 +156,10 @@ impl Interpreter {
         self.run_within(script, (keys, arguments), Duration::MAX / 4, calls)
     }
 
-    /// The same with a limit of time.
+    /// Like `run`, with a time limit.
     ///
     /// # Errors
-    /// Why the script gave no answer.
+    /// Returns the reason the script failed.
     pub fn run_within(
         &mut self,
         script: &Script,
@@ -186,10 +189,10 @@ impl Interpreter {
     }
 }
 
-/// What a script has raised, in the words of Redis.
+/// Formats an error that a script raised, as Redis does.
 fn raised_error(raised: &mlua::Value, script: &Script) -> ScriptError {
     let mlua::Value::Table(raised) = raised else {
-        // So it is when there was no memory to describe it.
+        // This happens when there was no memory to describe the error.
         return ScriptError::Memory;
     };
     let text =

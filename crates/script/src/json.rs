@@ -1,4 +1,4 @@
-//! The library `cjson`. Texts are bytes here, whatever their encoding.
+//! The `cjson` library. Strings are treated as bytes, regardless of their encoding.
 
 use std::sync::Arc;
 
@@ -9,15 +9,16 @@ use crate::number_text;
 use crate::running::Shared;
 use crate::signals::{Signals, StopCheck};
 
-/// What scripts may set. They hold for one run.
+/// Options that scripts can set. They last for one run.
 #[derive(Clone, Copy)]
 pub(crate) struct Options {
     deepest: usize,
     deepest_read: usize,
     digits: usize,
-    /// Lists with holes become objects instead of errors.
+    /// Whether sparse arrays are encoded as objects instead of causing an error.
     converts_sparse: bool,
-    /// How many times more places than elements a list may have, and up to which length that does not matter.
+    /// The maximum ratio of an array's length to its element count, and the length up to which the ratio is
+    /// ignored.
     sparse: (usize, usize),
 }
 
@@ -27,12 +28,12 @@ impl Default for Options {
     }
 }
 
-/// Nesting that no setting goes beyond: each level takes a part of the stack.
+/// The hard limit on nesting, because each level uses stack space.
 const DEEPEST: usize = 1_000;
 
 impl UserData for Options {}
 
-/// The options of a library that `cjson.new` has made; `None` for `cjson` itself.
+/// The options of an instance created by `cjson.new`; `None` for `cjson` itself.
 type Instance = Option<UserDataRefMut<Options>>;
 
 pub(crate) fn add(lua: &Lua, native: &Table, running: &Shared, signals: &Arc<Signals>) -> mlua::Result<()> {
@@ -81,7 +82,7 @@ fn set(options: &mut Options, name: &str, values: &[Value]) -> Result<(), String
                 .and_then(|ratio| Ok((ratio, natural(2, options.sparse.1)?)))
                 .map(|sparse| options.sparse = sparse)
         }
-        // Numbers that JSON has none for are refused, and buffers are nobody's concern.
+        // Numbers that JSON cannot represent are always rejected, and the buffer option has no effect.
         _ => Ok(()),
     }
 }
@@ -138,7 +139,7 @@ fn encode_text(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-/// The highest position of a table that is a list, and how many elements it has; `None`: it is none.
+/// The highest index and the element count of an array-like table; `None` for other tables.
 fn list_length(table: &Table) -> Option<(usize, usize)> {
     let (mut longest, mut count) = (0, 0);
     for pair in table.pairs::<Value, Value>() {
@@ -219,7 +220,7 @@ impl Reader<'_> {
         }
     }
 
-    /// The next byte that is no blank.
+    /// The next byte that is not whitespace.
     fn peek(&mut self) -> Option<u8> {
         while self.text.get(self.at).is_some_and(|byte| matches!(byte, b' ' | b'\t' | b'\n' | b'\r')) {
             self.at += 1;

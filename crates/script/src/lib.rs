@@ -1,12 +1,12 @@
-//! Lua scripts as Redis runs them: version 5.1 of the language, `redis.call` and the libraries `cjson`, `cmsgpack`, `struct` and
-//! `bit`.
+//! Redis-compatible Lua scripting: Lua 5.1, `redis.call`, and the `cjson`, `cmsgpack`, `struct` and `bit`
+//! libraries.
 //!
-//! What must stay true:
-//! - Nothing that a script does is seen by another one: each run has `KEYS` and `ARGV` of its own, and no global or library can be changed.
-//! - A script can be stopped at any time, whatever errors it catches.
-//! - It takes no more memory than it may.
+//! Invariants:
+//! - Scripts are isolated: each run has its own `KEYS` and `ARGV`, and globals and libraries are read-only.
+//! - A script can be stopped at any time, even if it catches errors.
+//! - A script cannot exceed its memory limit.
 //!
-//! It knows no tables and no protocol: the program that runs a script answers its calls.
+//! This crate does not depend on tables or on the protocol. The embedding program handles a script's calls.
 //!
 //! ```
 //! use mnemon_script::{Calls, Interpreter, Limits, Script, Value, Words};
@@ -51,31 +51,31 @@ pub use signals::{Signals, Stop};
 pub use value::Value;
 pub use words::Words;
 
-/// Who answers the calls of a script.
+/// Handles the calls that a script makes.
 pub trait Calls {
-    /// Runs a command. `version`: that of the protocol whose replies the script wants, 2 or 3.
+    /// Runs a command. `version` is the protocol version, 2 or 3, in which the script wants the reply.
     fn call(&mut self, words: &Words, version: u8) -> Value;
 
-    /// The script wants a line in the log; levels go from 0, for debugging, to 3, a warning.
+    /// Logs a line for the script. Levels range from 0 (debug) to 3 (warning).
     fn log(&mut self, _level: u8, _text: &str) {}
 }
 
-/// Why a script gave no answer.
+/// The reason a script failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScriptError {
-    /// It is not valid; the text names the line.
+    /// The script is invalid. The text includes the line number.
     #[error("{0}")]
     Invalid(String),
-    /// It raised an error: the reply for the client, with its code word.
+    /// The script raised an error. Holds the reply for the client, including its error code.
     #[error("{}", String::from_utf8_lossy(.0))]
     Raised(Vec<u8>),
-    /// It was stopped.
+    /// The script was stopped.
     #[error("the script was stopped: {0:?}")]
     Stopped(Stop),
-    /// It needed more memory than it may have.
+    /// The script exceeded its memory limit.
     #[error("the script needs more memory than scripts may have")]
     Memory,
-    /// The interpreter could not be made.
+    /// The interpreter could not be created.
     #[error("the interpreter of scripts failed: {0}")]
     Interpreter(String),
 }

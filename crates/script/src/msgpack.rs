@@ -1,23 +1,23 @@
-//! The library `cmsgpack`: MessagePack, with texts as bytes.
+//! The `cmsgpack` library: MessagePack, with strings as bytes.
 
 use mlua::{Lua, Table, Value};
 
 use crate::native::{LONGEST_ENCODED, MOST_RESULTS, number, text};
 use crate::signals::StopCheck;
 
-/// Tables within tables; what is deeper becomes nil, as in Redis.
+/// Maximum nesting depth when packing. Deeper tables become nil, as in Redis.
 const DEEPEST: usize = 16;
-/// The same for what is read, where it is an error.
+/// Maximum nesting depth when unpacking. Deeper input is an error.
 const DEEPEST_READ: usize = 200;
 
-/// All arguments, one behind the other.
+/// Packs all arguments in sequence.
 pub(crate) fn pack(arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<u8>, String> {
     let mut out = Vec::new();
     arguments.iter().try_for_each(|argument| put(argument, 0, &mut out, stop))?;
     Ok(out)
 }
 
-/// Appends a length: in the first byte where it fits, else behind a byte that says how wide it is.
+/// Appends a length: inside the tag byte if it fits, otherwise after a tag that gives its width.
 fn put_length(len: usize, (short, base): (usize, u8), wide: &[(u8, u32)], out: &mut Vec<u8>) {
     if len < short {
         out.push(base | len as u8);
@@ -86,7 +86,7 @@ fn put_table(
     out: &mut Vec<u8>,
     stop: &StopCheck<'_>,
 ) -> Result<(), &'static str> {
-    // Looked at one by one, as the interpreter lends few values at a time.
+    // Iterate instead of collecting, because the interpreter allows only a few value references at a time.
     let (mut len, mut highest, mut is_list) = (0_usize, 0.0_f64, true);
     for (key, _) in table.pairs::<Value, Value>().flatten() {
         stop.count_value()?;
@@ -97,7 +97,7 @@ fn put_table(
             _ => is_list = false,
         }
     }
-    // Different places that are no higher than their number are all there.
+    // If `len` distinct indexes are all at most `len`, there are no gaps.
     if is_list && highest <= len as f64 {
         put_length(len, (16, 0x90), &[(0xDC, 2), (0xDD, 4)], out);
         for place in 1..=len {
@@ -113,7 +113,7 @@ fn put_table(
     Ok(())
 }
 
-/// All values of a text.
+/// Unpacks all values in a string.
 pub(crate) fn unpack(lua: &Lua, arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<Value>, String> {
     let text = text(arguments.first())?;
     let mut reader = Reader { lua, text: &text, at: 0, stop };
@@ -127,12 +127,12 @@ pub(crate) fn unpack(lua: &Lua, arguments: &[Value], stop: &StopCheck<'_>) -> Re
     Ok(values)
 }
 
-/// Where to go on, -1 at the end, and the value at an offset.
+/// Returns the next offset (-1 at the end) and the value at an offset.
 pub(crate) fn unpack_one(lua: &Lua, arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<Value>, String> {
     some(lua, arguments.first(), 1, arguments.get(1), stop)
 }
 
-/// The same with so many values.
+/// Like `unpack_one`, for up to a given number of values.
 pub(crate) fn unpack_limit(
     lua: &Lua,
     arguments: &[Value],
@@ -180,7 +180,7 @@ impl Reader<'_> {
         taken.ok_or_else(|| "Missing bytes in input.".to_owned())
     }
 
-    /// An integer without sign of so many bytes.
+    /// Reads an unsigned integer of `len` bytes.
     fn integer(&mut self, len: usize) -> Result<u64, String> {
         Ok(self.take(len)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }

@@ -10,20 +10,20 @@ use crate::script::sha1hex;
 use crate::signals::{STOPPED, Signals, StopCheck};
 use crate::{bit, json, msgpack, number_text, pack, search};
 
-/// The version of Redis whose scripts these are.
+/// The Redis version reported to scripts.
 const VERSION: (&str, u32) = ("7.0.15", 0x0007_000f);
 /// Lua's error when memory is short.
 pub(crate) const NO_MEMORY: &str = "not enough memory";
 /// Bytes that `cjson`, `cmsgpack` and `struct` encode in one call. The interpreter's memory limit does not cover their buffers.
 pub(crate) const LONGEST_ENCODED: usize = 64 << 20;
-/// Values that one call of `cmsgpack` or `struct` returns.
+/// Maximum number of values that one `cmsgpack` or `struct` call returns.
 pub(crate) const MOST_RESULTS: usize = 7_000;
-/// Functions that are looked at for a line of the script.
+/// Maximum number of stack frames searched for the script's current line.
 const FRAMES: usize = 32;
 
-/// Whether a function has succeeded, and its result or what is wrong.
+/// A success flag, and the result or an error message.
 pub(crate) type Answer = (bool, Value);
-/// The same with several results and their number.
+/// Like `Answer`, with a list of results and their count.
 pub(crate) type Answers = (bool, Value, usize);
 
 pub(crate) fn good(lua: &Lua, result: impl IntoLua) -> mlua::Result<Answer> {
@@ -34,7 +34,7 @@ pub(crate) fn bad(lua: &Lua, cause: &str) -> mlua::Result<Answer> {
     Ok((false, cause.into_lua(lua)?))
 }
 
-/// Several results, nil among them.
+/// Packs several results, which may include nil.
 pub(crate) fn several(lua: &Lua, results: Result<Vec<Value>, String>) -> mlua::Result<Answers> {
     match results {
         Ok(results) => {
@@ -48,7 +48,7 @@ pub(crate) fn several(lua: &Lua, results: Result<Vec<Value>, String>) -> mlua::R
     }
 }
 
-/// A number, or a text that is one.
+/// Converts a number or a numeric string.
 pub(crate) fn number(value: Option<&Value>) -> Result<f64, String> {
     let found = match value {
         Some(Value::Integer(number)) => return Ok(*number as f64),
@@ -76,7 +76,7 @@ pub(crate) fn text(value: Option<&Value>) -> Result<Vec<u8>, String> {
     }
 }
 
-/// The line where the script is; `None` behind a tail call, which leaves nothing of its caller.
+/// The script's current line; `None` after a tail call, which discards the caller's frame.
 fn line(lua: &Lua) -> Option<usize> {
     let of_script = |debug: &mlua::debug::Debug<'_>| {
         debug.source().source.filter(|source| source == CHUNK).and(debug.current_line())
@@ -84,7 +84,7 @@ fn line(lua: &Lua) -> Option<usize> {
     (1..FRAMES).find_map(|level| lua.inspect_stack(level, of_script).flatten())
 }
 
-/// A random number from 0 to 1, which is never drawn.
+/// A random number from 0 (inclusive) to 1 (exclusive).
 fn random(running: &mut Running) -> f64 {
     running.random = running.random.wrapping_add(0x9E37_79B9_7F4A_7C15);
     let mut mixed = running.random;
@@ -93,7 +93,7 @@ fn random(running: &mut Running) -> f64 {
     (mixed >> 11) as f64 / (1_u64 << 53) as f64
 }
 
-/// Runs work whose time depends on its arguments, unless the script is to stop.
+/// Runs work whose duration depends on its arguments, unless the script must stop.
 fn unless_stopped<T>(
     signals: &Signals,
     work: impl FnOnce(&StopCheck<'_>) -> Result<T, String>,
@@ -101,7 +101,7 @@ fn unless_stopped<T>(
     signals.look().map_or_else(|| work(&StopCheck::new(signals)), |_| Err(STOPPED.to_owned()))
 }
 
-/// A function that gives an [`Answer`] and can be stopped.
+/// Creates a function that returns an [`Answer`] and can be stopped.
 pub(crate) fn stoppable<A: FromLuaMulti, R: IntoLua>(
     lua: &Lua,
     signals: &Arc<Signals>,
@@ -116,12 +116,12 @@ pub(crate) fn stoppable<A: FromLuaMulti, R: IntoLua>(
     })
 }
 
-/// Bytes as a string of Lua.
+/// Converts bytes to a Lua string.
 pub(crate) fn string(lua: &Lua, bytes: &[u8]) -> Result<mlua::LuaString, String> {
     lua.create_string(bytes).map_err(|_| NO_MEMORY.to_owned())
 }
 
-/// The table of all functions. `memory`: the bytes that the interpreter may hold.
+/// The table of all native functions. `memory` is the interpreter's memory limit in bytes.
 pub(crate) fn table(
     lua: &Lua,
     running: &Shared,
@@ -179,12 +179,12 @@ pub(crate) fn table(
     Ok(native)
 }
 
-/// Writes values into a text.
+/// Packs values into a string.
 type Pack = fn(&[Value], &StopCheck<'_>) -> Result<Vec<u8>, String>;
-/// Reads values out of a text.
+/// Unpacks values from a string.
 type Unpack = fn(&Lua, &[Value], &StopCheck<'_>) -> Result<Vec<Value>, String>;
 
-/// What the libraries `bit`, `cjson`, `cmsgpack` and `struct` consist of.
+/// Adds the native functions of the `bit`, `cjson`, `cmsgpack` and `struct` libraries.
 fn add_libraries(lua: &Lua, native: &Table, running: &Shared, signals: &Arc<Signals>) -> mlua::Result<()> {
     for name in bit::NAMES {
         let run = move |lua: &Lua, arguments| bit::call(lua, name, &arguments);

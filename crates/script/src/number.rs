@@ -1,7 +1,7 @@
-//! Numbers as C's `%.*g` writes them, which is how Lua and its libraries do.
+//! Formats numbers like C's `%.*g`, as Lua and its libraries do.
 
-/// A number with so many significant digits, 1 at least; without trailing zeros, and with an exponent where it is very small or
-/// has more digits.
+/// Formats a number with `digits` significant digits (at least 1) and no trailing zeros. Uses an exponent if
+/// the number is very small or has more digits than that.
 ///
 /// ```
 /// use mnemon_script::number_text;

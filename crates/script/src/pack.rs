@@ -1,13 +1,13 @@
-//! The library `struct`: numbers and texts in the forms that C has for them.
+//! The `struct` library: packs numbers and strings in C's binary layouts.
 
 use mlua::{Lua, Value};
 
 use crate::native::{LONGEST_ENCODED, MOST_RESULTS, number, text};
 use crate::signals::StopCheck;
 
-/// Bytes that an integer may have.
+/// Maximum size of an integer in bytes.
 const WIDEST: usize = 8;
-/// Bytes of a format.
+/// Maximum length of a format in bytes.
 const LONGEST_FORMAT: usize = 64 << 10;
 
 /// One part of a format.
@@ -19,9 +19,10 @@ enum Part {
     },
     Float,
     Double,
-    /// A text that ends with a zero.
+    /// A NUL-terminated string.
     Terminated,
-    /// So many bytes; 0: as many as there are, or as the number before says.
+    /// A fixed number of bytes. 0 means the whole string when packing, and the preceding number when
+    /// unpacking.
     Bytes(usize),
     Padding,
 }
@@ -38,11 +39,11 @@ impl Part {
     }
 }
 
-/// A part, with what counts for it.
+/// A part with its byte order and alignment.
 struct Item {
     part: Part,
     is_big: bool,
-    /// To which multiple it begins.
+    /// The alignment in bytes.
     align: usize,
 }
 
@@ -103,7 +104,7 @@ fn items(format: &[u8]) -> Result<Vec<Item>, String> {
     Ok(items)
 }
 
-/// The bytes of a number, the lowest first, in their order.
+/// Converts little-endian bytes to the requested byte order.
 fn ordered(mut bytes: Vec<u8>, is_big: bool) -> Vec<u8> {
     if is_big {
         bytes.reverse();
@@ -111,7 +112,7 @@ fn ordered(mut bytes: Vec<u8>, is_big: bool) -> Vec<u8> {
     bytes
 }
 
-/// Values by a format.
+/// Packs values according to a format.
 pub(crate) fn pack(arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<u8>, String> {
     let (mut out, mut values) = (Vec::new(), arguments.iter().skip(1));
     for item in items(&text(arguments.first())?)? {
@@ -120,7 +121,7 @@ pub(crate) fn pack(arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<u8>,
             Part::Padding => out.push(0),
             Part::Integer { bytes, .. } => {
                 let number = number(values.next())?;
-                // Large numbers without a sign have a bit more than those with one.
+                // Convert non-negative numbers as unsigned, which allows one more bit.
                 let number = if number < 0.0 { number as i64 as u64 } else { number as u64 };
                 out.extend(ordered(number.to_le_bytes()[..bytes].to_vec(), item.is_big));
             }
@@ -149,7 +150,7 @@ pub(crate) fn pack(arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<u8>,
     Ok(out)
 }
 
-/// The values in a text, and where to go on behind them, counted from 1.
+/// Unpacks the values in a string, followed by the 1-based position after them.
 pub(crate) fn unpack(lua: &Lua, arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<Value>, String> {
     const SHORT: &str = "data string too short";
     let (format, data) = (text(arguments.first())?, text(arguments.get(1))?);
@@ -204,7 +205,7 @@ pub(crate) fn unpack(lua: &Lua, arguments: &[Value], stop: &StopCheck<'_>) -> Re
     Ok(values)
 }
 
-/// The length of what a format makes.
+/// The packed size of a format.
 pub(crate) fn size(arguments: &[Value]) -> Result<usize, String> {
     let mut size: usize = 0;
     for item in items(&text(arguments.first())?)? {

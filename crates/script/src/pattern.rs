@@ -8,9 +8,9 @@ use std::ops::Range;
 
 use crate::signals::StopCheck;
 
-/// The longest pattern, in bytes.
+/// Maximum pattern length in bytes.
 const LONGEST: usize = 1_000;
-/// Captures of one pattern.
+/// Maximum number of captures in a pattern.
 const MOST_CAPTURES: usize = 32;
 
 type Result<T> = std::result::Result<T, &'static str>;
@@ -18,11 +18,11 @@ type Result<T> = std::result::Result<T, &'static str>;
 /// What a pair of parentheses has captured.
 pub(crate) enum Capture<'t> {
     Text(&'t [u8]),
-    /// Of `()`, counted from 1.
+    /// A `()` capture, counted from 1.
     Position(usize),
 }
 
-/// How far a search has come.
+/// The state of a search.
 #[derive(Clone, Copy, Default)]
 struct State {
     /// The offset in the text.
@@ -43,7 +43,7 @@ enum Alternative<'t> {
     Longer(&'t [u8]),
 }
 
-/// Searches one text for one pattern.
+/// A backtracking matcher for one text and one pattern.
 pub(crate) struct Matcher<'t> {
     text: &'t [u8],
     pattern: &'t [u8],
@@ -139,7 +139,7 @@ impl<'t> Matcher<'t> {
         Ok(true)
     }
 
-    /// Goes back to the last repetition that can change; false if there is none.
+    /// Backtracks to the last repetition that has an alternative. Returns false if there is none.
     fn backtrack(&mut self) -> Result<bool> {
         while let Some((mut state, alternative)) = self.alternatives.pop() {
             match alternative {
@@ -177,7 +177,7 @@ impl<'t> Matcher<'t> {
         Ok(matched_len.is_some())
     }
 
-    /// Matches a class as often as the sign after it says.
+    /// Matches a class according to the quantifier that follows it.
     fn repeat(&mut self, class: &'t [u8]) -> Result<bool> {
         self.state.item += class.len();
         let start = self.state.at;

@@ -1,7 +1,8 @@
--- What scripts see: the functions and libraries that Redis gives them, none of which they can change.
+-- The script environment: the functions and libraries that Redis provides, all read-only.
 --
--- All runs share one read-only environment, in which only `KEYS` and `ARGV` are new each time. So nothing that one script leaves behind
--- reaches the next. `native` has what is written in Rust: such a function gives `true` and its result, or `false` and what is wrong.
+-- All runs share one read-only environment in which only `KEYS` and `ARGV` change, so no state leaks from one
+-- script to the next. `native` holds the functions written in Rust. Each returns `true` and its result, or
+-- `false` and an error message.
 
 local native, redis_call, redis_pcall = ...
 local error, getmetatable, next, pcall, rawequal = error, getmetatable, next, pcall, rawequal
@@ -9,7 +10,7 @@ local rawget, rawset, select, setfenv, setmetatable, type = rawget, rawset, sele
 local tostring, unpack, xpcall, floor, resume = tostring, unpack, xpcall, math.floor, coroutine.resume
 local modf, tonumber = math.modf, tonumber
 
--- Tables that scripts may read and not change, by what stands for them.
+-- Maps each read-only proxy to its real table.
 local behind = native.behind
 
 local function refuse()
@@ -22,7 +23,7 @@ local function frozen(real)
     return shown
 end
 
--- A script that has been told to stop does not go on after a protected call.
+-- A stopped script must not continue after a protected call.
 local function stopped(ok, ...)
     if not ok and native.is_stopped() then
         error('the script was stopped', 0)
@@ -30,7 +31,7 @@ local function stopped(ok, ...)
     return ok, ...
 end
 
--- A function written in Rust that raises an error where it is called.
+-- Wraps a native function so that it raises its error at the call site.
 local function raising(call)
     return function(...)
         local ok, result = call(...)
@@ -41,7 +42,7 @@ local function raising(call)
     end
 end
 
--- The same with several results.
+-- Like `raising`, for functions with several results.
 local function raising_list(call)
     return function(...)
         local ok, results, count = call(...)
@@ -71,7 +72,7 @@ local base = {
 local environment = frozen(base)
 base._G = environment
 
--- As in Redis 7.0, `pcall` gives an error reply as its text, and `xpcall` gives it as a table.
+-- As in Redis 7.0, `pcall` returns an error reply as a string, and `xpcall` returns it as a table.
 local function caught(ok, ...)
     if ok then
         return ok, ...
@@ -85,7 +86,7 @@ function base.pcall(call, ...)
     return caught(pcall(call, ...))
 end
 
--- Nothing interrupts a handler that is called because the script is to stop.
+-- Skip the handler if the script is being stopped, because nothing could interrupt it.
 function base.xpcall(call, handler)
     return stopped(xpcall(call, function(raised)
         if native.is_stopped() then
@@ -204,7 +205,7 @@ for _, name in ipairs({
     libraries.bit[name] = raising(native['bit_' .. name])
 end
 
--- The library `cjson` with these options; without any, with those of the run.
+-- The `cjson` library with these options, or with the run's options if `options` is nil.
 local function json_library(options)
     local function bound(call)
         return raising(function(...)
@@ -264,7 +265,7 @@ libraries.redis = redis
 
 redis.call, redis.pcall = redis_call, redis_pcall
 
--- Errors of these functions are replies, which do not say where they come from.
+-- These functions raise error replies, which carry no source position.
 local function fail(text)
     error({ err = 'ERR ' .. text }, 0)
 end
@@ -321,7 +322,7 @@ function redis.setresp(...)
     native.set_version((...))
 end
 
--- Scripts have been replicated by their effects for long; what switched to that does nothing.
+-- Scripts are always replicated by their effects, so the function that enabled this does nothing.
 function redis.replicate_commands()
     return true
 end
@@ -344,7 +345,7 @@ setmetatable(base, {
     end,
 })
 
--- What was raised, as a reply that also says where.
+-- Converts a raised value to an error reply with its line number.
 local function describe(raised)
     local text = type(raised) == 'table' and rawget(raised, 'err')
     if type(text) ~= 'string' then

@@ -1,4 +1,4 @@
-//! The run that is under way, as all functions of its interpreter share it.
+//! The state of the current run, shared by all functions of its interpreter.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -9,15 +9,15 @@ use crate::borrowed_calls::BorrowedCalls;
 use crate::words::Words;
 use crate::{Value, json};
 
-/// What belongs to one run. The buffers serve all runs of an interpreter.
+/// The state of one run. The buffers are reused across runs.
 #[derive(Default)]
 pub(crate) struct Running {
     pub(crate) calls: BorrowedCalls,
-    /// Of the protocol whose replies the script wants.
+    /// The protocol version in which the script wants replies.
     pub(crate) version: u8,
     pub(crate) random: u64,
     pub(crate) json: json::Options,
-    /// The keys, and behind them the arguments.
+    /// The keys, followed by the arguments.
     pub(crate) given: Words,
     pub(crate) keys: usize,
     pub(crate) has_called: bool,
@@ -25,7 +25,7 @@ pub(crate) struct Running {
     pub(crate) words: Words,
     /// The reply to it.
     pub(crate) reply: Option<Value>,
-    /// What the command has panicked with: it goes on when the script has ended.
+    /// The payload of a panic in a command. The panic resumes after the script ends.
     pub(crate) panic: Option<Box<dyn Any + Send>>,
 }
 

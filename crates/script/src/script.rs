@@ -1,4 +1,4 @@
-//! A script as text, with its name: the digest by which clients call it.
+//! A script's source text and the digest by which clients call it.
 
 use sha1::{Digest, Sha1};
 
@@ -12,7 +12,7 @@ pub(crate) const LONGEST: usize = 64 << 20;
 pub struct Script {
     digest: String,
     source: Vec<u8>,
-    /// Where the language begins.
+    /// The offset of the Lua code, after any shebang line.
     body: usize,
     writes: bool,
 }
@@ -23,11 +23,11 @@ pub(crate) fn sha1hex(bytes: &[u8]) -> String {
 }
 
 impl Script {
-    /// Reads a script, whose first line may say `#!lua` and `flags=`.
+    /// Parses a script, whose first line may be a `#!lua` shebang with `flags=`.
     ///
     /// # Errors
-    /// `Invalid` for another language, an unknown flag and what is too long. The language itself is checked by
-    /// [`Interpreter::check`](crate::Interpreter::check).
+    /// Returns `Invalid` for another language, an unknown flag or a script that is too long. The Lua syntax
+    /// is checked by [`Interpreter::check`](crate::Interpreter::check).
     pub fn new(text: &[u8]) -> Result<Self, ScriptError> {
         if text.len() > LONGEST {
             return Err(ScriptError::Invalid(format!("a script has {LONGEST} bytes at most")));
@@ -62,7 +62,7 @@ impl Script {
         Ok(Self { digest: sha1hex(text), source: text.to_vec(), body, writes })
     }
 
-    /// The name by which clients call it.
+    /// The SHA-1 digest by which clients call the script.
     #[must_use]
     pub fn digest(&self) -> &str {
         &self.digest
@@ -74,7 +74,7 @@ impl Script {
         self.writes
     }
 
-    /// As it was given.
+    /// The original source text.
     #[must_use]
     pub fn source(&self) -> &[u8] {
         &self.source

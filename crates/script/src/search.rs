@@ -1,5 +1,5 @@
-//! What `string.find`, `match`, `gmatch` and `gsub` are made of. `standard.lua` checks their arguments, and calls the functions that
-//! scripts give to `gsub`, so that no script runs below a function of this file.
+//! The native parts of `string.find`, `match`, `gmatch` and `gsub`. `standard.lua` checks their arguments and
+//! calls the callbacks passed to `gsub`, so no script code runs inside a function of this file.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ struct Search<'s> {
     stop: StopCheck<'s>,
 }
 
-/// `memory`: the bytes that an interpreter may hold.
+/// `memory` is the interpreter's memory limit in bytes.
 pub(crate) fn add(lua: &Lua, native: &Table, signals: &Arc<Signals>, memory: usize) -> mlua::Result<()> {
     native.set("find", function(lua, signals, |search, (first, plain)| search.find(first, plain))?)?;
     native.set("match", function(lua, signals, |search, first| search.first_match(first))?)?;
@@ -33,7 +33,8 @@ pub(crate) fn add(lua: &Lua, native: &Table, signals: &Arc<Signals>, memory: usi
     native.set("replace", replace)
 }
 
-/// A function of a text, a pattern and more. It gives `true` and its results, or `false` and what is wrong.
+/// Creates a function that takes a text, a pattern and further arguments. It returns `true` and its results,
+/// or `false` and an error message.
 fn function<A: FromLuaMulti>(
     lua: &Lua,
     signals: &Arc<Signals>,
@@ -108,7 +109,7 @@ impl Search<'_> {
         self.with_captures(MultiValue::new(), &matcher, &found, matcher.captures().max(1))
     }
 
-    /// The positions of the first match from an offset on, and at most so many of its captures.
+    /// The positions of the first match at or after `from`, and at most `most` of its captures.
     fn next_match(&self, from: usize, may_anchor: bool, most: Option<usize>) -> Results {
         let mut matcher = self.matcher(may_anchor)?;
         let Some(found) = matcher.find(from)? else { return Ok(not_found()) };
@@ -116,7 +117,8 @@ impl Search<'_> {
         self.with_captures(positions(&found), &matcher, &found, count)
     }
 
-    /// The text with at most so many matches replaced, and their number. It has `longest` bytes at most.
+    /// Replaces at most `most` matches, and returns the text and the number replaced. The result is limited
+    /// to `longest` bytes.
     fn replace(&self, template: &[u8], most: usize, longest: usize) -> Results {
         let mut matcher = self.matcher(true)?;
         let most = if matcher.is_anchored() { most.min(1) } else { most };

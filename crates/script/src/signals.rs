@@ -1,4 +1,4 @@
-//! Telling a script to stop.
+//! Signals that stop a running script.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
@@ -7,28 +7,28 @@ use std::time::{Duration, Instant};
 /// Why a script stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// Someone wanted it.
+    /// The script was killed on request.
     Killed,
-    /// Its time was up.
+    /// The script exceeded its time limit.
     TimedOut,
 }
 
-/// The error that ends a script which is to stop.
+/// The error raised in a script that must stop.
 pub(crate) const STOPPED: &str = "the script was stopped";
 /// Steps between two checks for a stop. A step is about the work on one byte.
 const STEPS: usize = 4_096;
-/// Steps that one value of Lua counts as.
+/// Number of steps that one Lua value counts as.
 const VALUE_STEPS: usize = 64;
 
 const KILLED: u8 = 1;
 const TIMED_OUT: u8 = 2;
 
-/// What an interpreter looks at while it runs a script.
+/// The stop flag and deadline that an interpreter checks while it runs a script.
 #[derive(Debug)]
 pub struct Signals {
     made: Instant,
     stop: AtomicU8,
-    /// Microseconds after `made`, as `until`.
+    /// In microseconds after `made`, like `until`.
     begun: AtomicU64,
     until: AtomicU64,
 }
@@ -53,12 +53,12 @@ fn micros(time: Duration) -> u64 {
 }
 
 impl Signals {
-    /// Stops the script that runs now.
+    /// Stops the running script.
     pub fn kill(&self) {
         self.stop.store(KILLED, Ordering::Relaxed);
     }
 
-    /// A script begins, and may take so long.
+    /// Marks the start of a script with a time limit.
     pub(crate) fn begin(&self, within: Duration) {
         let now = micros(self.made.elapsed());
         self.begun.store(now, Ordering::Relaxed);
@@ -72,7 +72,7 @@ impl Signals {
         self.made.elapsed().saturating_sub(Duration::from_micros(self.begun.load(Ordering::Relaxed)))
     }
 
-    /// Why the script is to stop, if it is.
+    /// The reason the script must stop, if any.
     pub(crate) fn stopped(&self) -> Option<Stop> {
         match self.stop.load(Ordering::Relaxed) {
             KILLED => Some(Stop::Killed),
@@ -81,7 +81,7 @@ impl Signals {
         }
     }
 
-    /// The same after a look at the clock.
+    /// Like `stopped`, but checks the deadline first.
     pub(crate) fn look(&self) -> Option<Stop> {
         if self.stopped().is_none() && micros(self.made.elapsed()) >= self.until.load(Ordering::Relaxed) {
             self.stop.store(TIMED_OUT, Ordering::Relaxed);
@@ -101,7 +101,7 @@ impl<'s> StopCheck<'s> {
         Self { signals, steps: Cell::new(0) }
     }
 
-    /// Counts steps of work, and fails if the script is to stop.
+    /// Counts steps of work, and fails if the script must stop.
     pub(crate) fn count(&self, steps: usize) -> Result<(), &'static str> {
         let steps = self.steps.take() + steps;
         if steps < STEPS {
@@ -111,7 +111,7 @@ impl<'s> StopCheck<'s> {
         self.signals.look().map_or(Ok(()), |_| Err(STOPPED))
     }
 
-    /// Counts the work of reading or making one value of Lua.
+    /// Counts the work of reading or creating one Lua value.
     pub(crate) fn count_value(&self) -> Result<(), &'static str> {
         self.count(VALUE_STEPS)
     }

@@ -1,12 +1,14 @@
-//! What every script needs, over Lua's own C interface: it is started with its keys and arguments, and calls commands.
+//! The hot paths of every script, written against Lua's C API: starting it with its keys and arguments, and
+//! calling commands.
 //!
-//! `mlua` guards each single value that it puts on the stack of Lua. In a script of one or two calls that is most of the work, so
-//! the functions of this file do without.
+//! `mlua` protects every value that it pushes onto the Lua stack. In a script with one or two calls that is
+//! most of the work, so the functions in this file bypass it.
 //!
-//! Why that is sound: Lua reports an error, mostly that memory is short, by a jump (`longjmp`) out of the function that has called
-//! it, and Rust allows that for functions in which nothing waits to be dropped. So they are of two kinds. Those that put values on
-//! the stack have nothing to drop: they borrow from [`Running`], which outlives the run. The one that has, [`perform`], asks Lua
-//! only what never jumps: the type of a value, a number, the bytes of a string.
+//! Soundness: Lua reports an error, usually out of memory, with a `longjmp` out of the calling function. Rust
+//! allows that only for frames with nothing to drop. The functions here are therefore of two kinds. Those
+//! that push values have nothing to drop, because they borrow from [`Running`], which outlives the run. The
+//! one that has values to drop, [`perform`], uses only Lua calls that never jump: reading a value's type, a
+//! number, or the bytes of a string.
 #![expect(
     unsafe_code,
     reason = "a script of one call takes a third of the time; Lua's C interface has no safe form"
@@ -33,15 +35,16 @@ use crate::value::MOST_BYTES;
 use crate::words::Words;
 use crate::{Value, number_text};
 
-/// Where [`run`] has what the prelude has made: the read-only environment, the globals behind it, what describes errors.
+/// The upvalues of [`run`] that the prelude creates: the read-only environment, the globals behind it, and
+/// the error handler.
 const ENVIRONMENT: c_int = lua_upvalueindex(2);
 const GLOBALS: c_int = lua_upvalueindex(3);
 const DESCRIBE: c_int = lua_upvalueindex(4);
-/// Names that each run needs, as strings of Lua.
+/// Upvalues that hold the names each run needs, as Lua strings.
 const KEYS_NAME: c_int = lua_upvalueindex(5);
 const ARGV_NAME: c_int = lua_upvalueindex(6);
 
-/// What the functions work on.
+/// The state that the C functions use.
 pub(crate) struct Context {
     running: Shared,
     signals: Arc<Signals>,
@@ -53,13 +56,15 @@ impl Context {
     }
 }
 
-/// `redis.call` and `redis.pcall`. The context has to live as long as the interpreter, as the functions know its address.
+/// `redis.call` and `redis.pcall`. The context must live as long as the interpreter, because the functions
+/// hold its address.
 pub(crate) fn call_functions(lua: &Lua, context: &Context) -> mlua::Result<(Function, Function)> {
     Ok((closure(lua, context, (), call::<true>)?, closure(lua, context, (), call::<false>)?))
 }
 
-/// The function that runs a script, its argument. It gives whether the script has succeeded, and its answer or what it has raised.
-/// `prelude`: the read-only environment, the globals behind it, and what describes errors. For the context see [`call_functions`].
+/// The function that runs the script passed to it. It returns a success flag and the script's result or
+/// error. The tuple comes from the prelude: the read-only environment, the globals behind it, and the error
+/// handler. For the context, see [`call_functions`].
 pub(crate) fn run_function(
     lua: &Lua,
     context: &Context,
@@ -68,8 +73,8 @@ pub(crate) fn run_function(
     closure(lua, context, (environment, globals, describe, "KEYS", "ARGV"), run)
 }
 
-/// Replaces `pcall` and `xpcall`. Lua's own put their first result on the stack last, where twenty others leave no room for it: a build with
-/// Lua's assertions, as that for debugging is, ends the process for that.
+/// Replaces `pcall` and `xpcall`. Lua's versions push their first result last, and twenty other results leave
+/// no stack space for it. A build with Lua's assertions, such as a debug build, then aborts the process.
 pub(crate) fn replace_protected_calls(lua: &Lua, context: &Context) -> mlua::Result<()> {
     lua.globals().set("pcall", closure(lua, context, (), pcall)?)?;
     lua.globals().set("xpcall", closure(lua, context, (), xpcall)?)
@@ -93,12 +98,14 @@ unsafe extern "C-unwind" fn xpcall(state: *mut lua_State) -> c_int {
     }
 }
 
-/// Calls the function above the handler of errors, whose place is 1, or 0 without one. Gives the number of results.
+/// Calls the function above the error handler, whose stack index is `handler` (1, or 0 for none). Returns the
+/// number of results.
 ///
 /// # Safety
-/// As of [`push_words`]; the function and its arguments are on the stack.
+/// As for [`push_words`]. The function and its arguments must be on the stack.
 unsafe fn call_protected(state: *mut lua_State, handler: c_int) -> c_int {
-    // SAFETY: the caller promises it. After an error one value is left of the call, so there is room.
+    // SAFETY: guaranteed by the caller. After an error the call leaves only one value, so there is stack
+    // space.
     unsafe {
         let status = handler + 1;
         lua_pushboolean(state, 1);
@@ -111,7 +118,7 @@ unsafe fn call_protected(state: *mut lua_State, handler: c_int) -> c_int {
     }
 }
 
-/// A function that has the address of the context and then these values.
+/// Creates a closure whose upvalues are the context's address followed by `values`.
 fn closure(
     lua: &Lua,
     context: &Context,
@@ -130,15 +137,15 @@ fn closure(
 }
 
 /// # Safety
-/// `state` runs one of these functions.
+/// `state` must be running a function created by `closure`.
 unsafe fn context<'c>(state: *mut lua_State) -> &'c Context {
-    // SAFETY: it is the address that `closure` has put there, of a context that outlives the interpreter.
+    // SAFETY: `closure` stored this address, and the context outlives the interpreter.
     unsafe { &*lua_touserdata(state, lua_upvalueindex(1)).cast() }
 }
 
 /// # Safety
-/// Nobody changes what belongs to the run while the reference lives. So it is between two calls of commands: all that could change
-/// it runs on this thread, as functions of this interpreter.
+/// The run's state must not be modified while the reference lives. This holds between command calls, because
+/// everything that could modify it runs on this thread, as a function of this interpreter.
 unsafe fn running<'r>(context: &Context) -> &'r Running {
     // SAFETY: as above; the address is that of a value which lives as long as the context.
     unsafe { &*context.running.data_ptr() }
@@ -166,9 +173,10 @@ unsafe extern "C-unwind" fn run(state: *mut lua_State) -> c_int {
     2
 }
 
-/// Calls the command that its arguments are. Gives the reply, or raises it if that is an error and `RAISES`.
+/// Runs the command given by the arguments and returns its reply. With `RAISES`, an error reply is raised
+/// instead.
 unsafe extern "C-unwind" fn call<const RAISES: bool>(state: *mut lua_State) -> c_int {
-    // SAFETY: what has to be dropped is gone when `perform` returns, and no command runs from then on.
+    // SAFETY: all values that need dropping are gone when `perform` returns, and no command runs after that.
     unsafe {
         let context = context(state);
         perform(state, context);
@@ -182,10 +190,10 @@ unsafe extern "C-unwind" fn call<const RAISES: bool>(state: *mut lua_State) -> c
     1
 }
 
-/// Runs the command on the stack and leaves its reply in [`Running`].
+/// Runs the command on the stack and stores its reply in [`Running`].
 ///
 /// # Safety
-/// `state` runs `call`. Nothing in here may make Lua jump.
+/// `state` must be running `call`. Nothing in this function may make Lua jump.
 unsafe fn perform(state: *mut lua_State, context: &Context) {
     let mut running = context.running.lock();
     running.reply = None;
@@ -222,14 +230,14 @@ fn refused(cause: &str) -> Value {
     Value::Error(format!("ERR {cause}").into_bytes())
 }
 
-/// A number as a word of a command: it keeps all its digits.
+/// Formats a number as a command argument, without losing precision.
 fn word_of(number: f64) -> String {
     let whole = number as i64;
     if whole as f64 == number { whole.to_string() } else { number_text(number, 17) }
 }
 
 fn answer(running: &mut Running, signals: &Signals) -> Value {
-    // Up to the first call, the interpreter's hook has looked at the clock.
+    // Until the first call, the interpreter's hook has already been checking the clock.
     let stop =
         if std::mem::replace(&mut running.has_called, true) { signals.look() } else { signals.stopped() };
     if stop.is_some() {
@@ -241,19 +249,19 @@ fn answer(running: &mut Running, signals: &Signals) -> Value {
     let Running { calls, words, version, .. } = running;
     let Some(calls) = calls.get() else { return refused("no script runs") };
     catch_unwind(AssertUnwindSafe(|| calls.call(words, *version))).unwrap_or_else(|panic| {
-        // It must not run through the functions of Lua, so it goes on behind them.
+        // A panic must not unwind through Lua's frames, so it resumes after they have returned.
         running.panic = Some(panic);
         signals.kill();
         refused("the command has failed")
     })
 }
 
-/// Puts a list of words on the stack.
+/// Pushes a list of words onto the stack.
 ///
 /// # Safety
-/// The caller has nothing to drop.
+/// The caller must have nothing to drop.
 unsafe fn push_words(state: *mut lua_State, words: &Words, places: Range<usize>) {
-    // SAFETY: the caller promises it, and the stack of a function has room for twenty values.
+    // SAFETY: guaranteed by the caller, and a function's stack has room for twenty values.
     unsafe {
         lua_createtable(state, size(places.len()), 0);
         for (place, word) in places.enumerate() {
@@ -264,29 +272,31 @@ unsafe fn push_words(state: *mut lua_State, words: &Words, places: Range<usize>)
 }
 
 /// # Safety
-/// As of [`push_words`].
+/// As for [`push_words`].
 unsafe fn push_text(state: *mut lua_State, text: &[u8]) {
     // SAFETY: Lua copies the bytes.
     unsafe { lua_pushlstring_(state, text.as_ptr().cast(), text.len()) }
 }
 
-/// A length as Lua counts: no reply and no request has more elements.
+/// Converts a length to Lua's integer type. No reply or request has more elements than fit.
 fn size(len: usize) -> c_int {
     c_int::try_from(len).unwrap_or(c_int::MAX)
 }
 
-/// Puts a reply on the stack as scripts see it. The nil of version 2 is false, as a table cannot hold the one of Lua.
+/// Pushes a reply in the form that scripts see. In version 2, nil becomes false, because a Lua table cannot
+/// hold nil.
 ///
 /// # Safety
-/// As of [`push_words`].
+/// As for [`push_words`].
 unsafe fn push(state: *mut lua_State, reply: &Value, version: u8) {
-    // SAFETY: the caller promises it, nothing in here has to be dropped, and there is room for what a level puts on the stack.
+    // SAFETY: guaranteed by the caller, nothing here needs dropping, and stack space is checked for each
+    // level.
     unsafe {
         luaL_checkstack(state, 4, c"the reply is too deep".as_ptr());
         match reply {
             Value::Nil if version == 2 => lua_pushboolean(state, 0),
             Value::Nil => lua_pushnil(state),
-            // Numbers of Lua have 53 bits, as in Redis.
+            // Lua numbers have 53 bits of precision, as in Redis.
             Value::Int(number) => lua_pushnumber(state, *number as f64),
             Value::Bulk(text) => push_text(state, text),
             Value::Bool(is_true) => lua_pushboolean(state, c_int::from(*is_true)),
@@ -336,11 +346,11 @@ unsafe fn push(state: *mut lua_State, reply: &Value, version: u8) {
     }
 }
 
-/// Takes the value on the stack into the table below it, under a name.
+/// Pops the top value into a named field of the table below it.
 ///
 /// # Safety
-/// As of [`push_words`]; the table has no metatable.
+/// As for [`push_words`]. The table must have no metatable.
 unsafe fn name(state: *mut lua_State, field: &CStr) {
-    // SAFETY: the caller promises it.
+    // SAFETY: guaranteed by the caller.
     unsafe { lua_setfield(state, -2, field.as_ptr()) }
 }

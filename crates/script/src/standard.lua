@@ -1,8 +1,10 @@
--- Replaces the functions of Lua's standard library that a script could crash, or keep from stopping. It runs before `prelude.lua`.
+-- Replaces the standard library functions that a script could use to crash the process or to avoid being
+-- stopped. Runs before `prelude.lua`.
 --
--- Lua's C functions cut numbers to 32 bits, and the hook that stops a script counts only instructions of Lua. The functions that
--- are not replaced check their ranges, and at most scan or copy their arguments once: `string.byte`, `char`, `len` and `sub`,
--- `table.getn`, `select`, `tonumber`, `error`, `ipairs` and those of `math`.
+-- Lua's C functions truncate numbers to 32 bits, and the hook that stops a script counts only Lua
+-- instructions. The functions that are not replaced check their ranges, and scan or copy their arguments at
+-- most once: `string.byte`, `char`, `len` and `sub`, `table.getn`, `select`, `tonumber`, `error`, `ipairs`
+-- and the `math` functions.
 
 local native = ...
 local error, rawget, rawset, select, tonumber, type, unpack = error, rawget, rawset, select, tonumber, type, unpack
@@ -13,14 +15,14 @@ local foreach, foreachi, create, wrap = table.foreach, table.foreachi, coroutine
 local is_stopped, next_match = native.is_stopped, native.next_match
 
 local INT_MAX = 2 ^ 31 - 1
--- Values that a C function can return.
+-- Maximum number of values that a C function can return.
 local MOST_RESULTS = 8000
--- Work on more bytes or elements than this comes with a check for a stop.
+-- Work on more bytes or elements than this also checks for a stop.
 local SMALL = 256
--- Elements that a C function may move. A table of 31 elements can have a length of 2^30.
+-- Maximum number of elements that a C function may move. A table of 31 elements can have a length of 2^30.
 local MOST_MOVED = 2 ^ 16
 
--- Ends the script if it is to stop, and otherwise returns its argument.
+-- Raises an error if the script must stop, and otherwise returns its argument.
 local function poll(result)
     if is_stopped() then
         error('the script was stopped', 0)
@@ -47,7 +49,7 @@ local function to_text(value, place, name)
     return kind == 'string' and value or kind == 'number' and value .. '' or bad_argument(place, name, 'string', value)
 end
 
--- A number without its fraction. It may still be infinite, or not a number.
+-- Truncates a number to an integer. The result may still be infinite or NaN.
 local function to_whole(value, place, name, default)
     if value == nil and default then
         return default
@@ -59,7 +61,7 @@ local function is_int(number)
     return -INT_MAX < number and number < INT_MAX
 end
 
--- The count of results overflows in Lua's own (CVE-2025-46817).
+-- The result count overflows in Lua's own `unpack` (CVE-2025-46817).
 function _G.unpack(list, first, last)
     if first == nil and last == nil then
         return unpack(list)
@@ -81,7 +83,8 @@ function coroutine.wrap(body)
     return poll(wrap(body))
 end
 
--- What stands for the read-only tables of `prelude.lua`. Of Lua's functions only this one and `rawset` add to a table without asking its metatable.
+-- The read-only proxies of `prelude.lua`. `table.insert` and `rawset` are the only Lua functions that add to
+-- a table without consulting its metatable.
 local behind = {}
 native.behind = behind
 
@@ -225,7 +228,7 @@ end
 
 string.gfind = string.gmatch
 
--- The positions of a match, and what a table or a function puts in its place.
+-- The positions of a match, and its replacement from a table or a function.
 local function look_up(replacement, ok, first, last, ...)
     if not ok then
         error(first, 3)

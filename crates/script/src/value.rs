@@ -1,14 +1,15 @@
-//! Replies as scripts have them, and what scripts give as replies.
+//! The values exchanged with scripts: command replies and script results.
 
 use mlua::{LuaString, Table};
 
 use crate::signals::{Signals, StopCheck};
 
-/// Tables that a script may put into each other in its answer.
+/// Maximum nesting depth of a script's result.
 const DEEPEST: usize = 100;
-/// Elements of an answer, those of tables within tables included: a few tables may stand for very many.
+/// Maximum number of elements in a result, including nested ones. A few shared tables can expand to very many
+/// elements.
 const MOST: usize = 1 << 22;
-/// Bytes of all strings in an answer or a command: one string may occur many times.
+/// Maximum total string bytes in a result or a command. One string may occur many times.
 pub(crate) const MOST_BYTES: usize = 512 << 20;
 
 /// A reply to a call, or the answer of a script.
@@ -36,7 +37,7 @@ pub enum Value {
     Bool(bool),
 }
 
-/// How large an answer has become.
+/// The size of a result so far.
 struct Size<'s> {
     elements: usize,
     bytes: usize,
@@ -57,7 +58,7 @@ impl Size<'_> {
 }
 
 impl Value {
-    /// What a script has returned.
+    /// Converts a script's return value.
     pub(crate) fn from_lua(value: &mlua::Value, version: u8, signals: &Signals) -> Result<Self, String> {
         Self::at_depth(value, version, 0, &mut Size { elements: 0, bytes: 0, stop: StopCheck::new(signals) })
     }

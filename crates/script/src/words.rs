@@ -1,6 +1,6 @@
-//! Byte strings one behind the other in one buffer, which serves the next ones as well.
+//! Byte strings stored contiguously in one reusable buffer.
 
-/// Bytes that an empty buffer may hold on to.
+/// Maximum capacity in bytes that an empty buffer retains.
 const KEPT: usize = 64 << 10;
 
 /// The words of a command, or the keys and arguments of a script.
@@ -24,7 +24,7 @@ impl Words {
         self.ends.is_empty()
     }
 
-    /// The word at a place; an empty one if there is none.
+    /// The word at an index; empty if the index is out of range.
     #[must_use]
     pub fn get(&self, place: usize) -> &[u8] {
         let start =
@@ -38,7 +38,7 @@ impl Words {
         (0..self.len()).map(|place| self.get(place))
     }
 
-    /// All words one behind the other, and where each ends.
+    /// The concatenated words, and the end offset of each.
     #[must_use]
     pub fn parts(&self) -> (&[u8], &[usize]) {
         (&self.bytes, &self.ends)
@@ -54,7 +54,7 @@ impl Words {
         self.ends.push(self.bytes.len());
     }
 
-    /// Forgets the words, and keeps the memory if it is not much.
+    /// Removes all words and releases any excess capacity.
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.ends.clear();

@@ -1,4 +1,5 @@
-//! The faults of Lua that Redis mended in 2025. The vendored Lua 5.1.5 is not patched for them, so the sandbox has to close them.
+//! The Lua vulnerabilities that Redis fixed in 2025. The vendored Lua 5.1.5 is not patched, so the sandbox
+//! must block them.
 
 use mnemon_script::{Interpreter, Limits, Script, ScriptError, Value};
 

@@ -1,4 +1,4 @@
-//! Scripts and what becomes of them. The texts of errors are those of Redis 7.0.
+//! Script execution and results. Error messages match Redis 7.0.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -68,7 +68,7 @@ fn raised(script: &str) -> String {
 
 /// Asserts that a chunk, which returns a string, returns the same in the sandbox as in unchanged Lua.
 fn assert_same_as_lua(interpreter: &mut Interpreter, chunk: &str, arguments: &[&[u8]]) {
-    // `try` describes the results of a call, or its error without the place.
+    // `try` describes the results of a call, or its error without the source position.
     let chunk = format!("{}\n{chunk}", include_str!("try.lua"));
     let lua = mlua::Lua::new();
     let strings: Vec<_> = arguments.iter().map(|bytes| lua.create_string(bytes).unwrap()).collect();
@@ -220,7 +220,7 @@ fn a_script_leaves_nothing_to_the_next_one() {
         "for _, library in pairs(_G) do if type(library) == 'table' then library.left = 1 end end",
         "next(string); pairs(string)",
     ] {
-        // Whether it is refused or does nothing is the same to the others.
+        // For later scripts it does not matter whether the attempt fails or has no effect.
         let _ = run_in(&mut interpreter, attack);
         let look = "
             local found = {}

@@ -1,4 +1,4 @@
-//! The pattern matcher beside Lua's own. Proptest prints the seed of a failure and saves it.
+//! Compares the pattern matcher with Lua's. Proptest prints and saves the seed of a failure.
 
 use std::cell::RefCell;
 

@@ -1,4 +1,4 @@
--- Turns what a call gives into a text, so that two interpreters can be compared.
+-- Formats the results of a call as text, so that two interpreters can be compared.
 
 local function show(...)
     local shown = ''
