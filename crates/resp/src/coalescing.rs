@@ -70,7 +70,7 @@ impl Coalescing {
     /// Called when the thread has run out of work and is about to sleep. Rests first if that is worthwhile.
     #[expect(
         clippy::disallowed_methods,
-        reason = "nothing is waited for: that nobody can end it is what a rest is for"
+        reason = "the sleep is deliberate: a rest must not be interruptible"
     )]
     pub(crate) fn out_of_work(&self) {
         if let Some(rest) = self.rest() {

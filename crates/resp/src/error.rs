@@ -11,7 +11,7 @@ fn bind_advice(cause: &io::Error) -> &'static str {
         io::ErrorKind::AddrInUse => "free the port or choose another one",
         io::ErrorKind::AddrNotAvailable => "choose an address that this machine has, such as 127.0.0.1",
         io::ErrorKind::PermissionDenied => {
-            "choose a port above 1023 or run with the right to open lower ones"
+            "choose a port above 1023 or run with permission to bind privileged ports"
         }
         _ => "choose another address",
     }
@@ -47,7 +47,8 @@ pub enum RespError {
     Tls(#[from] TlsError),
     /// Threads were still busy at the shutdown deadline.
     #[error(
-        "{busy} I/O threads were still busy {deadline_ms} ms after the shutdown began; they end with the process"
+        "{busy} I/O threads were still busy {deadline_ms} ms after the shutdown began; they will stop when \
+         the process exits"
     )]
     ShutdownTimeout {
         /// The number of busy threads.

@@ -97,7 +97,7 @@ pub(crate) fn arity(command: &str) -> Answer {
 /// The error for a repeated option.
 #[cold]
 pub(crate) fn twice(option: &[u8]) -> Answer {
-    quoting("ERR the option '", option, "' is given twice; give it once")
+    quoting("ERR the option '", option, "' is given twice; specify it only once")
 }
 
 /// The error for an invalid expiry time.

@@ -76,15 +76,13 @@ impl LimitCounters {
         }
         let untold = counter.untold.swap(0, Relaxed);
         let what = match limit {
-            Limit::Clients => "refused a client: there are maxclients already",
-            Limit::Request => "closed a client: its request breaks the protocol or a limit",
-            Limit::Output => "cut off a client that lets its answers or messages pile up",
-            Limit::Stalled => "cut off a client that has stopped reading",
-            Limit::Idle => "closed a client that said nothing for the time-out",
-            Limit::Memory => "refused a command: rows take more than maxmemory",
-            Limit::ClientMemory => {
-                "sent a client away: what clients have sent and not read takes more than maxmemory-clients"
-            }
+            Limit::Clients => "rejected a client: maxclients reached",
+            Limit::Request => "closed a client: its request violates the protocol or exceeds a limit",
+            Limit::Output => "closed a client: its unread output exceeds client-output-buffer-limit",
+            Limit::Stalled => "closed a client: it read no output within client-write-timeout",
+            Limit::Idle => "closed a client: idle timeout",
+            Limit::Memory => "rejected a command: maxmemory or memory-reserve reached",
+            Limit::ClientMemory => "evicted a client: client buffers exceed maxmemory-clients",
         };
         tracing::warn!(client = %who, also = untold, "{what}");
     }

@@ -55,7 +55,7 @@ impl Host {
     ) -> Reply {
         let mut session = Session::forwarded(self, database, Version::Resp3);
         if !session.act_for(user.as_bytes(), administers) {
-            return Reply::error("NOPERM there is no such user any more");
+            return Reply::error("NOPERM the user no longer exists");
         }
         self.run(session, words).await
     }
@@ -64,7 +64,7 @@ impl Host {
         let args: ArgsBuf = words.iter().collect();
         let args = args.as_args();
         if find(args.name()).is_some_and(needs_connection) {
-            return Reply::error("ERR this command needs a connection of its own; use `mnemon shell`");
+            return Reply::error("ERR this command needs a dedicated connection; use `mnemon shell`");
         }
         decoded(&session.answer(args).await)
     }
@@ -115,6 +115,6 @@ fn is_name(text: &str) -> bool {
 pub(crate) fn decoded(answer: &Answer) -> Reply {
     match decode(&answer.to_bytes(Version::Resp3), &DecodeLimits::default()) {
         Ok(Some((reply, _))) => reply,
-        _ => Reply::error("ERR the answer of another node makes no sense; is it of this version?"),
+        _ => Reply::error("ERR cannot decode the reply; check that all nodes run the same version"),
     }
 }

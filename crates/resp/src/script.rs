@@ -35,7 +35,7 @@ pub(crate) struct Known {
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
     known: Mutex<Library>,
-    #[expect(clippy::vec_box, reason = "one is taken out and put back for each script")]
+    #[expect(clippy::vec_box, reason = "an interpreter is moved out and back for each script")]
     idle: Mutex<Vec<Box<Interpreter>>>,
     running: Mutex<Vec<Arc<Signals>>>,
 }

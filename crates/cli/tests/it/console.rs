@@ -46,7 +46,7 @@ fn a_browser_logs_in_and_no_other_page_acts_for_it() {
     let refused = run(&node.http(), r#"{"words":["INCR"]}"#);
     assert!(refused.starts_with("HTTP/1.1 409") && refused.contains("wrong number"), "{refused}");
     let refused = run(&node.http(), r#"{"words":["SUBSCRIBE","c"]}"#);
-    assert!(refused.contains("connection of its own"), "{refused}");
+    assert!(refused.contains("needs a dedicated connection"), "{refused}");
 
     request(&node, "POST /api/v1/logout", std::slice::from_ref(&cookie), "{}");
     assert!(request(&node, "GET /api/v1/status", &[cookie], "").starts_with("HTTP/1.1 401"));

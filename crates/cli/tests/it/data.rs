@@ -212,7 +212,7 @@ fn waiting_for_a_table_that_is_not_there_is_refused() {
     );
     client.ask(
         "T.WAIT soon db0",
-        "-ERR 'soon' is no timeout; write milliseconds, 0 to ask without waiting\r\n",
+        "-ERR 'soon' is not a valid timeout; use milliseconds, or 0 to check without waiting\r\n",
     );
     client.ask("T.WAIT 0 db0 db1", "+OK\r\n");
 }

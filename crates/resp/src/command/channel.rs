@@ -55,7 +55,7 @@ fn join(session: &mut Session, kind: Kind, word: &'static str, names: Args<'_>) 
     if !session.may_listen(kind, names) {
         // Send one error for the whole command, because clients treat an error as its last reply.
         return Answer::error(
-            "TOOLARGE too many subscriptions of one client; use a pattern or another connection",
+            "TOOLARGE too many subscriptions on this connection; use a pattern or another connection",
         );
     }
     if kind == Kind::Channel

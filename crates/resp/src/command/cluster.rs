@@ -110,7 +110,7 @@ pub(super) fn cluster(session: &mut Session, args: Args<'_>) -> Answer {
     }
     if of.is_none() {
         return Answer::error(
-            "CLUSTERDOWN db0 is not partitioned; divide it with T.PLACE db0 PARTITIONS 64 COPIES 2",
+            "CLUSTERDOWN db0 is not partitioned; partition it with T.PLACE db0 PARTITIONS 64 COPIES 2",
         );
     }
     if is("NODES", arg(args, 1)) {

@@ -43,7 +43,7 @@ pub(super) fn swapdb<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
         (Err(refusal), _) | (_, Err(refusal)) => return refusal.into(),
     };
     if let Some(shared) = [one, other].into_iter().find(|database| database.is_shared()) {
-        let cause = "the nodes of a cluster have it, and only a node's own databases are exchanged";
+        let cause = "the database is replicated, and SWAPDB works only on local databases";
         return error_reply::of_table(&TableError::Unsupported { table: shared.name(), cause }).into();
     }
     let swap = TableOp { table: one.id(), op: Op::Swap { with: other.id() } };

@@ -36,11 +36,11 @@ const ABSENT: &[(Family, &[&str])] = &[
 
 const INTRODUCTION: &str = "# Commands
 
-This page is generated: change the command table or the guide it names, then bless it.
+This page is generated from the command table and its guide. Edit those, then regenerate it.
 
-A client of Redis 7.0 finds its commands here with the same replies and the same error texts, over RESP2 and RESP3. Where
-one differs, the last column says how. Those that are missing say `no`. Data in `db0` to
-`db15` are strings, hashes, lists, sets, sorted sets and streams; everything else is a [table](#tables).
+Supported commands have the same replies and error messages as in Redis 7.0, over RESP2 and RESP3. The last column lists
+any differences. Unsupported commands are marked `no`. The databases `db0` to
+`db15` hold strings, hashes, lists, sets, sorted sets and streams; everything else is a [table](#tables).
 
 These families are not supported at all:
 
@@ -74,7 +74,7 @@ fn row(page: &mut String, name: &str, supported: &str, complexity: &str, differs
     let cell = |text: &str| text.replace('|', "\\|");
     let (complexity, differs) = (cell(complexity), cell(differs));
     writeln!(page, "| `{}` | {supported} | {complexity} | {differs} |", name.to_ascii_uppercase())
-        .expect("a string takes everything");
+        .expect("writing to a String cannot fail");
 }
 
 fn whole_name(command: &Command) -> String {
@@ -93,7 +93,7 @@ fn page() -> String {
             "\n## {}\n\n| command | supported | time | how it differs from Redis 7.0 |\n|---|---|---|---|\n",
             title(family)
         )
-        .expect("a string takes everything");
+        .expect("writing to a String cannot fail");
         for command in COMMANDS.iter().filter(|command| command.family == family) {
             row(&mut page, &whole_name(command), "yes", command.complexity, command.differs);
         }
@@ -124,7 +124,7 @@ fn no_command_is_supported_and_absent() {
 fn the_guide_tells_of_every_command_of_tables() {
     for command in COMMANDS.iter().filter(|command| command.family == Family::Table) {
         let name = command.name.to_ascii_uppercase();
-        assert!(GUIDE.contains(&format!("`{name}")), "the guide says nothing of {name}");
+        assert!(GUIDE.contains(&format!("`{name}")), "the guide does not mention {name}");
     }
 }
 

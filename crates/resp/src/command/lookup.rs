@@ -34,7 +34,7 @@ const fn index() -> [u8; SLOTS] {
         assert!(COMMANDS[at].name.len() <= LONGEST, "a name must fit a u128");
         let mut slot = slot_of(names[at]);
         while index[slot] != EMPTY {
-            assert!(names[index[slot] as usize] != names[at], "two commands of one name");
+            assert!(names[index[slot] as usize] != names[at], "duplicate command name");
             slot = (slot + 1) % SLOTS;
         }
         #[expect(clippy::cast_possible_truncation, reason = "asserted above")]

@@ -107,7 +107,7 @@ impl Request {
     /// Runs the query against the state inside a transaction's commit, after its first `ahead` operations.
     pub(crate) fn answer_in_commit(&self, before: Option<&Before>, ahead: usize) -> Answer {
         let Some(before) = before else {
-            let cause = "the state of the transaction's commit was not kept".to_owned();
+            let cause = "the snapshot of the transaction's commit is not available".to_owned();
             return error_reply::of_table(&TableError::Aborted(cause));
         };
         match &self.what {
@@ -139,8 +139,8 @@ impl Request {
     #[cold]
     fn too_large(&self, records: usize) -> Answer {
         Answer::failure(format!(
-            "TOOLARGE the {records} records of table {:?} take more than the {} bytes that may wait for a client \
-             (client-output-buffer-limit); ask for fewer with LIMIT, or by a narrower condition",
+            "TOOLARGE the {records} records of table {:?} exceed the client output limit of {} bytes \
+             (client-output-buffer-limit); ask for fewer with LIMIT or a narrower condition",
             self.table.name(),
             self.max_bytes
         ))
@@ -151,6 +151,6 @@ impl Request {
 pub(crate) async fn aside(answer: impl FnOnce() -> Answer + Send + 'static) -> Answer {
     match tokio::task::spawn_blocking(answer).await {
         Ok(answer) => answer,
-        Err(stopped) => Answer::failure(format!("ERR the query was given up: {stopped}; ask again")),
+        Err(stopped) => Answer::failure(format!("ERR the query was aborted: {stopped}; retry it")),
     }
 }

@@ -25,13 +25,13 @@ pub(super) const SUBCOMMANDS: &[Subcommand] = &[
 const HELP: &[&str] = &[
     "SCRIPT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "EXISTS <sha1> [<sha1> ...]",
-    "    Whether scripts are known.",
+    "    Return whether each script is in the script cache.",
     "FLUSH [ASYNC|SYNC]",
-    "    Forget all scripts.",
+    "    Flush the script cache.",
     "KILL",
-    "    Stop the scripts that run.",
+    "    Kill the running scripts.",
     "LOAD <script>",
-    "    Make a script known without running it.",
+    "    Load a script into the script cache without running it.",
     "HELP",
     "    Prints this help.",
 ];

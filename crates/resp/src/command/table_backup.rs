@@ -10,7 +10,7 @@ use crate::protocol::{Args, Reply};
 /// node's backup directory. When it is complete, replies with its name and its table, row and byte counts.
 pub(super) fn backup(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let Some(handler) = context.catalog.backup_handler() else {
-        return Err(Answer::error("NODIRECTORY this node takes no backups"));
+        return Err(Answer::error("NODIRECTORY backups are not configured on this node"));
     };
     let text = |place| String::from_utf8_lossy(arg(args, place)).into_owned();
     let name = (args.len() > 1).then(|| text(1));

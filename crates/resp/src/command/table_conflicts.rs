@@ -33,7 +33,8 @@ pub(super) fn conflicts(session: &mut Session, args: Args<'_>) -> Answer {
     };
     let lost: Option<Vec<Conflicts>> = copies.iter().map(|copy| catalog.lost_writes(copy)).collect();
     let Some(lost) = lost else {
-        let cause = "there are no conflicts: it has no copies, or the nodes agree on each write";
+        let cause =
+            "only eventually consistent tables have conflicts, and this one is local or strongly consistent";
         return error_reply::of_table(&TableError::Unsupported { table: table.name(), cause });
     };
     let each = copies.iter().zip(&lost);

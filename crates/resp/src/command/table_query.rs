@@ -59,7 +59,7 @@ fn options<'a>(options: Args<'a>, bounds: bool, usage: &str) -> Result<Options<'
             Some(value) if bounds && is("TO", option) => read.to = Some(value),
             Some(value) if is("LIMIT", option) => {
                 let limit = natural(value).and_then(|limit| usize::try_from(limit).ok());
-                read.limit = Some(limit.ok_or(Answer::error("ERR LIMIT takes a number from 0"))?);
+                read.limit = Some(limit.ok_or(Answer::error("ERR LIMIT takes a non-negative integer"))?);
             }
             _ => {
                 let after = format!("'; {usage}");

@@ -170,7 +170,11 @@ fn plan_counter<'a>(context: &Context<'_>, args: Args<'a>) -> Result<Plan<'a>, A
     let (key, attribute) = (arg(args, 2), arg(args, 3));
     let op = if table.is_database() {
         if attribute != b"value" {
-            return Err(error_reply::quoting("ERR there is no counter '", attribute, "'; count in 'value'"));
+            return Err(error_reply::quoting(
+                "ERR unknown counter attribute '",
+                attribute,
+                "'; in a database the attribute must be 'value'",
+            ));
         }
         Op::Increment { key: key.into(), by }
     } else {
@@ -185,7 +189,7 @@ fn counter_op(table: &Table, key: &[u8], attribute: &[u8], by: i64) -> Result<Op
     let Some(place) = place.filter(|place| *place > 0) else {
         let name = String::from_utf8_lossy(attribute);
         let known = schema.attribute_names().split_off(1).join(", ");
-        let cause = format!("there is no attribute {name:?} to count in; there are {known}");
+        let cause = format!("cannot use {name:?} as a counter attribute; the non-key attributes are {known}");
         return Err(TableError::BadRecord { table: table.name(), cause });
     };
     table.counter_op(&record::row_key(table, key)?, place, by)

@@ -88,7 +88,7 @@ fn can_be_durable(storage: Storage) -> Result<(), Answer> {
     if storage.is_on_disc() {
         return Ok(());
     }
-    let what_to_do = "keep it on disc with STORAGE disc or disc_only, or leave DURABILITY out";
+    let what_to_do = "use STORAGE disc or disc_only, or omit DURABILITY";
     Err(Answer::failure(format!("BADSCHEMA a table in RAM has no durability; {what_to_do}")))
 }
 
@@ -126,7 +126,7 @@ fn option_of_create(
             error_reply::quoting(
                 "BADSCHEMA '",
                 value,
-                "' is no load order; write a whole number, higher loads first",
+                "' is not a valid load order; use an integer (higher values load first)",
             )
         });
         order.map(|order| builder.load_order(order))
@@ -262,8 +262,8 @@ fn divide(context: &Context<'_>, name: String, options: Args<'_>) -> Result<Sche
             return catalog.divide_database(&name, count, copies, in_ram, consistency).await;
         }
         if is_eventual {
-            let cause =
-                "a table keeps its consistency; make another one with T.CREATE, and import the records";
+            let cause = "the consistency of a table cannot be changed; create a new table with T.CREATE and import \
+                 the records";
             return Err(TableError::Unsupported { table: name, cause });
         }
         catalog.partition_table(&name, count, copies, storage).await

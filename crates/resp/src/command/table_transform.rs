@@ -31,7 +31,7 @@ struct Wanted<'a> {
 pub(super) fn transform(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let table = record::table(context, arg(args, 1))?;
     if table.is_database() {
-        let cause = "the databases db0…db15 keep their shape; make a table of your own";
+        let cause = "the schema of the databases db0…db15 is fixed; create a separate table instead";
         return Err(error_reply::of_table(&TableError::Unsupported { table: table.name(), cause }));
     }
     let wanted = options(args)?;
@@ -51,7 +51,7 @@ fn options(args: Args<'_>) -> Result<Wanted<'_>, Answer> {
     let mut wanted = Wanted::default();
     let mut place = 2;
     if args.len() <= place {
-        return Err(error_reply::quoting("ERR missing options behind '", arg(args, 1), USAGE));
+        return Err(error_reply::quoting("ERR missing options after '", arg(args, 1), USAGE));
     }
     while let Some(option) = args.get(place) {
         let value = args.get(place + 1);
@@ -99,7 +99,11 @@ fn schema(old: &Schema, wanted: &Wanted<'_>) -> Result<Schema, TableError> {
 fn reshape(old: &Schema, new: &Schema, wanted: &Wanted<'_>) -> Result<Reshape, Answer> {
     let mut reshape = Reshape::by_name(old, new);
     let unknown = |name: &str, what: &str| {
-        error_reply::quoting("BADSCHEMA ", name.as_bytes(), &format!(" is no attribute of the {what} schema"))
+        error_reply::quoting(
+            "BADSCHEMA ",
+            name.as_bytes(),
+            &format!(" is not an attribute of the {what} schema"),
+        )
     };
     for rename in wanted.renames.map(names).unwrap_or_default() {
         let Some((from, to)) = rename.split_once(':') else {

@@ -15,7 +15,7 @@ pub(super) fn wait(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture
         error_reply::quoting(
             "ERR '",
             arg(args, 1),
-            "' is no timeout; write milliseconds, 0 to ask without waiting",
+            "' is not a valid timeout; use milliseconds, or 0 to check without waiting",
         )
     })?;
     let names: Vec<String> =

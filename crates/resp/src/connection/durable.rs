@@ -23,10 +23,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let waited = self.stats().syncing.wait(synced).await;
         drop(unresting);
         let Err(cause) = waited else { return Ok(true) };
-        tracing::error!(client = self.session.id(), %cause, "the disc failed before answers were durable");
+        tracing::error!(client = self.session.id(), %cause, "the disk failed before replies were durable");
         self.output.take_back(first);
         let text = format!(
-            "-OUTCOMEUNKNOWN the disc failed before the commands were synced: {cause}; look before you repeat them\r\n"
+            "-OUTCOMEUNKNOWN the disk failed before the commands were synced: {cause}; check whether they \
+             were applied before retrying\r\n"
         );
         self.output.buffer().extend_from_slice(text.as_bytes());
         Ok(false)

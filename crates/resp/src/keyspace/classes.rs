@@ -84,7 +84,7 @@ impl FromStr for KeyspaceEvents {
         for letter in text.chars() {
             bits |= match (letter, LETTERS.iter().find(|(known, _)| *known == letter)) {
                 ('A', _) => all(),
-                ('m', _) => return Err("Reads that find no key are not told of here.".to_owned()),
+                ('m', _) => return Err("Key-miss events ('m') are not supported.".to_owned()),
                 (_, Some((_, class))) => bit(*class),
                 _ => return Err("Invalid event class character. Use 'Ag$lshzxeKEtdn'.".to_owned()),
             };

@@ -313,7 +313,7 @@ fn read_verbatim(body: &[u8]) -> Result<Reply, ProtocolError> {
         [a, b, c, b':', rest @ ..] => {
             Ok(Reply::Verbatim { format: [*a, *b, *c], text: text(rest).into_owned() })
         }
-        _ => Err(ProtocolError::MalformedReply { what: "the format of a verbatim text" }),
+        _ => Err(ProtocolError::MalformedReply { what: "the format of a verbatim string" }),
     }
 }
 

@@ -17,9 +17,8 @@ use crate::error_reply;
 use crate::protocol::Args;
 use crate::session::origin;
 
-const ELSEWHERE: Answer = Answer::error(
-    "CROSSSLOT a script can use keys of one partition only; keep them together with a {tag} in their names",
-);
+const ELSEWHERE: Answer =
+    Answer::error("CROSSSLOT a script can only use keys of one partition; give the keys a common {tag}");
 
 /// The reads and the operations so far.
 pub(super) struct PendingCommit {

@@ -59,13 +59,15 @@ pub(crate) fn refused(error: ScriptError) -> Answer {
     match error {
         ScriptError::Raised(text) => Answer::RawError(text),
         ScriptError::Stopped(Stop::Killed) => {
-            Answer::error("ERR Script killed by user with SCRIPT KILL. It has written nothing.")
+            Answer::error("ERR Script killed by user with SCRIPT KILL. No writes were applied.")
         }
         ScriptError::Stopped(Stop::TimedOut) => Answer::error(
-            "ERR the script has run for a minute and was stopped. It has written nothing; let it do less at a time",
+            "ERR the script was stopped after running for one minute. No writes were applied; split it \
+             into shorter scripts",
         ),
         ScriptError::Memory => Answer::error(
-            "ERR the script needs more memory than scripts may have. It has written nothing; let it do less at a time",
+            "ERR the script exceeded the script memory limit. No writes were applied; process less data \
+             per call",
         ),
         other => Answer::RawError(format!("ERR {other}").into_bytes()),
     }
@@ -210,7 +212,7 @@ impl Run<'static> {
             let attempt;
             (attempt, contender) = match running.await {
                 Ok(ended) => ended,
-                Err(stopped) => return Answer::failure(format!("ERR the script was given up: {stopped}")),
+                Err(stopped) => return Answer::failure(format!("ERR the script was aborted: {stopped}")),
             };
             match attempt {
                 Attempt::Answered(answer) => return answer,

@@ -60,7 +60,11 @@ pub(super) async fn accept(plan: Arc<Plan>, mut me: Context) -> ExitReason {
     let listeners = match open(&plan) {
         Ok(listeners) if listeners.is_empty() => return ExitReason::Shutdown,
         Ok(listeners) => listeners,
-        Err(error) => return ExitReason::error(format!("the RESP listener cannot be watched: {error}")),
+        Err(error) => {
+            return ExitReason::error(format!(
+                "cannot register the RESP listener with the I/O runtime: {error}"
+            ));
+        }
     };
     let mut stopped = plan.stopped.clone();
     loop {
@@ -76,7 +80,7 @@ pub(super) async fn accept(plan: Arc<Plan>, mut me: Context) -> ExitReason {
         match accepted {
             Ok((stream, _)) => admit(&plan, stream, transport, me.system()).await,
             Err(error) => {
-                tracing::warn!(%error, "could not accept a RESP connection; trying again");
+                tracing::warn!(%error, "could not accept a RESP connection; retrying");
                 tokio::time::sleep(RETRY_AFTER).await;
             }
         }
@@ -156,7 +160,7 @@ async fn admit(plan: &Arc<Plan>, stream: TcpStream, transport: Transport, system
     };
     let started = tokio::select! { started = started => started, gone = gone => gone };
     if let Err(cause) = started {
-        tracing::warn!(%cause, "a client was sent away");
+        tracing::warn!(%cause, "closed a new connection: its client process could not be started");
     }
 }
 
@@ -177,8 +181,9 @@ fn serve(plan: &Plan, arrival: Arrival, me: &Me) -> Result<Pid> {
     let runtime = plan.runtimes.get(place.number).ok_or(Error::NoProcess)?;
     // Register the socket with the runtime of the thread that serves it.
     let entered = runtime.enter();
-    let stream = TcpStream::from_std(stream)
-        .map_err(|error| Error::Start(ExitReason::error(format!("the socket cannot be watched: {error}"))))?;
+    let stream = TcpStream::from_std(stream).map_err(|error| {
+        Error::Start(ExitReason::error(format!("cannot register the socket with the I/O runtime: {error}")))
+    })?;
     drop(entered);
     let shown =
         |addr: std::io::Result<SocketAddr>| addr.map_or_else(|_| "?".to_owned(), |addr| addr.to_string());

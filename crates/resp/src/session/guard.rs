@@ -20,7 +20,7 @@ pub(super) const MAX_ATTEMPTS: usize = 1_000;
 
 /// The reply after too many conflicts.
 pub(crate) const GAVE_UP: Answer =
-    Answer::error("ABORTED other clients changed the keys at every attempt; try again");
+    Answer::error("ABORTED other clients changed the keys during every attempt; retry the command");
 
 /// The decision function of a guarded plan.
 #[derive(Clone, Copy)]

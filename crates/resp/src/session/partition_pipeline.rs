@@ -124,10 +124,9 @@ impl Session {
         let mut task = JoinSet::new();
         task.spawn(self.ask(on.partition, on.args));
         Some(Execution::Later(Box::pin(async move {
-            task.join_next()
-                .await
-                .and_then(Result::ok)
-                .unwrap_or_else(|| Answer::failed(Failure::Unknown, "OUTCOMEUNKNOWN the node stops"))
+            task.join_next().await.and_then(Result::ok).unwrap_or_else(|| {
+                Answer::failed(Failure::Unknown, "OUTCOMEUNKNOWN the node is shutting down")
+            })
         })))
     }
 }

@@ -16,7 +16,8 @@ use crate::error_reply;
 use crate::protocol::{Args, ArgsBuf};
 
 pub(super) const CROSS_SLOT: Answer = Answer::error(
-    "CROSSSLOT a transaction on a partitioned table or database uses one partition of it and nothing else; keep text keys together with a {tag} in them",
+    "CROSSSLOT a transaction on a partitioned table or database must use only one partition; give string \
+     keys a common {tag}",
 );
 
 /// Commands without keys that any node can run for a client.

@@ -67,7 +67,9 @@ impl Session {
             let answer = asked.await;
             let Reply::Array(replies) = decoded(&answer) else {
                 // An older version treats this as an ordinary client `WATCH`.
-                let outdated = Answer::error("ERR the node that has the keys cannot watch them; upgrade it");
+                let outdated = Answer::error(
+                    "ERR the node that has the keys does not support WATCH on partitions; upgrade it",
+                );
                 return if answer.is_error() { answer } else { outdated };
             };
             for (key, reply) in keys.as_args().skip(1).iter().zip(replies) {

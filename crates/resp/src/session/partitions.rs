@@ -26,9 +26,8 @@ use crate::protocol::{Args, ArgsBuf, Reply, Version};
 const MOVED_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-const CROSS_SLOT: Answer = Answer::error(
-    "CROSSSLOT the keys are in different partitions; keep them together with a {tag} in their names",
-);
+const CROSS_SLOT: Answer =
+    Answer::error("CROSSSLOT the keys are in different partitions; give the keys a common {tag}");
 
 /// Width of a `SCAN` cursor in bits.
 const CURSOR_BITS: u32 = 53;
@@ -292,7 +291,7 @@ pub(super) async fn ask_in_order(
         if table_of_partition(name).is_some_and(|table| host.catalog.partitioned_table(table).is_none()) {
             return Answer::failed(
                 Failure::Rejected(Rejection::Busy),
-                "TRYAGAIN the table is not partitioned any more",
+                "TRYAGAIN the table is no longer partitioned",
             );
         }
         let group = host.catalog.group_of(name);
@@ -317,7 +316,7 @@ pub(super) async fn ask_in_order(
             None if Instant::now() >= until => {
                 return Answer::failed(
                     Failure::Rejected(Rejection::NoQuorum),
-                    "NOQUORUM the nodes that have this part of the database cannot be reached",
+                    "NOQUORUM the nodes that have this partition cannot be reached",
                 );
             }
             _ => sleep(LOOK_EVERY).await,

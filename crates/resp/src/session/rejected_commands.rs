@@ -40,7 +40,8 @@ impl Session {
             tracing::warn!(
                 client = self.client_handle.id,
                 peer = self.client_handle.peer,
-                "closed a connection that speaks HTTP to the RESP port: a browser may have been abused"
+                "closed a connection that sent HTTP to the RESP port: possible cross-protocol attack \
+                 through a browser"
             );
             self.closing = true;
             return Execution::Done(Answer::Static(b""));

@@ -99,8 +99,8 @@ impl Session {
         args: Args<'_>,
     ) -> Result<ArgsBuf, Answer> {
         if !self.user.may_do_everything() {
-            let text =
-                "NOPERM scripts of users with limited rights run on nodes that have the whole database";
+            let text = "NOPERM a user with limited rights can run scripts only on a node that has the whole \
+                 database";
             return Err(Answer::error(text));
         }
         let known = self.host.scripts.find(arg(args, 1)).filter(|_| command.name.starts_with("evalsha"));
@@ -139,7 +139,7 @@ impl Session {
     /// `EXEC` for a transaction with scripts. All its commands run in sequence, as if they were one script.
     pub(super) fn exec_with_scripts(&mut self, queue: Box<Queue>, watches: Watches) -> Execution {
         if queue.commands.iter().any(|(command, _)| command.family == Family::Table) {
-            let text = "ERR scripts and commands on tables cannot be in one transaction; nothing was done";
+            let text = "ERR a transaction cannot contain both scripts and T. commands; nothing was applied";
             return Execution::Done(Answer::error(text));
         }
         let base = self.base().into_owned();
@@ -206,7 +206,7 @@ impl Scripted {
         for _ in 0..guard::MAX_ATTEMPTS {
             let own = self.clone();
             let running = tokio::task::spawn_blocking(move || (own.attempt(&mut contender), contender));
-            let given_up = |stopped| Answer::failure(format!("ERR the transaction was given up: {stopped}"));
+            let given_up = |stopped| Answer::failure(format!("ERR the transaction was aborted: {stopped}"));
             let attempt;
             (attempt, contender) = running.await.map_err(given_up)?;
             let (submitted, mut answers, messages) = attempt?;

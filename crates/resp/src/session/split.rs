@@ -28,7 +28,7 @@ pub(super) fn join_reads(parts: Vec<Answering>, joined: Joined) -> Answering {
     Box::pin(async move {
         let mut answers = Vec::with_capacity(parts.len());
         for task in spawn_all(parts) {
-            let Ok(answer) = task.await else { return Answer::error("ERR the node stops") };
+            let Ok(answer) = task.await else { return Answer::error("ERR the node is shutting down") };
             if answer.is_error() {
                 return answer;
             }
@@ -43,7 +43,7 @@ pub(crate) fn join_writes(parts: Vec<Answering>, joined: Joined) -> Answering {
     Box::pin(async move {
         let mut answers = Vec::with_capacity(parts.len());
         for task in spawn_all(parts) {
-            let stopped = |_| Answer::failed(Failure::Unknown, "OUTCOMEUNKNOWN the node stops");
+            let stopped = |_| Answer::failed(Failure::Unknown, "OUTCOMEUNKNOWN the node is shutting down");
             answers.push(task.await.unwrap_or_else(stopped));
         }
         if let Some(unknown) = answers.iter().find(|answer| answer.is_outcome_unknown()) {

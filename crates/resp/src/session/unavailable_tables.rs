@@ -30,9 +30,12 @@ impl Session {
         let databases = databases.filter(is_here);
         let mut needed = databases.filter(|table| goes_across || table.id() == self.database.id());
         needed.find_map(|table| match table.check_open() {
-            Err(TableError::Loading { table: name, percent }) => Some(Answer::failed(Failure::Rejected(Rejection::Loading), format!(
-                "LOADING Mnemon is loading {name} from the disc ({percent} %); wait with T.WAIT or try again"
-            ))),
+            Err(TableError::Loading { table: name, percent }) => Some(Answer::failed(
+                Failure::Rejected(Rejection::Loading),
+                format!(
+                    "LOADING Mnemon is loading {name} from disk ({percent} %); wait with T.WAIT or retry"
+                ),
+            )),
             _ => None,
         })
     }

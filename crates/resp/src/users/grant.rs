@@ -84,11 +84,13 @@ impl FromStr for UserSpec {
         let fits = |c: char| c.is_ascii_alphanumeric() || "_-.@".contains(c);
         if name.is_empty() || name.len() > NAME_MAX || !name.chars().all(fits) {
             return Err(format!(
-                "a user's name is 1 to {NAME_MAX} of the characters a-z A-Z 0-9 _ - . @; {FORM}"
+                "a user name must be 1 to {NAME_MAX} characters from a-z A-Z 0-9 _ - . @; {FORM}"
             ));
         }
         if name == "default" {
-            return Err("the user default gets its password from its own setting".to_owned());
+            return Err(
+                "the user default cannot be defined here; use the password setting instead".to_owned()
+            );
         }
         if password.is_empty() {
             return Err(format!("the user {name} needs a password; {FORM}"));
@@ -99,12 +101,12 @@ impl FromStr for UserSpec {
                 "r" => (true, false),
                 "w" => (false, true),
                 "rw" => (true, true),
-                _ => return Err(format!("the rights of the user {name} are r, w or rw; {FORM}")),
+                _ => return Err(format!("the rights of the user {name} must be r, w or rw; {FORM}")),
             };
             let tables: Vec<String> =
                 parts.next().unwrap_or_default().split(',').map(str::to_owned).collect();
             if tables.iter().any(String::is_empty) {
-                return Err(format!("the user {name} has rights on tables without a name; {FORM}"));
+                return Err(format!("the user {name} has rights with an empty table name; {FORM}"));
             }
             grants.push(Grant { read, write, tables });
         }

@@ -74,8 +74,8 @@ fn finish_object(_: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>) -
         return Answer::ONE;
     }
     if is("IDLETIME", subcommand) {
-        let text = "ERR idle times are not tracked: reads leave no trace in rows; use OBJECT ENCODING or \
-                    MEMORY USAGE for what is known of a key";
+        let text = "ERR idle times are not tracked, because reads do not update rows; use OBJECT ENCODING \
+         or MEMORY USAGE to inspect a key";
         return Answer::error(text);
     }
     Answer::error(

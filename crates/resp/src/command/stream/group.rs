@@ -32,7 +32,7 @@ const HELP: &[&str] = &[
     "    * MKSTREAM",
     "      Create the empty stream if it does not exist.",
     "    * ENTRIESREAD entries_read",
-    "      Taken, and counted anew.",
+    "      Accepted but ignored; the count is computed from the stream.",
     "CREATECONSUMER <key> <groupname> <consumer>",
     "    Create a new consumer in the specified group.",
     "DELCONSUMER <key> <groupname> <consumer>",

@@ -34,7 +34,7 @@ fn a_database_answers_loading_until_it_is_there_and_others_answer_meanwhile() {
 
     let (second, loading, _workers) = node(&disc.restart(Fate::Kept));
     let mut client = second.client();
-    let text = "-LOADING Mnemon is loading db0 from the disc (0 %); wait with T.WAIT or try again\r\n";
+    let text = "-LOADING Mnemon is loading db0 from disk (0 %); wait with T.WAIT or retry\r\n";
     for command in ["GET k", "SET k w", "DEL k", "DBSIZE", "KEYS *", "MOVE k 1", "FLUSHALL", "SWAPDB 0 1"] {
         ask(&mut client, command, text);
     }

@@ -275,7 +275,7 @@ fn tables_are_listed_described_and_dropped() {
 #[test]
 fn an_option_is_given_once() {
     let mut client = Node::new().client();
-    let twice = |option: &str| format!("-ERR the option '{option}' is given twice; give it once\r\n");
+    let twice = |option: &str| format!("-ERR the option '{option}' is given twice; specify it only once\r\n");
     assert_eq!(client.say("T.CREATE t KIND set kind bag"), twice("kind"));
     client.set_up(&["T.CREATE t KIND ordered_set"]);
     assert_eq!(client.say("T.WRITE t [1,1] NX NX"), twice("NX"));
