@@ -4,7 +4,7 @@
 //! is accessed only through the run's lock, by functions that run on the lender's thread.
 #![expect(
     unsafe_code,
-    reason = "a short script that owns what answers its calls spends a sixth of its time on copies"
+    reason = "owning the command handler would make a short script spend a sixth of its time on copies"
 )]
 
 use std::ptr::NonNull;

@@ -30,7 +30,7 @@ impl Compiler {
     /// Compiles a text. Bytecode is refused.
     pub(crate) fn compile(&self, lua: &Lua, text: &[u8]) -> Result<Function, String> {
         if text.len() > LONGEST {
-            return Err(format!("a script has {LONGEST} bytes at most"));
+            return Err(format!("a script must not exceed {LONGEST} bytes"));
         }
         if text.starts_with(b"\x1b") {
             return Err("attempt to load a binary chunk".to_owned());

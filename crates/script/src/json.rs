@@ -96,7 +96,7 @@ fn encode(
 ) -> Result<(), String> {
     stop.count_value()?;
     if out.len() > LONGEST_ENCODED {
-        return Err("Cannot serialise, the text is too long".to_owned());
+        return Err("Cannot serialise, the output is too long".to_owned());
     }
     match value {
         Value::String(text) => encode_text(&text.as_bytes(), out),

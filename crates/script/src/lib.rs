@@ -73,9 +73,9 @@ pub enum ScriptError {
     #[error("the script was stopped: {0:?}")]
     Stopped(Stop),
     /// The script exceeded its memory limit.
-    #[error("the script needs more memory than scripts may have")]
+    #[error("the script exceeded the script memory limit")]
     Memory,
     /// The interpreter could not be created.
-    #[error("the interpreter of scripts failed: {0}")]
+    #[error("the script interpreter failed: {0}")]
     Interpreter(String),
 }

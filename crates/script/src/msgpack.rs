@@ -58,7 +58,7 @@ fn put(value: &Value, depth: usize, out: &mut Vec<u8>, stop: &StopCheck<'_>) -> 
         _ => out.push(0xC0),
     }
     if out.len() > LONGEST_ENCODED {
-        return Err("the packed text is too long");
+        return Err("the packed string is too long");
     }
     stop.count_value()
 }

@@ -143,7 +143,7 @@ pub(crate) fn pack(arguments: &[Value], stop: &StopCheck<'_>) -> Result<Vec<u8>,
             }
         }
         if out.len() > LONGEST_ENCODED {
-            return Err("the packed text is too long".to_owned());
+            return Err("the packed string is too long".to_owned());
         }
         stop.count_value()?;
     }

@@ -30,7 +30,7 @@ impl Script {
     /// is checked by [`Interpreter::check`](crate::Interpreter::check).
     pub fn new(text: &[u8]) -> Result<Self, ScriptError> {
         if text.len() > LONGEST {
-            return Err(ScriptError::Invalid(format!("a script has {LONGEST} bytes at most")));
+            return Err(ScriptError::Invalid(format!("a script must not exceed {LONGEST} bytes")));
         }
         let (mut writes, mut body) = (true, 0);
         if text.starts_with(b"#!") {

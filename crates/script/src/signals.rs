@@ -36,7 +36,7 @@ pub struct Signals {
 impl Default for Signals {
     #[expect(
         clippy::disallowed_methods,
-        reason = "what is measured is how long a script runs, and nothing that is kept"
+        reason = "this measures only how long a script runs; the time is never stored"
     )]
     fn default() -> Self {
         Self {

@@ -11,7 +11,7 @@
 //! number, or the bytes of a string.
 #![expect(
     unsafe_code,
-    reason = "a script of one call takes a third of the time; Lua's C interface has no safe form"
+    reason = "this cuts the time of a one-call script to a third; Lua's C API has no safe form"
 )]
 
 use std::ffi::{CStr, c_int};
@@ -218,7 +218,7 @@ unsafe fn perform(state: *mut lua_State, context: &Context) {
             }
         }
         if running.words.size() > MOST_BYTES {
-            running.reply = Some(refused("the command of the script has too many bytes"));
+            running.reply = Some(refused("the command called by the script has too many bytes"));
             return;
         }
     }
@@ -247,7 +247,7 @@ fn answer(running: &mut Running, signals: &Signals) -> Value {
         return refused("Please specify at least one argument for this redis lib call");
     }
     let Running { calls, words, version, .. } = running;
-    let Some(calls) = calls.get() else { return refused("no script runs") };
+    let Some(calls) = calls.get() else { return refused("no script is running") };
     catch_unwind(AssertUnwindSafe(|| calls.call(words, *version))).unwrap_or_else(|panic| {
         // A panic must not unwind through Lua's frames, so it resumes after they have returned.
         running.panic = Some(panic);

@@ -50,7 +50,7 @@ impl Size<'_> {
         let text = text.as_bytes();
         self.bytes += text.len();
         if self.bytes > MOST_BYTES {
-            return Err("ERR the answer of the script has too many bytes".to_owned());
+            return Err("ERR the script's reply has too many bytes".to_owned());
         }
         self.stop.count(text.len())?;
         Ok(text.to_vec())
@@ -67,7 +67,7 @@ impl Value {
         size.stop.count_value()?;
         size.elements += 1;
         if size.elements > MOST {
-            return Err("ERR the answer of the script has too many elements".to_owned());
+            return Err("ERR the script's reply has too many elements".to_owned());
         }
         if depth > DEEPEST {
             return Err("ERR reached lua stack limit".to_owned());

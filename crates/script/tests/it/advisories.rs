@@ -57,7 +57,7 @@ fn cve_2025_46819_the_lexer_sees_no_long_string_delimiter_that_overflows() {
     );
     let mut long = b"return [".to_vec();
     long.resize((64 << 20) + 1, b'=');
-    let refusal = "a script has 67108864 bytes at most";
+    let refusal = "a script must not exceed 67108864 bytes";
     assert_eq!(Script::new(&long).err(), Some(ScriptError::Invalid(refusal.to_owned())));
     // The limit does not depend on how much memory scripts have.
     let mut interpreter = Interpreter::new(Limits { memory: usize::MAX }).unwrap();

@@ -67,8 +67,8 @@ proptest! {
 fn packing_and_unpacking_are_bounded() {
     let many = "local s, t = ('x'):rep(2^20), {} for i = 1, 100 do t[i] = s end";
     for (call, error) in [
-        ("cmsgpack.pack(t)", "the packed text is too long"),
-        ("struct.pack(('s'):rep(100), unpack(t))", "the packed text is too long"),
+        ("cmsgpack.pack(t)", "the packed string is too long"),
+        ("struct.pack(('s'):rep(100), unpack(t))", "the packed string is too long"),
         ("struct.size(s)", "the format is too long"),
         ("struct.size('bc18446744073709551615')", "integral size overflow"),
         ("struct.unpack(('c'):rep(20000), s)", "too many results to unpack"),

@@ -285,7 +285,7 @@ fn what_would_take_the_stack_or_all_memory_is_refused() {
         Ok(Value::Int(3_001))
     );
     let doubled = "local t = {('x'):rep(1000)} for _ = 1, 34 do t = {t, t} end";
-    assert!(raised(&format!("{doubled} local v = cjson.encode(t)")).ends_with("the text is too long"));
+    assert!(raised(&format!("{doubled} local v = cjson.encode(t)")).ends_with("the output is too long"));
     let large = "local t, m = {}, {} for i = 1, 20000 do t[i] = 'v' .. i m['k' .. i] = i end
         local a, b = cmsgpack.unpack(cmsgpack.pack(t, m)) return {#a, a[20000], b.k20000}";
     let text = Value::Bulk(b"v20000".to_vec());
