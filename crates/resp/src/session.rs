@@ -252,7 +252,7 @@ impl Session {
         }
     }
 
-    /// The same as [`Session::execute`] for a command that was looked up already.
+    /// Like [`Session::execute`], for a command that has already been looked up.
     #[inline]
     pub(crate) fn execute_found(&mut self, found: Found, args: Args<'_>) -> Execution {
         if self.reply_mode.is_muted() { self.execute_muted(found, args) } else { self.perform(found, args) }

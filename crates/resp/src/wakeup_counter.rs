@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::task::{Wake, Waker};
 
-/// A counter behind wakers.
+/// A counter that its wakers increment.
 #[derive(Debug, Default)]
 pub(crate) struct WakeupCounter(AtomicUsize);
 

@@ -15,7 +15,7 @@ const MOST_CAPTURES: usize = 32;
 
 type Result<T> = std::result::Result<T, &'static str>;
 
-/// What a pair of parentheses has captured.
+/// The value of a capture.
 pub(crate) enum Capture<'t> {
     Text(&'t [u8]),
     /// A `()` capture, counted from 1.
@@ -37,9 +37,9 @@ struct State {
 
 /// How a repetition changes when the rest of the pattern does not match.
 enum Alternative<'t> {
-    /// It gives up a byte, but does not end before this offset.
+    /// A greedy repetition releases one byte, down to this offset.
     Shorter(usize),
-    /// It takes another byte of this class.
+    /// A lazy repetition consumes one more byte of this class.
     Longer(&'t [u8]),
 }
 

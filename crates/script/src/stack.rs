@@ -81,7 +81,7 @@ pub(crate) fn replace_protected_calls(lua: &Lua, context: &Context) -> mlua::Res
 }
 
 unsafe extern "C-unwind" fn pcall(state: *mut lua_State) -> c_int {
-    // SAFETY: nothing in here has to be dropped, and the stack has room for twenty values beside the arguments.
+    // SAFETY: nothing in here has to be dropped, and the stack has room for twenty values besides the arguments.
     unsafe {
         luaL_checkany(state, 1);
         call_protected(state, 0)

@@ -12,7 +12,7 @@ pub struct Words {
 }
 
 impl Words {
-    /// How many there are.
+    /// The number of words.
     #[must_use]
     pub fn len(&self) -> usize {
         self.ends.len()

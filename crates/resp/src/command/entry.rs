@@ -60,7 +60,7 @@ pub(crate) mod flag {
     pub(crate) const NO_MULTI: u32 = 1 << 12;
     /// Allowed to a RESP2 client that has subscriptions. Not shown.
     pub(crate) const SUBSCRIBER: u32 = 1 << 13;
-    /// Of the category `@dangerous`. Not shown.
+    /// In the `@dangerous` category. Not shown.
     pub(crate) const DANGEROUS: u32 = 1 << 14;
     /// Constant cost, although Redis does not flag it as fast. Timed as rarely as fast commands. Not shown.
     pub(crate) const BRISK: u32 = 1 << 15;

@@ -94,7 +94,7 @@ impl CommandTimer {
                 stats.per_command.count(place, false, false);
                 None
             }
-            // It has not run yet.
+            // The command has not run yet.
             Execution::Behind(_) => None,
         }
     }

@@ -25,7 +25,7 @@ pub type CatchingUp = Pin<Box<dyn Future<Output = Result<(), TableError>> + Send
 /// The number of a table's group, and whether the main group must also confirm that the table is still there.
 type Source = (Option<u32>, bool);
 
-/// What is known about the local replicas since the current commands arrived.
+/// Whether the local replicas have caught up since the current commands arrived.
 #[derive(Debug, Default)]
 pub(super) enum Freshness {
     /// No check has been made.

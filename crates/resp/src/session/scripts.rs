@@ -59,7 +59,7 @@ impl Session {
         }
     }
 
-    /// A session with the user and database of another one.
+    /// A session with the user and database from `base`.
     pub(crate) fn on_behalf(host: &Arc<Host>, base: &Base<'_>) -> Self {
         let mut session = Self::forwarded(host, base.number, base.version);
         session.user = Arc::clone(&base.user);

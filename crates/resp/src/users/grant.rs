@@ -61,7 +61,7 @@ pub struct UserSpec {
     pub name: String,
     /// The password. It must not be empty, and in the text form it must not contain a colon.
     pub password: String,
-    /// What the user may do; nothing else is allowed.
+    /// The user's permissions. Everything else is denied.
     pub grants: Vec<Grant>,
 }
 

@@ -29,7 +29,7 @@ fn receive<'a>(
                     consumed += len;
                 }
                 Ok(Progress::Incomplete { consumed: empty, hint }) => {
-                    assert!(hint >= 1, "a connection must be told to read something");
+                    assert!(hint >= 1, "the read hint must not be zero");
                     assert!(
                         hint <= (7 * (rest.len() - empty)).max(16 * 1024),
                         "{hint} is more than has arrived"

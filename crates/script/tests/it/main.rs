@@ -53,7 +53,7 @@ fn text(script: &str) -> String {
     }
 }
 
-/// What a script raises, without the name of the script.
+/// The error that a script raises, without the script's name.
 fn raised(script: &str) -> String {
     match run(script) {
         Err(ScriptError::Raised(text)) => {

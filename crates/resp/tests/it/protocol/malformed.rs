@@ -1,4 +1,4 @@
-//! Requests that break the rules, and the exact answers, which are those of Redis 7.0.
+//! Malformed requests and their exact error replies, which match Redis 7.0.
 
 use mnemon_resp::protocol::{Limits, Parser, ProtocolError};
 
@@ -8,7 +8,7 @@ const COUNT: &str = "invalid multibulk length";
 const BULK: &str = "invalid bulk length";
 const QUOTES: &str = "unbalanced quotes in request";
 
-/// What the client gets, without `-ERR Protocol error: ` and the line break; `None` if nothing is wrong yet.
+/// The error reply without `-ERR Protocol error: ` and the line break; `None` if there is no error yet.
 fn refusal(parser: &mut Parser, bytes: &[u8]) -> Option<Vec<u8>> {
     let (_, error) = receive(parser, [bytes]);
     let mut out = Vec::new();
@@ -166,7 +166,7 @@ fn a_stranger_may_send_only_little() {
     };
     assert_eq!(refused(b"*11\r\n"), Some(b"unauthenticated multibulk length".to_vec()));
     assert_eq!(refused(b"*1\r\n$16385\r\n"), Some(b"unauthenticated bulk length".to_vec()));
-    // A request that is invalid for every client gets the usual error.
+    // A request that is invalid for all clients gets the usual error.
     assert_eq!(refused(b"*1\r\n$536870913\r\n"), Some(BULK.into()));
     assert_eq!(refused(b"*2147483648\r\n"), Some(COUNT.into()));
 

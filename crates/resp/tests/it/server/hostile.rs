@@ -92,7 +92,7 @@ fn half_sent_requests_take_no_more_memory_than_all_clients_may() {
     }
     assert!(evicted >= 10, "{evicted}");
     // The last evicted clients may not have been closed yet.
-    until("INFO tells of all who were sent away", || {
+    until("INFO reports all evicted clients", || {
         let evicted = server.host().stats().totals().evicted;
         let Reply::Bulk(info) = bystander.say("INFO stats") else { panic!("no text") };
         String::from_utf8_lossy(&info).contains(&format!("evicted_clients:{evicted}\r\n"))

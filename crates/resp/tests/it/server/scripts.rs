@@ -1,4 +1,4 @@
-//! Scripts beside other clients: killing them, their user's rights, and conflicts between them.
+//! Scripts with concurrent clients: killing, permissions and conflicts.
 
 use std::time::Duration;
 

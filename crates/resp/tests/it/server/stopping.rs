@@ -1,4 +1,4 @@
-//! What clients observe when the server stops.
+//! Server shutdown from the client's point of view.
 
 use std::net::TcpListener;
 use std::sync::mpsc::{Sender, channel};
