@@ -25,29 +25,29 @@ pub(super) const SUBCOMMANDS: &[Subcommand] = &[
 const HELP: &[&str] = &[
     "SCRIPT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
     "EXISTS <sha1> [<sha1> ...]",
-    "    Whether scripts are known.",
+    "    Return whether each script is in the script cache.",
     "FLUSH [ASYNC|SYNC]",
-    "    Forget all scripts.",
+    "    Flush the script cache.",
     "KILL",
-    "    Stop the scripts that run.",
+    "    Kill the running scripts.",
     "LOAD <script>",
-    "    Make a script known without running it.",
+    "    Load a script into the script cache without running it.",
     "HELP",
     "    Prints this help.",
 ];
 
-/// A script that is to run.
+/// A script invocation.
 pub(crate) struct ScriptCall {
     pub(crate) known: Arc<Known>,
-    /// How many keys there are.
+    /// The number of keys.
     pub(crate) keys: usize,
     pub(crate) may_write: bool,
 }
 
-/// What a command calls.
+/// Resolves the script and key count of a command.
 ///
 /// # Errors
-/// The refusal to answer.
+/// Returns the error reply for the client.
 pub(crate) fn call_of(host: &Host, args: Args<'_>) -> Result<ScriptCall, Answer> {
     let keys = integer(arg(args, 2)).ok_or(error_reply::NOT_AN_INTEGER)?;
     let keys = usize::try_from(keys).map_err(|_| Answer::error("ERR Number of keys can't be negative"))?;

@@ -1,4 +1,4 @@
-//! `T.TRANSFORM`: gives all records of a table another shape.
+//! `T.TRANSFORM`: converts all records of a table to a new schema.
 
 use mnemon_table::schema::{Schema, SchemaBuilder, parse_attributes};
 use mnemon_table::{Column, Reshape, TableError};
@@ -15,7 +15,7 @@ use crate::protocol::{Args, Reply};
 const USAGE: &str = "'; T.TRANSFORM takes table ATTRS name[:type],... [INDEX name,...] [RENAME old:new,...] \
                      [DEFAULTS json-object]";
 
-/// What the command asks for.
+/// The parsed options.
 #[derive(Default)]
 struct Wanted<'a> {
     attributes: Option<&'a [u8]>,
@@ -24,13 +24,14 @@ struct Wanted<'a> {
     defaults: Option<&'a [u8]>,
 }
 
-/// `T.TRANSFORM table ATTRS name[:type],... [INDEX name,...] [RENAME old:new,...] [DEFAULTS json-object]`: an attribute
-/// keeps the values of the one of its name, or of the one it is renamed from; a new one gets its default, else nil.
-/// Indexes on attributes that stay are kept unless `INDEX` says which there shall be. Answers the number of records.
+/// `T.TRANSFORM table ATTRS name[:type],... [INDEX name,...] [RENAME old:new,...] [DEFAULTS json-object]`:
+/// each attribute takes its values from the old attribute of the same name, or from the one it was renamed
+/// from. A new attribute gets its default, or nil. Indexes on surviving attributes are kept unless `INDEX`
+/// lists the new set. Returns the number of records.
 pub(super) fn transform(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture, Answer> {
     let table = record::table(context, arg(args, 1))?;
     if table.is_database() {
-        let cause = "the databases db0…db15 keep their shape; make a table of your own";
+        let cause = "the schema of the databases db0…db15 is fixed; create a separate table instead";
         return Err(error_reply::of_table(&TableError::Unsupported { table: table.name(), cause }));
     }
     let wanted = options(args)?;
@@ -50,7 +51,7 @@ fn options(args: Args<'_>) -> Result<Wanted<'_>, Answer> {
     let mut wanted = Wanted::default();
     let mut place = 2;
     if args.len() <= place {
-        return Err(error_reply::quoting("ERR missing options behind '", arg(args, 1), USAGE));
+        return Err(error_reply::quoting("ERR missing options after '", arg(args, 1), USAGE));
     }
     while let Some(option) = args.get(place) {
         let value = args.get(place + 1);
@@ -94,11 +95,15 @@ fn schema(old: &Schema, wanted: &Wanted<'_>) -> Result<Schema, TableError> {
     added.into_iter().filter(|name| !name.is_empty()).fold(builder, SchemaBuilder::index).build()
 }
 
-/// Where each new attribute comes from.
+/// Maps each new attribute to its source.
 fn reshape(old: &Schema, new: &Schema, wanted: &Wanted<'_>) -> Result<Reshape, Answer> {
     let mut reshape = Reshape::by_name(old, new);
     let unknown = |name: &str, what: &str| {
-        error_reply::quoting("BADSCHEMA ", name.as_bytes(), &format!(" is no attribute of the {what} schema"))
+        error_reply::quoting(
+            "BADSCHEMA ",
+            name.as_bytes(),
+            &format!(" is not an attribute of the {what} schema"),
+        )
     };
     for rename in wanted.renames.map(names).unwrap_or_default() {
         let Some((from, to)) = rename.split_once(':') else {

@@ -1,4 +1,4 @@
-//! What a user may do with tables, and how it is written in a setting.
+//! Table permissions and their configuration syntax.
 
 use std::str::FromStr;
 
@@ -7,14 +7,14 @@ use crate::glob;
 /// The longest name of a user, in bytes.
 const NAME_MAX: usize = 64;
 
-/// What may be done with the tables of some names.
+/// Permissions on the tables that match some patterns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grant {
     /// Their rows may be read.
     pub read: bool,
-    /// Their rows may be written, and the tables made and dropped.
+    /// Their rows may be written, and the tables may be created and dropped.
     pub write: bool,
-    /// Names; `*`, `?` and `[…]` mean what they mean to `KEYS`.
+    /// Name patterns. `*`, `?` and `[…]` work as in `KEYS`.
     pub tables: Vec<String>,
 }
 
@@ -44,7 +44,8 @@ impl std::fmt::Display for Grant {
     }
 }
 
-/// A named user as settings describe it: `name:password:rights:tables`, with more pairs of rights and tables behind.
+/// The configuration of a named user: `name:password:rights:tables`, optionally followed by more
+/// `rights:tables` pairs.
 ///
 /// ```
 /// use mnemon_resp::UserSpec;
@@ -58,9 +59,9 @@ impl std::fmt::Display for Grant {
 pub struct UserSpec {
     /// The name; not `default`.
     pub name: String,
-    /// The password; it may not be empty and, in the text form, hold no colon.
+    /// The password. It must not be empty, and in the text form it must not contain a colon.
     pub password: String,
-    /// What the user may do; nothing else is allowed.
+    /// The user's permissions. Everything else is denied.
     pub grants: Vec<Grant>,
 }
 
@@ -83,11 +84,13 @@ impl FromStr for UserSpec {
         let fits = |c: char| c.is_ascii_alphanumeric() || "_-.@".contains(c);
         if name.is_empty() || name.len() > NAME_MAX || !name.chars().all(fits) {
             return Err(format!(
-                "a user's name is 1 to {NAME_MAX} of the characters a-z A-Z 0-9 _ - . @; {FORM}"
+                "a user name must be 1 to {NAME_MAX} characters from a-z A-Z 0-9 _ - . @; {FORM}"
             ));
         }
         if name == "default" {
-            return Err("the user default gets its password from its own setting".to_owned());
+            return Err(
+                "the user default cannot be defined here; use the password setting instead".to_owned()
+            );
         }
         if password.is_empty() {
             return Err(format!("the user {name} needs a password; {FORM}"));
@@ -98,12 +101,12 @@ impl FromStr for UserSpec {
                 "r" => (true, false),
                 "w" => (false, true),
                 "rw" => (true, true),
-                _ => return Err(format!("the rights of the user {name} are r, w or rw; {FORM}")),
+                _ => return Err(format!("the rights of the user {name} must be r, w or rw; {FORM}")),
             };
             let tables: Vec<String> =
                 parts.next().unwrap_or_default().split(',').map(str::to_owned).collect();
             if tables.iter().any(String::is_empty) {
-                return Err(format!("the user {name} has rights on tables without a name; {FORM}"));
+                return Err(format!("the user {name} has rights with an empty table name; {FORM}"));
             }
             grants.push(Grant { read, write, tables });
         }

@@ -1,4 +1,5 @@
-//! The faults of Lua that Redis mended in 2025. The vendored Lua 5.1.5 is not patched for them, so the sandbox has to close them.
+//! The Lua vulnerabilities that Redis fixed in 2025. The vendored Lua 5.1.5 is not patched, so the sandbox
+//! must block them.
 
 use mnemon_script::{Interpreter, Limits, Script, ScriptError, Value};
 
@@ -56,7 +57,7 @@ fn cve_2025_46819_the_lexer_sees_no_long_string_delimiter_that_overflows() {
     );
     let mut long = b"return [".to_vec();
     long.resize((64 << 20) + 1, b'=');
-    let refusal = "a script has 67108864 bytes at most";
+    let refusal = "a script must not exceed 67108864 bytes";
     assert_eq!(Script::new(&long).err(), Some(ScriptError::Invalid(refusal.to_owned())));
     // The limit does not depend on how much memory scripts have.
     let mut interpreter = Interpreter::new(Limits { memory: usize::MAX }).unwrap();

@@ -1,4 +1,4 @@
-//! Scripts and what becomes of them. The texts of errors are those of Redis 7.0.
+//! Script execution and results. Error messages match Redis 7.0.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -53,7 +53,7 @@ fn text(script: &str) -> String {
     }
 }
 
-/// What a script raises, without the name of the script.
+/// The error that a script raises, without the script's name.
 fn raised(script: &str) -> String {
     match run(script) {
         Err(ScriptError::Raised(text)) => {
@@ -68,7 +68,7 @@ fn raised(script: &str) -> String {
 
 /// Asserts that a chunk, which returns a string, returns the same in the sandbox as in unchanged Lua.
 fn assert_same_as_lua(interpreter: &mut Interpreter, chunk: &str, arguments: &[&[u8]]) {
-    // `try` describes the results of a call, or its error without the place.
+    // `try` describes the results of a call, or its error without the source position.
     let chunk = format!("{}\n{chunk}", include_str!("try.lua"));
     let lua = mlua::Lua::new();
     let strings: Vec<_> = arguments.iter().map(|bytes| lua.create_string(bytes).unwrap()).collect();
@@ -220,7 +220,7 @@ fn a_script_leaves_nothing_to_the_next_one() {
         "for _, library in pairs(_G) do if type(library) == 'table' then library.left = 1 end end",
         "next(string); pairs(string)",
     ] {
-        // Whether it is refused or does nothing is the same to the others.
+        // For later scripts it does not matter whether the attempt fails or has no effect.
         let _ = run_in(&mut interpreter, attack);
         let look = "
             local found = {}
@@ -285,7 +285,7 @@ fn what_would_take_the_stack_or_all_memory_is_refused() {
         Ok(Value::Int(3_001))
     );
     let doubled = "local t = {('x'):rep(1000)} for _ = 1, 34 do t = {t, t} end";
-    assert!(raised(&format!("{doubled} local v = cjson.encode(t)")).ends_with("the text is too long"));
+    assert!(raised(&format!("{doubled} local v = cjson.encode(t)")).ends_with("the output is too long"));
     let large = "local t, m = {}, {} for i = 1, 20000 do t[i] = 'v' .. i m['k' .. i] = i end
         local a, b = cmsgpack.unpack(cmsgpack.pack(t, m)) return {#a, a[20000], b.k20000}";
     let text = Value::Bulk(b"v20000".to_vec());

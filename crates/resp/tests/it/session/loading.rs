@@ -1,4 +1,4 @@
-//! What clients hear while tables are still being read from the disc.
+//! Replies while tables are still loading from disk.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use mnemon_store::{Loading, ManualClock};
 use super::{Client, Node, START_MS};
 use crate::disc::recover;
 
-/// A node on a disc, its rows not yet read.
+/// A node on a disk whose rows have not been loaded yet.
 fn node(disc: &FaultyDisc) -> (Node, Loading, Workers) {
     let clock = Arc::new(ManualClock::at(START_MS));
     let (catalog, loading, workers) = recover(disc, Box::new(clock.clone()));
@@ -34,7 +34,7 @@ fn a_database_answers_loading_until_it_is_there_and_others_answer_meanwhile() {
 
     let (second, loading, _workers) = node(&disc.restart(Fate::Kept));
     let mut client = second.client();
-    let text = "-LOADING Mnemon is loading db0 from the disc (0 %); wait with T.WAIT or try again\r\n";
+    let text = "-LOADING Mnemon is loading db0 from disk (0 %); wait with T.WAIT or retry\r\n";
     for command in ["GET k", "SET k w", "DEL k", "DBSIZE", "KEYS *", "MOVE k 1", "FLUSHALL", "SWAPDB 0 1"] {
         ask(&mut client, command, text);
     }
