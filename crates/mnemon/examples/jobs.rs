@@ -13,15 +13,15 @@ use serde::{Deserialize, Serialize};
 struct Job {
     id: u64,
     task: String,
-    /// From when on a worker may claim it, in milliseconds since the epoch.
+    /// The earliest time a worker may claim the job, in milliseconds since the epoch.
     due_ms: i64,
     attempts: u32,
 }
 
-/// A worker has so long for a job; then another one may claim it.
+/// How long a claim lasts before another worker may take the job.
 const CLAIM_MS: i64 = 30_000;
 
-/// The job that has been due for longest, claimed for the caller alone.
+/// Exclusively claims the job that has been due the longest.
 async fn claim(node: &Node, jobs: &Table<Job>, now_ms: i64) -> Result<Option<Job>, Error> {
     let is_due = Query::new(jobs.test("due_ms", Test::Le(now_ms.into()))?)?.limit(1);
     node.transaction(async |tx| {
@@ -34,7 +34,7 @@ async fn claim(node: &Node, jobs: &Table<Job>, now_ms: i64) -> Result<Option<Job
     .await
 }
 
-/// Removes a job that is done. `false`: it took too long, and another worker has claimed it since.
+/// Removes a finished job. Returns `false` if the claim expired and another worker has taken the job.
 async fn finish(jobs: &Table<Job>, job: &Job) -> Result<bool, Error> {
     jobs.delete_object(job).await
 }
@@ -46,7 +46,7 @@ async fn work(node: Node, jobs: Table<Job>, now_ms: i64, name: &'static str) -> 
             println!("{name} dies at {:?}", job.task);
             return Ok(done);
         }
-        // The work itself stands here.
+        // The actual work goes here.
         tokio::task::yield_now().await;
         done += u32::from(finish(&jobs, &job).await?);
     }
@@ -55,7 +55,7 @@ async fn work(node: Node, jobs: Table<Job>, now_ms: i64, name: &'static str) -> 
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // A real program uses `SystemClock`; this one does not want to wait.
+    // A real program uses `SystemClock`. The manual clock lets this example skip the wait.
     let clock = Arc::new(ManualClock::at(1_000_000));
     let node = Node::builder().start().await?;
     let jobs = node.create_table::<Job>("jobs").kind(Kind::OrderedSet).index("due_ms").await?;

@@ -20,7 +20,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         players.write(&Player { name: format!("player{number}"), points: 0 }).await?;
     }
 
-    // Any number of tasks may count at once: no point is lost.
+    // Concurrent increments are never lost.
     let mut games = tokio::task::JoinSet::new();
     for game in 0..20 {
         let players = players.clone();
@@ -44,13 +44,13 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// The best players, the best one first. Reads no more records than it gives.
+/// Returns the top players, best first. Reads only the records that it returns.
 async fn top(players: &Table<Player>, count: usize) -> Result<Vec<Player>, Error> {
     let with_points = players.query(r#"{"points": {">": 0}}"#)?;
     players.select(&with_points.limit(count).reverse(true)).await
 }
 
-/// The place of a player, from 1 on; those with equal points share it. Reads the records of all who are better.
+/// Returns a player's rank, starting at 1. Tied players share a rank. Reads the records of all higher-ranked players.
 async fn rank(players: &Table<Player>, name: &str) -> Result<Option<usize>, Error> {
     let Some(player) = players.read(name).await? else { return Ok(None) };
     let better = players.test("points", Test::Gt(player.points.into()))?;

@@ -24,7 +24,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     save(&orders, &Order { id, article: "nuts".into(), pieces: 40 }).await?;
     println!("orders: {}, the last one {:?}", orders.size(), orders.read(&id).await?);
 
-    // An error that no repetition cures comes back at once, and nothing was written.
+    // A non-retryable error is returned immediately, and nothing is written.
     node.set_access("orders", AccessMode::ReadOnly).await?;
     if let Err(error) = save(&orders, &Order { id: id + 1, article: "bolts".into(), pieces: 7 }).await {
         println!("refused: {error}");
@@ -35,14 +35,14 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Writes an order, again if need be: for about ten seconds.
+/// Writes an order, retrying for about ten seconds.
 async fn save(orders: &Table<Order>, order: &Order) -> Result<(), Error> {
     let mut pause = Duration::from_millis(10);
     loop {
         match orders.write(order).await {
-            // Nothing was written, and the next attempt may succeed: the disc is full, or a majority of the nodes is missing.
+            // Nothing was written and a retry may succeed, for example after a full disk or a lost quorum.
             Err(error) if error.is_retryable() && pause < Duration::from_secs(10) => {}
-            // The order may be there or not. An order never changes, so a second write does no harm.
+            // The write may have been applied. Orders are immutable, so repeating it is safe.
             Err(Error::OutcomeUnknown(_)) if pause < Duration::from_secs(10) => {}
             done => return done,
         }

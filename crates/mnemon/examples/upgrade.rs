@@ -7,7 +7,7 @@ use std::path::Path;
 use mnemon::{Error, Node};
 use serde::{Deserialize, Serialize};
 
-/// The program as it was released first.
+/// The first release of the program.
 mod first {
     use super::{Deserialize, Node, Path, Serialize};
 
@@ -32,9 +32,9 @@ struct Order {
     id: u64,
     article: String,
     pieces: u32,
-    /// New, and `None` in the orders that are there.
+    /// A new field, `None` in existing orders.
     customer: Option<String>,
-    /// New, and `1` in the orders that are there.
+    /// A new field, `1` in existing orders.
     #[serde(default = "one")]
     parcels: u32,
 }
@@ -43,7 +43,7 @@ fn one() -> u32 {
     1
 }
 
-/// What an order shall be in the third version: the pieces have become a weight.
+/// The third version of an order, with a weight instead of a piece count.
 #[derive(Debug, Serialize, Deserialize)]
 struct Weighed {
     id: u64,
@@ -60,7 +60,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let orders = node.open_or_create::<Order>("orders").index("article").await?;
     println!("with new fields: {:?}", orders.read(&1).await?);
 
-    // A type that differs by more than new fields is refused, and the table stays as it was.
+    // A type that differs by more than new fields is rejected, and the table is unchanged.
     if let Err(error) = node.open_or_create::<Weighed>("orders").await {
         println!("refused: {error}");
     }
