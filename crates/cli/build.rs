@@ -1,4 +1,4 @@
-//! The version that `mnemon --version` names: with the commit, where the program is built from a checkout.
+//! Sets the version that `mnemon --version` prints. It includes the commit when built from a checkout.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,7 +10,7 @@ fn main() {
     println!("cargo:rustc-env=MNEMON_VERSION={version}");
 }
 
-/// The commit that is checked out. A package may lie in a checkout of something else, whose commit says nothing.
+/// The checked-out commit. A package may be inside another project's checkout, whose commit is ignored.
 fn commit() -> Option<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().ok()?;
     let git = |words: &[&str]| {

@@ -1,7 +1,7 @@
-//! The command line and the environment: raw text in, checked settings out.
+//! Parses the command line and the environment into validated settings.
 //!
-//! A flag beats its environment variable, which beats the configuration file, which beats the default (see
-//! [`crate::layers`]). What is wrong is told in one line.
+//! A flag overrides its environment variable, which overrides the configuration file, which overrides the
+//! default (see [`crate::layers`]). Errors are reported in one line.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -39,27 +39,27 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Runs a node until it is told to stop; this is what happens without a command.
+    /// Runs a node until it receives a stop signal; this is the default command.
     Serve(Settings),
-    /// Shows how a running node is doing.
+    /// Inspects and administers a running node.
     Ctl(Ctl),
-    /// Answers yes or no with its exit status.
+    /// Runs a health check and reports the result in the exit status.
     Check(Check),
-    /// Shows the settings that a node would have, and where they come from.
+    /// Validates the settings, or shows their values and sources.
     Config(Config),
-    /// Runs commands: typed, with history and completion, or from -c or stdin.
+    /// Runs commands interactively, with history and completion, or from -c or stdin.
     Shell(Shell),
-    /// Says what is intact of a stopped node's data directory, and keeps just that.
+    /// Checks the data directory of a stopped node and salvages the intact data.
     Repair(Repair),
-    /// Loads a server and measures its throughput and latencies.
+    /// Measures the throughput and latency of a server under load.
     Bench(Bench),
-    /// Fetches addresses by HTTP and keeps the answers: what is fresh is not fetched again.
+    /// Fetches URLs over HTTP and caches the responses.
     Fetch(Fetch),
-    /// Starts a cluster on this machine, whose nodes can be killed and cut off from each other while they are used.
+    /// Starts a local test cluster in which you can kill nodes and partition the network.
     Lab(Lab),
-    /// Prints a new secret for the nodes of a cluster.
+    /// Generates a cluster secret.
     Secret,
-    /// Prints what a shell needs to complete commands and flags.
+    /// Prints a shell completion script.
     Completions {
         /// The shell.
         shell: clap_complete::Shell,
@@ -68,18 +68,18 @@ enum Command {
     Man,
 }
 
-/// What `serve` is told.
+/// The settings of `serve`.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub(crate) struct Settings {
-    /// The node's name, for logs and INFO: letters, digits, _ - . @.
+    /// Node name, shown in logs and INFO; may contain letters, digits and _ - . @.
     #[arg(long, env = "MNEMON_NAME", value_name = "NAME", default_value = "mnemon")]
     pub(crate) name: String,
 
-    /// Where Redis clients connect; port 0 takes a free one.
+    /// Listen address for Redis clients; port 0 picks a free port.
     #[arg(long, env = "MNEMON_RESP", value_name = "ADDR", default_value = "127.0.0.1:7070", value_parser = address)]
     pub(crate) resp: SocketAddr,
 
-    /// Where clients connect that speak to clusters of Redis, which find db0 if it is partitioned; port 0 takes a free one.
+    /// Listen address for Redis Cluster clients, which can use db0 if it is partitioned; port 0 picks a free port.
     #[arg(long, env = "MNEMON_RESP_CLUSTER", value_name = "ADDR", value_parser = address, requires = "cluster")]
     pub(crate) resp_cluster: Option<SocketAddr>,
 
@@ -87,75 +87,79 @@ pub(crate) struct Settings {
     #[arg(long, env = "MNEMON_RESP_THREADS", value_name = "N")]
     pub(crate) resp_threads: Option<usize>,
 
-    /// Where health, metrics and the operators' API are served; port 0 takes a free one, off serves none.
+    /// Listen address for health checks, metrics and the operator API; port 0 picks a free port, off disables it.
     #[arg(long, env = "MNEMON_HTTP", value_name = "ADDR|off", default_value = "127.0.0.1:7072", value_parser = listen_address)]
     pub(crate) http: ListenAddress,
 
-    /// Where HTTPS is spoken beside the plain address, or off [default: with a certificate at the HTTP address, and nothing plainly].
+    /// Separate listen address for HTTPS, or off [default: with a certificate, the HTTP address serves only HTTPS].
     #[arg(long, env = "MNEMON_HTTP_TLS", value_name = "ADDR|off", value_parser = listen_address, requires = "tls_cert")]
     pub(crate) http_tls: Option<ListenAddress>,
 
-    /// A name of this machine by which HTTP may be asked without a password, beside localhost and IP addresses; may be repeated.
+    /// Host name accepted in HTTP requests when no password is set, in addition to localhost and IP
+    /// addresses; may be repeated.
     #[arg(long, env = "MNEMON_HTTP_HOST", value_name = "NAME", value_delimiter = ',', value_parser = host_name)]
     pub(crate) http_host: Vec<String>,
 
-    /// Where the line protocol is spoken; port 0 takes a free one, off serves none. It knows no password.
+    /// Listen address for the line protocol, which has no authentication; port 0 picks a free port, off disables it.
     #[arg(long, env = "MNEMON_LINE", value_name = "ADDR|off", default_value = "off", value_parser = listen_address)]
     pub(crate) line: ListenAddress,
 
-    /// What a bucket of the line protocol is: a process, or a table, which outlives it.
+    /// How line protocol buckets are stored: in a process, or in a table, which outlives the process.
     #[arg(long, env = "MNEMON_LINE_BUCKETS", value_name = "WHAT", value_enum, default_value = "process")]
     pub(crate) line_buckets: Buckets,
 
-    /// Which nodes of the cluster have the buckets that are tables [default: as of tables that are made without COPIES].
+    /// Nodes that store the bucket tables [default: the same as for tables created without COPIES].
     #[arg(long, env = "MNEMON_LINE_COPIES", value_name = "COPIES", requires = "cluster")]
     pub(crate) line_copies: Option<Placement>,
 
-    /// Divides each of these tables into so many partitions, for buckets that are larger than a machine.
+    /// Number of partitions of each bucket table, for buckets that do not fit on one machine.
     #[arg(long, env = "MNEMON_LINE_PARTITIONS", value_name = "P", requires = "line_copies")]
     pub(crate) line_partitions: Option<u32>,
 
-    /// The directory that tables are kept in, made if need be [default: mnemon-data in the working directory].
+    /// Data directory, created if missing [default: mnemon-data in the working directory].
     #[arg(long, env = "MNEMON_DATA", value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
 
-    /// Runs without a data directory: all data is in RAM and ends with the process.
+    /// Runs without a data directory: all data is in RAM and is lost when the process exits.
     #[arg(long, env = "MNEMON_RAM")]
     pub(crate) ram: bool,
 
-    /// Where db0…db15, and tables made without STORAGE, are kept: disc (and RAM) or ram alone. Those that exist stay where they are [default: disc, with --ram ram].
+    /// Storage of db0…db15 and of tables created without STORAGE: disc (disk and RAM) or ram. Existing tables
+    /// are not moved [default: disc, or ram with --ram].
     #[arg(long, env = "MNEMON_DEFAULT_STORAGE", value_name = "WHERE", value_parser = storage)]
     pub(crate) default_storage: Option<Storage>,
 
-    /// When writes to db0…db15, and to tables made without STORAGE, reach the disc: commit (before they are answered), interval:MILLISECONDS or none.
+    /// When writes to db0…db15 and to tables created without STORAGE are synced to disk: commit (before the
+    /// reply), interval:MILLISECONDS or none.
     #[arg(long, env = "MNEMON_DEFAULT_DURABILITY", value_name = "WHEN", default_value = "interval:1000", value_parser = durability)]
     pub(crate) default_durability: Durability,
 
-    /// Bytes of log after which changed tables are written anew and the log before is freed: k, kb, m, mb, g and gb are units.
+    /// Log size that triggers a checkpoint, which rewrites changed tables and frees the older log; units are
+    /// k, kb, m, mb, g and gb.
     #[arg(long, env = "MNEMON_CHECKPOINT_BYTES", value_name = "BYTES", default_value = "64mb", value_parser = some_bytes)]
     pub(crate) checkpoint_bytes: u64,
 
-    /// Bytes of memory for all tables on disc only: half for blocks that were read, half for changes that are not written yet.
+    /// Memory shared by all disc_only tables: half for the block cache, half for unwritten changes.
     #[arg(long, env = "MNEMON_DISC_CACHE_BYTES", value_name = "BYTES", default_value = "64mb", value_parser = bytes)]
     pub(crate) disc_cache_bytes: u64,
 
-    /// The directory of backups [default: backups in the data directory].
+    /// Backup directory [default: backups in the data directory].
     #[arg(long, env = "MNEMON_BACKUP_DIR", value_name = "DIR")]
     pub(crate) backup_dir: Option<PathBuf>,
 
-    /// Takes a backup of all tables at this interval, in seconds; 0: never.
+    /// Interval between scheduled backups of all tables, in seconds; 0 disables them.
     #[arg(long, env = "MNEMON_BACKUP_EVERY", value_name = "SECONDS", default_value = "0")]
     pub(crate) backup_every: u64,
 
-    /// Scheduled backups that stay.
+    /// Number of scheduled backups to keep.
     #[arg(long, env = "MNEMON_BACKUP_KEEP", value_name = "N", default_value = "7")]
     pub(crate) backup_keep: usize,
 
-    /// From which value on an alarm is raised, as queue=5000:20000 for warning and critical, or queue=off; may be repeated.
+    /// Warning and critical thresholds of an alarm, such as queue=5000:20000, or queue=off; may be repeated.
     #[arg(long, env = "MNEMON_ALARM", value_name = "NAME=WARNING:CRITICAL", value_delimiter = ',', action = clap::ArgAction::Append)]
     pub(crate) alarm: Vec<AlarmLimit>,
 
-    /// An address that is told of each alarm raised and cleared by this node, by a POST with JSON.
+    /// URL that receives a JSON POST whenever this node raises or clears an alarm.
     #[arg(long, env = "MNEMON_ALARM_WEBHOOK", value_name = "URL", hide_env_values = true, value_parser = crate::webhook::url)]
     pub(crate) alarm_webhook: Option<String>,
 
@@ -171,86 +175,86 @@ pub(crate) struct Settings {
     #[command(flatten)]
     pub(crate) erlang: ErlangFlags,
 
-    /// Allows an address that other machines can reach without a password.
+    /// Allows listening without a password on an address that other machines can reach.
     #[arg(long, env = "MNEMON_UNPROTECTED")]
     pub(crate) unprotected: bool,
 
-    /// How long clients are still served after SIGTERM, while /readyz says that they are to be sent elsewhere, in seconds.
+    /// Seconds to keep serving clients after SIGTERM, while /readyz reports not ready.
     #[arg(long, env = "MNEMON_STOP_DELAY", value_name = "SECONDS", default_value = "0", value_parser = clap::value_parser!(u64).range(..=3_600))]
     pub(crate) stop_delay: u64,
 
-    /// How much is logged: error, warn, info, debug or trace, also by module [default: RUST_LOG, or info].
+    /// Log level: error, warn, info, debug or trace, optionally per module [default: RUST_LOG, or info].
     #[arg(long, env = "MNEMON_LOG", value_name = "LEVEL")]
     pub(crate) log: Option<String>,
 
-    /// The form of the log, which goes to stderr.
+    /// Format of the log, which is written to stderr.
     #[arg(long, env = "MNEMON_LOG_FORMAT", value_name = "FORMAT", value_enum, default_value = "human")]
     pub(crate) log_format: LogFormat,
 
-    /// A TOML file with settings, named as the flags with _ for -; flags and environment beat it.
+    /// TOML configuration file. Keys are flag names with _ for -; flags and environment variables override it.
     #[arg(long, env = "MNEMON_CONFIG", value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 }
 
-/// The data directory unless told otherwise.
+/// The default data directory.
 const DATA: &str = "mnemon-data";
 
-/// Where a server listens, if it does.
+/// The listen address of an optional server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ListenAddress {
-    /// Here.
+    /// Listens on this address.
     At(SocketAddr),
-    /// Nowhere.
+    /// The server is disabled.
     Off,
 }
 
-/// What the line protocol's buckets are.
+/// How line protocol buckets are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Buckets {
-    /// A process each.
+    /// One process per bucket.
     Process,
-    /// A local table each.
+    /// One local table per bucket.
     Table,
 }
 
-/// How a line of the log is written.
+/// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Human,
-    /// An object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// What the command line asks for.
+/// The parsed command line.
 #[derive(Debug)]
 pub(crate) enum Parsed {
-    /// A node.
+    /// Run a node.
     Serve(Settings),
-    /// A question about settings, with the settings.
+    /// A `config` subcommand, with the effective settings.
     Config(Question, Vec<Effective>),
-    /// A question to a running node.
+    /// Inspect or administer a running node.
     Ctl(Ctl),
-    /// A question to a running node with a yes or no.
+    /// Run a health check.
     Check(Check),
-    /// Commands for a server.
+    /// Send commands to a server.
     Shell(Shell),
-    /// A look at a data directory.
+    /// Check or repair a data directory.
     Repair(Repair),
-    /// Load for a server.
+    /// Benchmark a server.
     Bench(Bench),
-    /// Addresses to fetch.
+    /// Fetch URLs.
     Fetch(Fetch),
-    /// A cluster for trials.
+    /// Run a test cluster.
     Lab(Lab),
-    /// The help, the version, or something else that needs no node.
+    /// Text to print, such as the help or the version.
     Text(String),
-    /// It cannot be.
+    /// The command line is invalid.
     Refused(CliError),
 }
 
-/// The command line's grammar. A number below zero is a value, so that it is refused as one and not as a flag that nobody knows. A flag
-/// without a value may be 1 or 0 in the environment.
+/// The command-line grammar. Negative numbers are parsed as values, so they are rejected as invalid values
+/// and not as unknown flags. A switch may be set to 1 or 0 in the environment.
 pub(crate) fn program() -> clap::Command {
     fn lenient(command: clap::Command) -> clap::Command {
         let valued = |arg: clap::Arg| {
@@ -264,7 +268,7 @@ pub(crate) fn program() -> clap::Command {
     lenient(Arguments::command())
 }
 
-/// Reads a command line, its first word being the program's name, the environment and the configuration file.
+/// Parses a command line (whose first word is the program name), the environment and the configuration file.
 pub(crate) fn parse(words: impl IntoIterator<Item = OsString>) -> Parsed {
     let words = with_command(words);
     let given = words.clone();
@@ -325,7 +329,7 @@ impl Settings {
         (!self.ram).then(|| self.data.clone().unwrap_or_else(|| DATA.into()))
     }
 
-    /// Whether the settings may stand together.
+    /// Checks that the settings are compatible with each other.
     ///
     /// # Errors
     /// `Unprotected`, `Usage`.
@@ -371,8 +375,8 @@ impl Settings {
     }
 }
 
-/// The command line with `serve` where it names no command. Done before parsing, so that each flag has one place and
-/// the environment is read for the command that runs.
+/// Inserts `serve` if the command line has no command. This happens before parsing, so that each flag is
+/// defined once and the environment is read for the command that runs.
 fn with_command(words: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut words: Vec<OsString> = words.into_iter().collect();
     let is_command = words.get(1).is_some_and(|word| {

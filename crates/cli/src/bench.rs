@@ -1,8 +1,8 @@
-//! `mnemon bench`: a load generator for any RESP server, with the latencies that clients see.
+//! `mnemon bench`: a load generator for any RESP server, which measures client-side latency.
 //!
-//! What must stay true: what is measured is the time from before a batch is written until its last answer is read; every
-//! answer is read and an error among them fails the run; keys and values come from a seed, so that a run can be repeated; the keys
-//! that it wrote are gone afterwards, however it ends.
+//! Invariants: latency is the time from before a batch is written until its last reply is read. Every reply
+//! is read, and an error reply fails the run. Keys and values are derived from a seed, so runs are
+//! repeatable. The written keys are deleted afterwards, however the run ends.
 
 mod cleanup;
 mod connection;
@@ -24,49 +24,49 @@ use crate::stop::Stop;
 use load::Requests;
 use workload::Test;
 
-/// Load for a server, and how it bears it.
+/// The options of `bench`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Bench {
     #[command(flatten)]
     server: Server,
 
-    /// Clients at the same time.
+    /// Number of concurrent clients.
     #[arg(short, long, value_name = "N", default_value = "50", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     clients: u32,
 
-    /// Requests of each test, all clients together.
+    /// Requests per test, across all clients.
     #[arg(short = 'n', long, value_name = "N", default_value = "100000", value_parser = clap::value_parser!(u64).range(1..=10_000_000_000))]
     requests: u64,
 
-    /// Requests that a client sends before it waits for their answers.
+    /// Requests that a client sends before it waits for their replies.
     #[arg(short = 'P', long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pipeline: u32,
 
-    /// Bytes of a value.
+    /// Value size in bytes.
     #[arg(short = 'd', long, value_name = "BYTES", default_value = "64", value_parser = clap::value_parser!(u32).range(1..=16_777_216))]
     size: u32,
 
-    /// Keys are taken at random from so many.
+    /// Number of distinct keys, from which each request picks at random.
     #[arg(short = 'r', long, value_name = "N", default_value = "100000", value_parser = clap::value_parser!(u64).range(1..))]
     keyspace: u64,
 
-    /// What is tested, in this order.
+    /// Tests to run, in order.
     #[arg(short, long, value_enum, value_delimiter = ',', default_value = "set,get,incr,hset,mget")]
     tests: Vec<Test>,
 
-    /// Threads that make the load.
+    /// Threads that generate the load.
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=256))]
     threads: u32,
 
-    /// What chooses keys and values; the same seed makes the same requests.
+    /// Random seed for keys and values; the same seed produces the same requests.
     #[arg(long, value_name = "N", default_value = "1")]
     seed: u64,
 
-    /// Leaves the keys that it wrote, which begin with bench:, for a later run with -t get.
+    /// Keeps the written keys (prefix bench:) for a later run with -t get.
     #[arg(long)]
     keep: bool,
 
-    /// How to print the results.
+    /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
     output: Form,
 }
@@ -85,16 +85,16 @@ struct Outcome {
     max_us: f64,
 }
 
-/// What one test came to: the latencies of its batches in nanoseconds, and how long it took.
+/// The measurements of one test: batch latencies in nanoseconds, and the total duration.
 struct Measured {
     latencies: Histogram<u64>,
     took: Duration,
 }
 
-/// Runs the tests, prints their results and removes the keys. After a signal the results are those of the tests that were complete.
+/// Runs the tests, prints the results and deletes the keys. After a signal, only completed tests are reported.
 ///
 /// # Errors
-/// `Unreachable`, `Lost`, `Refused` for an answer that is an error.
+/// `Unreachable`, `Lost`; `Refused` for an error reply.
 pub(crate) fn run(mut bench: Bench) -> Result<ExitCode, CliError> {
     bench.server.ask_password()?;
     let stop = Stop::on_signals()?;
@@ -104,18 +104,18 @@ pub(crate) fn run(mut bench: Bench) -> Result<ExitCode, CliError> {
         (Err(_), _) => {}
         (Ok(outcomes), Form::Table) if outcomes.is_empty() => {}
         (Ok(outcomes), Form::Table) => print(&for_people(&bench, outcomes)),
-        // Texts and numbers; this cannot fail.
+        // Serializing strings and numbers cannot fail.
         (Ok(outcomes), Form::Json) => {
             print(&format!("{}\n", serde_json::to_string_pretty(outcomes).unwrap_or_default()));
         }
     }
     let removed = if bench.keep { Ok(()) } else { cleanup::run(&bench, &begun) };
-    // Of two failures the first one is told.
+    // If both failed, report the first error.
     measured.and(removed)?;
     Ok(stop.status().map_or(ExitCode::SUCCESS, ExitCode::from))
 }
 
-/// Runs the tests, unless it is told to stop; `begun` gets the requests of each.
+/// Runs the tests until a stop is requested. Appends the requests of each started test to `begun`.
 fn measure(
     bench: &Bench,
     stop: &Stop,

@@ -1,4 +1,4 @@
-//! `mnemon check`: one line for people, an exit status for scripts.
+//! `mnemon check`: health checks that print a summary and set the exit status.
 
 use std::process::ExitCode;
 
@@ -9,7 +9,7 @@ use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::print;
 
-/// A question with the answer yes or no.
+/// The options of `check`.
 #[derive(Debug, Args)]
 pub(crate) struct Check {
     #[command(subcommand)]
@@ -18,18 +18,18 @@ pub(crate) struct Check {
 
 #[derive(Debug, Subcommand)]
 enum Question {
-    /// Whether clients should be sent to the node: status 0 yes, 1 no, 2 it cannot be asked.
+    /// Checks whether the node is ready for clients. Exit status: 0 ready, 1 not ready, 2 unreachable.
     Ready(Target),
-    /// What the cluster would survive: status 0 if any node may fail now, 1 if not, 2 the node cannot be asked.
+    /// Checks whether the cluster can tolerate the failure of any one node. Exit status: 0 yes, 1 no, 2 unreachable.
     Quorum(Target),
-    /// What is wrong with the node and its cluster, as monitoring plugins tell it: status 0 nothing, 1 a warning, 2 critical, 3 the node cannot be asked.
+    /// Reports active alarms like a monitoring plugin. Exit status: 0 none, 1 warning, 2 critical, 3 unreachable.
     Alarms(Target),
 }
 
-/// Asks, prints a line, gives the exit status.
+/// Runs the check, prints the result and returns the exit status.
 ///
 /// # Errors
-/// `Unreachable` when the node cannot be asked; its status is 2.
+/// `Unreachable` if the node cannot be reached; the exit status is then 2.
 pub(crate) fn run(check: &Check) -> Result<ExitCode, CliError> {
     match &check.question {
         Question::Ready(target) => ready(target),
@@ -56,7 +56,7 @@ pub(crate) fn run(check: &Check) -> Result<ExitCode, CliError> {
     }
 }
 
-/// Whether any one node may fail, and what that rests on.
+/// Returns whether the cluster can tolerate the failure of any one node, with an explanation.
 fn quorum(nodes: &[Node]) -> (bool, String) {
     let voters: Vec<&Node> = nodes.iter().filter(|node| node.role != "follower").collect();
     let (voting, up) = (voters.len(), voters.iter().filter(|node| node.state == "up").count());
@@ -76,7 +76,7 @@ fn quorum(nodes: &[Node]) -> (bool, String) {
     }
 }
 
-/// Tables that go with one more node, or have gone.
+/// Describes a group whose tables are unavailable, or would be after one more failure.
 fn without_spare(group: &Group) -> String {
     let (tables, up) = (group.tables.join(", "), group.up.join(", "));
     match group.nodes.len() {
@@ -97,7 +97,7 @@ fn without_spare(group: &Group) -> String {
     }
 }
 
-/// The states of monitoring plugins, whose exit statuses they stand for in this order.
+/// The states of a monitoring plugin, indexed by exit status.
 const STATES: [&str; 4] = ["OK", "WARNING", "CRITICAL", "UNKNOWN"];
 
 fn alarms(target: &Target) -> ExitCode {
@@ -109,7 +109,7 @@ fn alarms(target: &Target) -> ExitCode {
     ExitCode::from(status)
 }
 
-/// The status that alarms stand for, and what they say, the worst first.
+/// The exit status for these alarms, and their messages, most severe first.
 fn judged(alarms: &[Alarm]) -> (u8, String) {
     let mut alarms: Vec<&Alarm> = alarms.iter().collect();
     alarms.sort_by_key(|alarm| std::cmp::Reverse(alarm.severity));

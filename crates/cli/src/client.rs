@@ -1,4 +1,4 @@
-//! A connection to a RESP server that asks one question after the other and waits for each answer.
+//! A blocking RESP client that waits for each reply.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -10,15 +10,15 @@ use mnemon_resp::protocol::{DecodeLimits, Decoder, Reply};
 use crate::error::CliError;
 use crate::trust::{self, SecureStream, Trust};
 
-/// How long a server may take to accept.
+/// The connect timeout.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
-/// Bytes read at once.
+/// The size of one read, in bytes.
 const PIECE: usize = 64 << 10;
 
-/// Which server is spoken to, and as whom.
+/// The address of a RESP server and the credentials for it.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Server {
-    /// The address for Redis clients.
+    /// The server's address for Redis clients.
     #[arg(long, env = "MNEMON_CONNECT", value_name = "ADDR", default_value = "127.0.0.1:7070")]
     pub(crate) connect: String,
 
@@ -26,29 +26,29 @@ pub(crate) struct Server {
     #[arg(long, env = "MNEMON_LOGIN", value_name = "NAME", default_value = "default")]
     pub(crate) user: String,
 
-    /// The password. Without a value it is asked for; MNEMON_PASSWORD keeps it from the list of processes, too.
+    /// The password; prompts if no value is given. MNEMON_PASSWORD also keeps it out of the process list.
     #[arg(
         long, env = "MNEMON_PASSWORD", value_name = "PASSWORD", hide_env_values = true,
         num_args = 0..=1, require_equals = true, default_missing_value = ""
     )]
     pub(crate) password: Option<String>,
 
-    /// Speaks TLS; --ca implies it.
+    /// Uses TLS; implied by --ca.
     #[arg(long)]
     pub(crate) tls: bool,
 
     #[command(flatten)]
     pub(crate) trust: Trust,
 
-    /// How long to wait for an answer, in seconds.
+    /// Reply timeout in seconds.
     #[arg(long, value_name = "SECONDS", default_value = "300", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) timeout: u64,
 }
 
-/// A server that need not be named.
+/// An optional RESP server.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct MaybeServer {
-    /// Keeps the answers on a running node, for all who fetch through it: its address for Redis clients.
+    /// Address for Redis clients of a running node on which to cache the responses, shared with its other users.
     #[arg(long, env = "MNEMON_CONNECT", value_name = "ADDR")]
     connect: Option<String>,
 
@@ -56,14 +56,14 @@ pub(crate) struct MaybeServer {
     #[arg(long, env = "MNEMON_LOGIN", value_name = "NAME", default_value = "default")]
     user: String,
 
-    /// The password. Without a value it is asked for; MNEMON_PASSWORD keeps it from the list of processes, too.
+    /// The password; prompts if no value is given. MNEMON_PASSWORD also keeps it out of the process list.
     #[arg(
         long, env = "MNEMON_PASSWORD", value_name = "PASSWORD", hide_env_values = true,
         num_args = 0..=1, require_equals = true, default_missing_value = ""
     )]
     password: Option<String>,
 
-    /// Speaks TLS to that node; --ca implies it.
+    /// Uses TLS for that node; implied by --ca.
     #[arg(long)]
     tls: bool,
 
@@ -72,7 +72,7 @@ pub(crate) struct MaybeServer {
 }
 
 impl MaybeServer {
-    /// The server, if one was named.
+    /// The server, if an address was given.
     pub(crate) fn named(self) -> Option<Server> {
         let Self { connect, user, password, tls, trust } = self;
         Some(Server { connect: connect?, user, password, tls, trust, timeout: 30 })
@@ -80,18 +80,18 @@ impl MaybeServer {
 }
 
 impl Server {
-    /// A server that asks for no password and speaks no TLS.
+    /// A server without a password or TLS.
     pub(crate) fn at(connect: String) -> Self {
         let trust = Trust { ca: None };
         Self { connect, user: "default".to_owned(), password: None, tls: false, trust, timeout: 30 }
     }
 
-    /// Whether TLS is spoken.
+    /// Whether TLS is used.
     pub(crate) fn is_secure(&self) -> bool {
         self.tls || self.trust.ca.is_some()
     }
 
-    /// Asks for the password on the terminal if it is to be asked for.
+    /// Prompts for the password if `--password` was given without a value.
     ///
     /// # Errors
     /// `Refused` when there is no terminal.
@@ -111,7 +111,7 @@ impl Server {
 /// A command: its name and arguments.
 pub(crate) type Words = Vec<Vec<u8>>;
 
-/// Appends a command as RESP has it.
+/// Appends a command in RESP encoding.
 pub(crate) fn encode(words: &[impl AsRef<[u8]>], out: &mut Vec<u8>) {
     out.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
     for word in words {
@@ -122,14 +122,14 @@ pub(crate) fn encode(words: &[impl AsRef<[u8]>], out: &mut Vec<u8>) {
     }
 }
 
-/// What bytes go through.
+/// The transport.
 pub(crate) enum Link {
     Plain(TcpStream),
     Secure(Box<SecureStream>),
 }
 
 impl Link {
-    /// Connects, and says nothing yet.
+    /// Connects without sending anything.
     ///
     /// # Errors
     /// `UnreachableResp`; `Trust`.
@@ -149,7 +149,7 @@ impl Link {
         Ok(Self::Secure(Box::new(secured.map_err(|cause| failed(io::Error::other(cause)))?)))
     }
 
-    /// Waits at most so long for what comes.
+    /// Sets the read timeout.
     pub(crate) fn wait_at_most(&self, within: Duration) -> io::Result<()> {
         self.socket().set_read_timeout(Some(within))
     }
@@ -161,14 +161,14 @@ impl Link {
         }
     }
 
-    /// Whether the other side has hung up, if the socket does not block.
+    /// Whether the peer has closed the connection. The socket must be non-blocking.
     fn has_ended(&mut self) -> bool {
         match self {
             Self::Plain(stream) => match stream.peek(&mut [0]) {
                 Ok(count) => count == 0,
                 Err(cause) => cause.kind() != io::ErrorKind::WouldBlock,
             },
-            // A farewell is encrypted, too. What else has come stays in the connection's own buffer.
+            // The close notification is encrypted too. Any other data stays in the TLS buffer.
             Self::Secure(stream) => {
                 let SecureStream { conn, sock } = &mut **stream;
                 match conn.read_tls(sock) {
@@ -206,7 +206,7 @@ impl Write for Link {
     }
 }
 
-/// A connection. After an error it is of no use.
+/// A RESP connection. It is unusable after an error.
 pub(crate) struct Client {
     link: Link,
     decoder: Decoder,
@@ -215,7 +215,7 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Connects, greets in RESP3 (or RESP2, where the server knows no other) and authenticates.
+    /// Connects, negotiates RESP3 (falling back to RESP2) and authenticates.
     ///
     /// # Errors
     /// `UnreachableResp`; `Refused` for a wrong password.
@@ -238,7 +238,7 @@ impl Client {
                     refuse_error(auth)?;
                 }
             }
-            // Without a password only some commands are open to us; the server says so at the first other one.
+            // Some commands work without a password. The server rejects the first one that does not.
             Reply::Error(text) if text.starts_with("NOAUTH") && server.password.is_none() => {}
             reply => refuse_error(reply)?,
         }
@@ -250,7 +250,7 @@ impl Client {
         &self.address
     }
 
-    /// Sends a command and waits for its answer; messages that come ahead of it are dropped.
+    /// Sends a command and waits for its reply. Push messages that arrive first are dropped.
     pub(crate) fn ask(&mut self, words: &[impl AsRef<[u8]>]) -> io::Result<Reply> {
         self.send(words)?;
         loop {
@@ -268,14 +268,14 @@ impl Client {
         self.send_encoded(&out)
     }
 
-    /// Sends commands that are encoded already.
+    /// Sends commands that are already encoded.
     pub(crate) fn send_encoded(&mut self, commands: &[u8]) -> io::Result<()> {
         self.link.write_all(commands)?;
-        // TLS keeps back what the socket did not take at once.
+        // TLS buffers data that the socket did not accept immediately.
         self.link.flush()
     }
 
-    /// Waits for the next answer or message.
+    /// Waits for the next reply or push message.
     pub(crate) fn receive(&mut self) -> io::Result<Reply> {
         loop {
             let read = self.decoder.advance(&self.unread);
@@ -290,7 +290,7 @@ impl Client {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(count) => self.unread.extend(piece.iter().take(count)),
                 Err(cause) if cause.kind() == io::ErrorKind::Interrupted => {}
-                // What Unix calls a time-out of a socket.
+                // Unix reports a socket timeout as `WouldBlock`.
                 Err(cause) if cause.kind() == io::ErrorKind::WouldBlock => {
                     return Err(io::ErrorKind::TimedOut.into());
                 }
@@ -299,17 +299,17 @@ impl Client {
         }
     }
 
-    /// Waits at most so long for answers and messages from now on; `None`: nobody knows when the next one comes.
+    /// Sets the timeout for replies and push messages; `None` waits indefinitely.
     pub(crate) fn wait_at_most(&self, within: Option<Duration>) -> io::Result<()> {
         self.link.socket().set_read_timeout(within)
     }
 
-    /// Ends the connection.
+    /// Closes the connection.
     pub(crate) fn hang_up(&self) -> io::Result<()> {
         self.link.socket().shutdown(std::net::Shutdown::Both)
     }
 
-    /// Whether the server has hung up meanwhile. Waits for nothing.
+    /// Whether the server has closed the connection. Does not block.
     pub(crate) fn is_gone(&mut self) -> bool {
         if self.link.socket().set_nonblocking(true).is_err() {
             return true;
@@ -326,7 +326,7 @@ fn refuse_error(reply: Reply) -> Result<(), CliError> {
     }
 }
 
-/// Connects to the first address of a host's that answers.
+/// Connects to the first of the host's addresses that accepts the connection.
 fn open(address: &str) -> io::Result<TcpStream> {
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
     for address in address.to_socket_addrs()? {

@@ -1,4 +1,4 @@
-//! What Redis clients may do and use: passwords, users, TLS, limits. `docs/limits.md` explains the limits.
+//! Settings for Redis clients: passwords, users, TLS and limits. `docs/limits.md` explains the limits.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -12,11 +12,11 @@ use crate::values::{address, with_example};
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 #[command(next_help_heading = "Redis clients")]
 pub(crate) struct ClientSettings {
-    /// Redis clients at the same time [default: 10000].
+    /// Maximum number of connected Redis clients [default: 10000].
     #[arg(long, env = "MNEMON_MAX_CLIENTS", value_name = "N")]
     pub(crate) max_clients: Option<usize>,
 
-    /// The password of clients that say no user's name; better given by the environment than as a flag.
+    /// Password of the default user; prefer the environment variable to the flag.
     #[arg(long, env = "MNEMON_PASSWORD", value_name = "PASSWORD", hide_env_values = true)]
     pub(crate) password: Option<String>,
 
@@ -24,95 +24,99 @@ pub(crate) struct ClientSettings {
     #[arg(long, env = "MNEMON_USER", value_name = "USER", hide_env_values = true, value_delimiter = ';', action = clap::ArgAction::Append)]
     pub(crate) user: Vec<UserSpec>,
 
-    /// What a user may do over HTTP and in the console: NAME=viewer, operator or admin; may be repeated [default: default=admin].
+    /// A user's role in the HTTP API and the console: NAME=viewer, operator or admin; may be repeated
+    /// [default: default=admin].
     #[arg(long, env = "MNEMON_ROLE", value_name = "NAME=ROLE", value_delimiter = ',', action = clap::ArgAction::Append)]
     pub(crate) role: Vec<RoleSpec>,
 
-    /// A PEM file with the certificate for TLS, of Redis clients and of HTTP.
+    /// PEM file with the TLS certificate for Redis clients and HTTP.
     #[arg(long, env = "MNEMON_TLS_CERT", value_name = "FILE", requires = "tls_key")]
     pub(crate) tls_cert: Option<PathBuf>,
 
-    /// A PEM file with the certificate's private key.
+    /// PEM file with the certificate's private key.
     #[arg(long, env = "MNEMON_TLS_KEY", value_name = "FILE", requires = "tls_cert")]
     pub(crate) tls_key: Option<PathBuf>,
 
-    /// Where Redis clients speak TLS, beside the plain address [default: at the plain address, and nothing plainly].
+    /// Separate TLS listen address for Redis clients [default: with a certificate, the RESP address accepts
+    /// only TLS].
     #[arg(long, env = "MNEMON_RESP_TLS", value_name = "ADDR", value_parser = address, requires = "tls_cert")]
     pub(crate) resp_tls: Option<SocketAddr>,
 
-    /// Seconds after which a client that says nothing is closed; 0: never [default: 0].
+    /// Seconds after which an idle client is disconnected; 0 disables the timeout [default: 0].
     #[arg(long, env = "MNEMON_CLIENT_TIMEOUT", value_name = "SECONDS", value_parser = bound("timeout"))]
     client_timeout: Option<String>,
 
-    /// Seconds after which a client that reads nothing is cut off; 0: never [default: 60].
+    /// Seconds after which a client that does not read its replies is disconnected; 0 disables the timeout
+    /// [default: 60].
     #[arg(long, env = "MNEMON_CLIENT_WRITE_TIMEOUT", value_name = "SECONDS", value_parser = bound("client-write-timeout"))]
     client_write_timeout: Option<String>,
 
-    /// Seconds of silence after which the operating system asks for a client; 0: never [default: 300].
+    /// Idle seconds before TCP keepalive probes are sent to a client; 0 disables them [default: 300].
     #[arg(long, env = "MNEMON_TCP_KEEPALIVE", value_name = "SECONDS", value_parser = bound("tcp-keepalive"))]
     tcp_keepalive: Option<String>,
 
-    /// What may wait to be read by a client [default: normal 1gb 0 0 pubsub 32mb 8mb 60].
+    /// Output buffer limits per client [default: normal 1gb 0 0 pubsub 32mb 8mb 60].
     #[arg(long, env = "MNEMON_CLIENT_OUTPUT_LIMIT", value_name = "LIMITS", value_parser = bound("client-output-buffer-limit"))]
     client_output_limit: Option<String>,
 
-    /// The longest argument of a command [default: 512mb].
+    /// Maximum size of a command argument [default: 512mb].
     #[arg(long, env = "MNEMON_MAX_ARGUMENT", value_name = "BYTES", value_parser = bound("proto-max-bulk-len"))]
     max_argument: Option<String>,
 
-    /// The longest request [default: 1gb].
+    /// Maximum size of a request [default: 1gb].
     #[arg(long, env = "MNEMON_MAX_REQUEST", value_name = "BYTES", value_parser = bound("client-query-buffer-limit"))]
     max_request: Option<String>,
 
-    /// Bytes of rows past which commands that need memory are refused; 0: no bound [default: 0].
+    /// Total row size above which commands that need memory are rejected; 0 means no limit [default: 0].
     #[arg(long, env = "MNEMON_MAX_MEMORY", value_name = "BYTES", value_parser = bound("maxmemory"))]
     max_memory: Option<String>,
 
-    /// Bytes of the machine's memory, or of what a control group allows, that stay free: commands that need memory are refused
-    /// before; 0: none [default: a twentieth, 32mb to 1gb].
+    /// Memory of the machine or cgroup to keep free, by rejecting commands that need memory; 0 means none
+    /// [default: 5%, between 32mb and 1gb].
     #[arg(long, env = "MNEMON_MEMORY_RESERVE", value_name = "BYTES", value_parser = bound("memory-reserve"))]
     memory_reserve: Option<String>,
 
-    /// Bytes that clients' requests and unread answers may take together, or a share of --max-memory such as 5%; past it the
-    /// clients that hold most are sent away; 0: no bound [default: a quarter of the memory the process may have].
+    /// Memory limit for the requests and unread replies of all clients, in bytes or as a share of
+    /// --max-memory such as 5%. Above it, the clients that use the most are disconnected; 0 means no limit
+    /// [default: a quarter of the memory available to the process].
     #[arg(long, env = "MNEMON_MAX_CLIENT_MEMORY", value_name = "BYTES", value_parser = bound("maxmemory-clients"))]
     max_client_memory: Option<String>,
 
-    /// Commands that take longer enter the slow log; -1: none does [default: 10000].
+    /// Commands that take longer are recorded in the slow log; -1 disables it [default: 10000].
     #[arg(long, env = "MNEMON_SLOWLOG_SLOWER_THAN", value_name = "MICROSECONDS", value_parser = bound("slowlog-log-slower-than"))]
     slowlog_slower_than: Option<String>,
 
-    /// Entries of the slow log [default: 128].
+    /// Maximum number of slow log entries [default: 128].
     #[arg(long, env = "MNEMON_SLOWLOG_MAX_LEN", value_name = "N", value_parser = bound("slowlog-max-len"))]
     slowlog_max_len: Option<String>,
 
-    /// Classes of keyspace events that clients can subscribe to, as Redis's notify-keyspace-events: KEA is all of them [default:
-    /// none].
+    /// Classes of keyspace events that clients can subscribe to, as in Redis's notify-keyspace-events; KEA
+    /// enables all [default: none].
     #[arg(long, env = "MNEMON_NOTIFY_KEYSPACE_EVENTS", value_name = "CLASSES")]
     notify_keyspace_events: Option<KeyspaceEvents>,
 
-    /// Commands of one client that run before others get their turn [default: 1000].
+    /// Commands that one client runs before yielding to other clients [default: 1000].
     #[arg(long, env = "MNEMON_COMMANDS_PER_TURN", value_name = "N", value_parser = bound("commands-per-turn"))]
     commands_per_turn: Option<String>,
 }
 
-/// Checks a bound's text; it is read again when the node is made.
+/// Validates the text of a limit. It is parsed again when the node is built.
 fn bound(name: &'static str) -> impl Fn(&str) -> Result<String, String> + Clone {
     move |text| Bounds::default().set(name, text).map(|()| text.to_owned()).map_err(with_example)
 }
 
 impl ClientSettings {
-    /// Whether a password keeps strangers out.
+    /// Whether a non-empty password is set.
     pub(crate) fn are_protected(&self) -> bool {
         self.password.as_ref().is_some_and(|password| !password.is_empty())
     }
 
-    /// TLS with the certificate that was given, at this address beside the plain one, or instead of it.
+    /// The TLS settings, if a certificate was given. Without `addr`, TLS replaces the plain listener.
     pub(crate) fn tls_at(&self, addr: Option<SocketAddr>) -> Option<TlsSettings> {
         Some(TlsSettings { certificate: self.tls_cert.clone()?, key: self.tls_key.clone()?, addr })
     }
 
-    /// What clients may use.
+    /// The limits for clients.
     pub(crate) fn bounds(&self) -> Bounds {
         let mut bounds = Bounds::default();
         for (name, text) in [
@@ -137,7 +141,7 @@ impl ClientSettings {
         bounds
     }
 
-    /// The node with these settings.
+    /// Applies these settings to the builder.
     pub(crate) fn apply(&self, mut node: NodeBuilder) -> NodeBuilder {
         node = node.bounds(self.bounds());
         if let Some(events) = self.notify_keyspace_events {

@@ -1,4 +1,4 @@
-//! What a node is told of its cluster.
+//! The cluster settings of a node.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -12,31 +12,35 @@ use crate::error::CliError;
 use crate::start_command::start_command;
 use crate::values::address;
 
-/// Settings of a node that shares tables with others.
+/// Settings of a node in a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 #[command(next_help_heading = "Cluster")]
 pub(crate) struct ClusterFlags {
-    /// Where other nodes reach this one; port 0 takes a free one. Alone, it founds a cluster.
+    /// Listen address for other nodes; port 0 picks a free port. Without --join or --discover, the node
+    /// creates a new cluster.
     #[arg(long, env = "MNEMON_CLUSTER", value_name = "ADDR", value_parser = address)]
     pub(crate) cluster: Option<SocketAddr>,
 
-    /// Joins the cluster of the nodes at these addresses, the --cluster of theirs; one that answers is enough.
+    /// Joins a cluster through the --cluster addresses of its nodes; one reachable address is enough.
     #[arg(long, env = "MNEMON_JOIN", value_name = "ADDR,...", value_delimiter = ',', requires = "cluster")]
     join: Vec<String>,
 
-    /// Joins the nodes at all addresses of a name, dns:HOST:PORT, or in a file, file:PATH, one a line; or those that answer in this network, multicast.
+    /// Finds the nodes to join through all addresses of a DNS name (dns:HOST:PORT), a file with one address
+    /// per line (file:PATH), or multicast on the local network.
     #[arg(long, env = "MNEMON_DISCOVER", value_name = "dns:HOST:PORT|file:PATH|multicast", value_parser = discovery, requires = "cluster")]
     discover: Option<String>,
 
-    /// So many nodes start together, and one of them founds the cluster; all are given the same --join or --discover, which names each.
+    /// Number of nodes that start together, one of which creates the cluster. Give all of them the same
+    /// --join or --discover, listing every node.
     #[arg(long, env = "MNEMON_EXPECT", value_name = "N", requires = "cluster", value_parser = clap::value_parser!(u16).range(1..))]
     expect: Option<u16>,
 
-    /// Where the others reach this node, if not at the address of --cluster.
+    /// Address at which other nodes reach this one, if it differs from --cluster.
     #[arg(long, env = "MNEMON_ADVERTISE", value_name = "ADDR", requires = "cluster")]
     advertise: Option<String>,
 
-    /// Who has tables that are made without COPIES, and of a cluster that this node founds db0 to db15: all nodes, or each its own.
+    /// Placement of tables created without COPIES, and of db0 to db15 if this node creates the cluster: all
+    /// (replicated on every node) or local (separate on each node).
     #[arg(
         long,
         env = "MNEMON_DEFAULT_COPIES",
@@ -46,16 +50,16 @@ pub(crate) struct ClusterFlags {
     )]
     default_copies: Placement,
 
-    /// How long requests wait for a leader or a majority before they are refused, in seconds.
+    /// Seconds that a request waits for a leader or a quorum before it fails.
     #[arg(long, env = "MNEMON_QUORUM_WAIT", value_name = "SECONDS", default_value = "5", requires = "cluster",
           value_parser = clap::value_parser!(u64).range(1..=3_600))]
     quorum_wait: u64,
 
-    /// Where this node is: nodes of one zone may fail together, so voting nodes and copies are spread over zones.
+    /// Failure zone of this node. Voting nodes and replicas are spread across zones.
     #[arg(long, env = "MNEMON_ZONE", value_name = "ZONE", requires = "cluster")]
     zone: Option<String>,
 
-    /// How long another node may be away before others get copies of the partitions that it has, in seconds.
+    /// Seconds that another node may be down before its partitions are copied to the remaining nodes.
     #[arg(
         long,
         env = "MNEMON_REPLACE_AFTER",
@@ -65,7 +69,7 @@ pub(crate) struct ClusterFlags {
     )]
     replace_after: u64,
 
-    /// How long replicated tables in RAM poll for the next message before they sleep, in microseconds.
+    /// Microseconds that replicated tables in RAM poll for the next message before they sleep.
     #[arg(
         long,
         env = "MNEMON_BUSY_POLL",
@@ -76,33 +80,34 @@ pub(crate) struct ClusterFlags {
     )]
     busy_poll: u64,
 
-    /// The secret that all nodes of the cluster share; better given by the environment than as a flag. `mnemon secret` makes one.
+    /// Secret shared by all nodes of the cluster; prefer the environment variable to the flag. `mnemon
+    /// secret` generates one.
     #[arg(long, env = "MNEMON_SECRET", value_name = "SECRET", hide_env_values = true)]
     secret: Option<String>,
 
-    /// A file with the secret.
+    /// File that contains the cluster secret.
     #[arg(long, env = "MNEMON_SECRET_FILE", value_name = "FILE", conflicts_with = "secret")]
     secret_file: Option<PathBuf>,
 
-    /// Lets operators cut this node off from others, for `mnemon lab`.
+    /// Allows operators to cut this node off from other nodes; used by `mnemon lab`.
     #[arg(long, env = "MNEMON_LAB", requires = "cluster")]
     lab: bool,
 }
 
-/// What `--discover` takes.
+/// Validates the value of `--discover`.
 fn discovery(text: &str) -> Result<String, String> {
     let named = text.strip_prefix("dns:").and_then(|name| name.rsplit_once(':'));
     match named {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(text.to_owned()),
         _ if text.strip_prefix("file:").is_some_and(|file| !file.is_empty()) => Ok(text.to_owned()),
-        // The node says what is wrong with a group.
+        // The node validates the multicast group.
         _ if text == "multicast" || text.starts_with("multicast:") => Ok(text.to_owned()),
         _ => Err("write dns:HOST:PORT, file:PATH or multicast".to_owned()),
     }
 }
 
 impl ClusterFlags {
-    /// Whether the settings may stand together.
+    /// Checks that the settings are compatible with each other.
     ///
     /// # Errors
     /// `Usage`.
@@ -123,7 +128,7 @@ impl ClusterFlags {
         }
     }
 
-    /// The node with these settings.
+    /// Applies these settings to the builder.
     ///
     /// # Errors
     /// `Usage` for a file that cannot be read.

@@ -1,4 +1,4 @@
-//! `mnemon config`: which settings a node would have, and where each came from.
+//! `mnemon config`: validates the settings, or shows their values and sources.
 
 use clap::{Args, Subcommand};
 use mnemon_node::NodeError;
@@ -10,7 +10,7 @@ use crate::layers::Effective;
 use crate::output::{Form, print, table};
 use crate::{logging, serve};
 
-/// What is asked about the settings.
+/// The options of `config`.
 #[derive(Debug, Args)]
 pub(crate) struct Config {
     #[command(subcommand)]
@@ -19,23 +19,23 @@ pub(crate) struct Config {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Question {
-    /// Says whether a node could start with these settings; status 2 and one line if it could not.
+    /// Checks whether a node could start with these settings; if not, prints the reason and exits with status 2.
     Check {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Prints each setting, its value and where it came from.
+    /// Prints each setting with its value and source.
     Effective {
         #[command(flatten)]
         settings: Settings,
-        /// How to print it.
+        /// Output format.
         #[arg(short, long, value_enum, default_value = "table")]
         output: Form,
     },
 }
 
 impl Question {
-    /// The settings that are asked about.
+    /// The settings given to the subcommand.
     pub(crate) fn settings(&self) -> &Settings {
         match self {
             Self::Check { settings } | Self::Effective { settings, .. } => settings,
@@ -43,10 +43,10 @@ impl Question {
     }
 }
 
-/// Answers. The command line, the environment and the file have been found to be possible.
+/// Runs the subcommand. The command line, the environment and the file have already been parsed.
 ///
 /// # Errors
-/// What a node would refuse.
+/// Any error that would prevent a node from starting with these settings.
 pub(crate) fn run(question: &Question, settings: &[Effective]) -> Result<(), CliError> {
     serve::builder(question.settings())?.check()?;
     logging::filter(question.settings().log.as_deref())?;

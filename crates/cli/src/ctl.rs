@@ -1,4 +1,4 @@
-//! `mnemon ctl`: what an operator wants to know of a running node, and to have done by it.
+//! `mnemon ctl`: inspects and administers a running node.
 
 mod alarms;
 mod audit;
@@ -31,7 +31,7 @@ use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::{Form, human_bytes, human_seconds, print, table};
 
-/// A question to a running node.
+/// The options of `ctl`.
 #[derive(Debug, Args)]
 pub(crate) struct Ctl {
     #[command(subcommand)]
@@ -40,76 +40,77 @@ pub(crate) struct Ctl {
 
 #[derive(Debug, Subcommand)]
 enum Question {
-    /// How the node is doing.
+    /// Shows the status of the node.
     Status(Options),
-    /// The nodes of the cluster, as this one sees them.
+    /// Lists the nodes of the cluster, as seen by this node.
     Nodes(Options),
-    /// The tables that some nodes of the cluster have, by the nodes that have them.
+    /// Lists the tables that are stored on a subset of the nodes, grouped by those nodes.
     Placement(Options),
-    /// Has the node leave its cluster, and stop. The others have all that it had of the cluster's tables.
+    /// Removes the node from its cluster and stops it, after the remaining nodes have all its cluster data.
     Leave {
-        /// Only if the node's pod is one too many for its StatefulSet in Kubernetes, and will not be started again: for the pod's preStop hook.
+        /// Leaves only if the Kubernetes StatefulSet was scaled down and this pod will not restart; for the
+        /// pod's preStop hook.
         #[arg(long)]
         if_scaled_down: bool,
         #[command(flatten)]
         options: Options,
     },
-    /// Has the cluster forget a node that is gone for good.
+    /// Removes a permanently lost node from the cluster.
     Forget {
-        /// Its name.
+        /// The name of the node.
         name: String,
         #[command(flatten)]
         options: Options,
     },
-    /// Lets a cluster go on that has lost most of its nodes for good, with the asked one alone.
+    /// Recovers a cluster that has permanently lost its quorum, with the connected node as its only member.
     Recover(Recovering),
-    /// What is wrong with the node and its cluster, and lasts.
+    /// Lists the active alarms of the node and its cluster.
     Alarms(alarms::Listing),
     /// Acknowledges or clears an alarm.
     Alarm {
         #[command(subcommand)]
         action: alarms::Action,
     },
-    /// The network splits that the node has seen since its start.
+    /// Lists the network partitions that the node has seen since it started.
     Splits(Options),
-    /// What was changed over HTTP, by whom, and what came of it; the latest last.
+    /// Lists changes made over HTTP with their user and result, newest last.
     Audit(Options),
-    /// The last log lines of all nodes, the newest at the end.
+    /// Prints recent log lines of all nodes, newest last.
     Logs(logs::Listing),
-    /// The tables and their sizes.
+    /// Lists the tables and their sizes.
     Tables(Options),
-    /// One table: its schema and sizes.
+    /// Shows the schema and size of one table.
     Table {
-        /// Its name.
+        /// The name of the table.
         name: String,
         #[command(flatten)]
         options: Options,
     },
-    /// Changes of tables that are under way: new indexes, new shapes, moves between RAM and disc.
+    /// Lists table changes in progress: index builds, transformations, and moves between RAM and disk.
     Changes(Options),
-    /// Cancels the change of a table that is under way; the table is then as it was.
+    /// Cancels a table change in progress and restores the table's previous state.
     Cancel {
         /// The table.
         name: String,
         #[command(flatten)]
         options: Options,
     },
-    /// The Redis clients that are connected.
+    /// Lists the connected Redis clients.
     Clients(Options),
-    /// Backups: takes, verifies and lists them.
+    /// Creates, verifies and lists backups.
     Backup {
         #[command(subcommand)]
         question: BackupQuestion,
     },
-    /// Restores a backup, whole or some tables of it.
+    /// Restores all or some tables of a backup.
     Restore(Restoring),
     /// Writes a table to a file, as JSON lines or CSV.
     Export(Transfer),
-    /// Reads a file of JSON lines or CSV into a table; or brings over what a Redis server or a Mnesia database has.
+    /// Imports a JSON lines or CSV file into a table, or migrates data from Redis or Mnesia.
     Import(Import),
-    /// The processes of the node, below those that watch over them.
+    /// Shows the supervision tree of the node.
     Tree {
-        /// Processes shown of those that one process has started; 10000 at most.
+        /// Maximum number of children shown per process, up to 10000.
         #[arg(long, value_name = "N", default_value = "20", value_parser = clap::value_parser!(u16).range(1..=10_000))]
         limit: u16,
         #[command(flatten)]
@@ -119,14 +120,14 @@ enum Question {
 
 #[derive(Debug, Args)]
 struct Options {
-    /// How to print it.
+    /// Output format.
     #[arg(short, long, value_enum, default_value = "table")]
     output: Form,
     #[command(flatten)]
     target: Target,
 }
 
-/// Asks and prints.
+/// Sends the request and prints the result.
 ///
 /// # Errors
 /// `Unreachable`, `Refused`.
@@ -201,7 +202,7 @@ pub(crate) fn run(ctl: &Ctl) -> Result<(), CliError> {
 fn show<T: Serialize>(form: Form, value: &T, for_people: impl Fn(&T) -> String) {
     match form {
         Form::Table => print(&for_people(value)),
-        // Texts, numbers and lists; this cannot fail.
+        // Serializing strings, numbers and lists cannot fail.
         Form::Json => print(&format!("{}\n", serde_json::to_string_pretty(value).unwrap_or_default())),
     }
 }
@@ -212,7 +213,7 @@ fn all_tables(target: &Target) -> Result<Vec<TableSummary>, CliError> {
         let page: Tables = target.read(&format!("/api/v1/tables?after={}", escaped(&after)))?;
         all.extend(page.tables);
         match page.next {
-            // A node that did not go on would never let this end.
+            // Stop if the cursor does not advance, which would otherwise loop forever.
             Some(next) if next > after => after = next,
             _ => return Ok(all),
         }
@@ -231,7 +232,7 @@ fn all_clients(target: &Target) -> Result<Vec<Client>, CliError> {
     }
 }
 
-/// A name as a part of a URL.
+/// Percent-encodes a name for use in a URL.
 fn escaped(name: &str) -> String {
     let sign = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' => char::from(byte).to_string(),

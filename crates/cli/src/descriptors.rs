@@ -1,16 +1,16 @@
-//! The files that this process may open. Each client takes one, and clients must leave enough for the data directory, HTTP and
+//! Budgets file descriptors. Each client uses one, and enough must remain for the data directory, HTTP and
 //! other nodes.
 
 use mnemon_node::NodeBuilder;
 
 use crate::arguments::{ListenAddress, Settings};
 
-/// Descriptors that the node keeps for itself; half of them where there are fewer than twice as many.
+/// Descriptors reserved for the node itself, but at most half of the limit.
 const RESERVE: usize = 512;
-/// Clients of the line protocol, where descriptors suffice.
+/// The maximum number of line protocol clients, if there are enough descriptors.
 const LINE_CLIENTS: usize = 1_024;
 
-/// Raises the limit as far as it may be raised, and allows no more clients than it has room for.
+/// Raises the open file limit to its maximum, and caps the number of clients to fit it.
 pub(crate) fn provide_for(node: NodeBuilder, settings: &Settings) -> NodeBuilder {
     let limit = match rlimit::increase_nofile_limit(u64::MAX) {
         Ok(limit) => usize::try_from(limit).unwrap_or(usize::MAX),
@@ -34,7 +34,7 @@ pub(crate) fn provide_for(node: NodeBuilder, settings: &Settings) -> NodeBuilder
     node.bounds(bounds).line_max_clients(for_line)
 }
 
-/// How many descriptors Redis clients may take, and how many the clients of the line protocol.
+/// The descriptors available to Redis clients and to line protocol clients.
 fn shares(limit: usize, serves_lines: bool) -> (usize, usize) {
     let spare = limit - RESERVE.min(limit / 2);
     let for_line = if serves_lines { LINE_CLIENTS.min(spare / 2) } else { 0 };

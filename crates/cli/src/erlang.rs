@@ -1,4 +1,4 @@
-//! What Erlang and Elixir nodes need to use this one. `docs/erlang.md` explains it.
+//! Settings that let Erlang and Elixir nodes connect. `docs/erlang.md` explains them.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -9,11 +9,11 @@ use mnemon_node::{Cookie, ErlangConfig, ErlangName, NodeBuilder};
 use crate::error::CliError;
 use crate::values::address;
 
-/// Settings for nodes of Erlang's distribution.
+/// Settings for Erlang distribution.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
 #[command(next_help_heading = "Erlang nodes")]
 pub(crate) struct ErlangFlags {
-    /// Lets Erlang and Elixir nodes use the tables; to them this node is the hidden node NAME@HOST.
+    /// Lets Erlang and Elixir nodes use the tables. This node appears to them as the hidden node NAME@HOST.
     #[arg(long, env = "MNEMON_ERLANG", value_name = "NAME@HOST", requires = "cookie_file")]
     erlang: Option<ErlangName>,
 
@@ -21,11 +21,11 @@ pub(crate) struct ErlangFlags {
     #[arg(long, env = "MNEMON_COOKIE_FILE", value_name = "FILE", requires = "erlang")]
     cookie_file: Option<PathBuf>,
 
-    /// The user whose rights on tables they have; default may do everything [default: they have none].
+    /// User whose table permissions apply to Erlang nodes; the user default has full access [default: no access].
     #[arg(long, env = "MNEMON_ERLANG_USER", value_name = "USER", requires = "erlang")]
     erlang_user: Option<String>,
 
-    /// An Erlang node that this one connects with by itself, so that it hears when this one comes; may be repeated.
+    /// Erlang node to connect to automatically, so that it is notified when this node starts; may be repeated.
     #[arg(
         long,
         env = "MNEMON_ERLANG_CONNECT",
@@ -35,30 +35,30 @@ pub(crate) struct ErlangFlags {
     )]
     erlang_connect: Vec<ErlangName>,
 
-    /// Where they connect; port 0 takes a free one. What they say is not encrypted.
+    /// Listen address for Erlang nodes; port 0 picks a free port. The traffic is not encrypted.
     #[arg(long, env = "MNEMON_ERLANG_LISTEN", value_name = "ADDR", default_value = "127.0.0.1:0", value_parser = address)]
     erlang_listen: SocketAddr,
 
-    /// Where EPMD listens on this machine, which tells them the port.
+    /// Address of the local EPMD, where Erlang nodes look up the port.
     #[arg(long, env = "MNEMON_ERLANG_EPMD", value_name = "ADDR", default_value = "127.0.0.1:4369", value_parser = address)]
     erlang_epmd: SocketAddr,
 }
 
-/// The cookie in a file.
+/// Reads the cookie from a file.
 ///
 /// # Errors
-/// `Usage` for one that cannot be used.
+/// `Usage` if the file cannot be used.
 pub(crate) fn cookie_of(file: &Path) -> Result<Cookie, CliError> {
     Cookie::from_file(file).map_err(|cause| CliError::Usage(format!("--cookie-file: {cause}")))
 }
 
 impl ErlangFlags {
-    /// What Erlang nodes call this one.
+    /// The Erlang node name of this node.
     pub(crate) fn name(&self) -> Option<String> {
         self.erlang.as_ref().map(ToString::to_string)
     }
 
-    /// The node with these settings.
+    /// Applies these settings to the builder.
     ///
     /// # Errors
     /// `Usage` for a cookie file that cannot be used.

@@ -1,4 +1,4 @@
-//! `mnemon fetch`: addresses by HTTP, with a cache between them and their origins.
+//! `mnemon fetch`: fetches URLs through an HTTP cache.
 
 mod endpoint;
 mod late_store;
@@ -29,14 +29,14 @@ use node_store::{Connection, NodeStore};
 use node_table::NodeTable;
 use watched_store::{Failure, WatchedStore};
 
-/// What to fetch, how, and where answers are kept.
+/// The options of `fetch`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Fetch {
-    /// The addresses.
+    /// The URLs to fetch.
     #[arg(value_name = "URL", required_unless_present = "from")]
     urls: Vec<String>,
 
-    /// Reads addresses from a file, one a line; - is stdin.
+    /// Reads URLs from a file, one per line; - is stdin.
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
 
@@ -44,19 +44,19 @@ pub(crate) struct Fetch {
     #[arg(long, value_enum, value_name = "HOW", default_value = "as-they-come")]
     strategy: How,
 
-    /// How many addresses are fetched at a time, in order or as they come.
+    /// Maximum number of concurrent requests for the strategies in-order and as-they-come.
     #[arg(long, value_name = "N", default_value = "16", value_parser = clap::value_parser!(u16).range(1..=1_000))]
     concurrency: u16,
 
-    /// How often the list is fetched.
+    /// Number of times to fetch the list.
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
     repeat: u32,
 
-    /// How long an answer may take, in seconds.
+    /// Response timeout in seconds.
     #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     timeout: u64,
 
-    /// A header of the requests, as "Accept-Language: de"; may be repeated.
+    /// A request header, such as "Accept-Language: de"; may be repeated.
     #[arg(short = 'H', long, value_name = "NAME: VALUE")]
     header: Vec<String>,
 
@@ -64,12 +64,13 @@ pub(crate) struct Fetch {
     #[arg(long, value_name = "DIR")]
     save: Option<PathBuf>,
 
-    /// Where answers are kept. Without --connect disc, in your cache directory, by default; process and local end with the command. With
-    /// --connect a table of that node or its cluster; its database db0 by default.
+    /// Where responses are cached. Without --connect, the default is disc, in your cache directory; process
+    /// and local last only until the command exits. With --connect, the store is a table of that node or its
+    /// cluster, and the default is its database db0.
     #[arg(long, value_name = "WHERE", value_parser = store_kind())]
     store: Option<StoreKind>,
 
-    /// The form of the list.
+    /// Output format.
     #[arg(short, long, value_enum, value_name = "FORM", default_value = "table")]
     output: Form,
 
@@ -79,25 +80,26 @@ pub(crate) struct Fetch {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum How {
-    /// One after the other.
+    /// Sequentially.
     OneByOne,
     /// All at once, under one deadline.
     Together,
-    /// Some at a time, shown in the order of the list.
+    /// Concurrently, printed in the order of the list.
     InOrder,
-    /// Some at a time, shown as they come.
+    /// Concurrently, printed in order of completion.
     AsTheyCome,
 }
 
-/// Reads the name of a store; help and refusals list them all.
+/// Parses a store name. The help and error messages list all names.
 pub(crate) fn store_kind() -> impl TypedValueParser<Value = StoreKind> {
     PossibleValuesParser::new(StoreKind::ALL.map(StoreKind::name)).try_map(|name| name.parse::<StoreKind>())
 }
 
-/// Fetches the list. The status says whether all succeeded.
+/// Fetches the list. The exit status shows whether every request succeeded.
 ///
 /// # Errors
-/// `Usage` for a list that cannot be read; `UnreachableResp` and `NoStore` for the node that is to keep the answers.
+/// `Usage` if the list cannot be read; `UnreachableResp` or `NoStore` if the node for the cache cannot be
+/// used.
 pub(crate) fn run(fetch: Fetch) -> Result<ExitCode, CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(fetch_all(fetch))
@@ -150,7 +152,7 @@ impl Fetch {
             } else {
                 std::fs::read_to_string(path).map_err(failed)?
             };
-            // Files of other systems begin with a mark and end their lines in two signs.
+            // Files from other systems may have a byte order mark and CRLF line endings.
             let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
             urls.extend(lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned));
         }
@@ -160,7 +162,7 @@ impl Fetch {
         Ok(urls)
     }
 
-    /// The cache, and the node in this process that keeps its answers, if one does.
+    /// Opens the cache. Also returns the embedded node that stores the responses, if there is one.
     async fn open(&self, failure: &Failure) -> Result<(HttpCache, Option<Node>), CliError> {
         let settings = HttpCache::builder().deadline(Duration::from_secs(self.timeout));
         let settings = settings.headers(headers(&self.header)?);
@@ -215,7 +217,7 @@ fn headers(lines: &[String]) -> Result<HeaderMap, CliError> {
     lines.iter().map(|line| read(line).ok_or_else(|| bad(line))).collect()
 }
 
-/// Where a user's programs keep what they can do without.
+/// The directory for responses, inside the user's cache directory.
 fn cache_directory() -> Option<PathBuf> {
     let given = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
     let home = || std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache"));
@@ -229,7 +231,7 @@ fn progress(count: u64) -> ProgressBar {
     bar(Some(count), "fetching {bar:32} {pos} of {len}, {eta} left")
 }
 
-/// A line of the list.
+/// One row of the output.
 struct Shown {
     url: String,
     status: Option<u16>,
@@ -286,7 +288,7 @@ fn shown(fetched: &[Shown], form: Form) -> String {
     output::table(&["url", "status", "size", "ms", "cache"], fetched.iter().map(row))
 }
 
-/// Writes a body under a name that says where it is from, and cannot lead out of the directory.
+/// Saves a body under a name derived from its URL. The name cannot escape the directory.
 fn save(directory: &Path, place: usize, url: &str, body: &[u8]) -> Result<(), CliError> {
     let path = url.split(['?', '#']).next().unwrap_or_default();
     let last = path.trim_end_matches('/').rsplit('/').next().unwrap_or_default();

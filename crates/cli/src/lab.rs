@@ -1,4 +1,4 @@
-//! `mnemon lab`: a cluster on this machine, whose nodes can be killed, stopped and cut off from each other while they are used.
+//! `mnemon lab`: a local test cluster whose nodes can be killed, stopped and partitioned under load.
 
 mod console;
 mod load;
@@ -40,30 +40,30 @@ on N COMMAND        sends a command of Redis or Mnemon to node N
 quit                ends all nodes and removes their data
 ";
 
-/// How long nodes are waited for.
+/// How long to wait for nodes.
 const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// What `lab` is told.
+/// The options of `lab`.
 #[derive(Debug, Args)]
 pub(crate) struct Lab {
-    /// How many nodes.
+    /// Number of nodes.
     #[arg(value_name = "NODES", default_value = "3", value_parser = clap::value_parser!(u8).range(1..=9))]
     nodes: u8,
 
-    /// Runs the commands of a file instead of asking for them, one a line, and ends with the first that fails; - reads them from stdin.
+    /// Runs the commands in a file, one per line, and stops at the first failure; - reads them from stdin.
     #[arg(long, value_name = "FILE")]
     script: Option<PathBuf>,
 
-    /// Opens the console in the browser, where nodes can be killed and started as well; at this port, if one is given.
+    /// Opens the web console, which can also kill and start nodes; optionally on the given port.
     #[arg(long, value_name = "PORT", num_args = 0..=1, require_equals = true, default_missing_value = "0")]
     console: Option<u16>,
 }
 
-/// Starts the nodes, runs commands until there are no more, and ends the nodes.
+/// Starts the nodes, runs commands until the input ends, and stops the nodes.
 ///
 /// # Errors
-/// `System`; `Refused` for nodes that do not start, and commands of a script that fail.
+/// `System`; `Refused` if a node does not start or a script command fails.
 pub(crate) fn run(lab: &Lab) -> Result<ExitCode, CliError> {
     let place = std::env::temp_dir().join(format!("mnemon-lab-{}", std::process::id()));
     let mut cluster = Cluster { machines: Vec::new(), keys: 0, copies: None, place, board: Arc::default() };
@@ -82,25 +82,25 @@ pub(crate) fn run(lab: &Lab) -> Result<ExitCode, CliError> {
         console::open(&url);
     }
     let ended = command(lab, &cluster);
-    // The console may be at work for somebody still.
+    // A console request may still hold a reference to the cluster, so stop the nodes explicitly.
     cluster.lock().end();
     ended.map(|()| ExitCode::SUCCESS)
 }
 
-/// Has SIGTERM and Ctrl-C end the nodes with the lab, also in the middle of a command.
+/// Makes SIGTERM and Ctrl-C kill the nodes along with the lab, even in the middle of a command.
 fn end_on_signal(board: Arc<Mutex<Board>>, place: PathBuf) -> io::Result<()> {
     Signals::handle_aside(async move |mut signals| {
         let (_, status) = signals.next().await;
         let pids: Vec<String> =
             board.lock().nodes.iter().filter_map(|node| Some(node.pid?.to_string())).collect();
-        // Some may have ended already.
+        // Some may have exited already.
         drop(std::process::Command::new("kill").arg("-KILL").args(pids).output());
         drop(std::fs::remove_dir_all(place));
         std::process::exit(status)
     })
 }
 
-/// Runs commands until there are no more.
+/// Runs commands until the input ends.
 fn command(lab: &Lab, cluster: &Mutex<Cluster>) -> Result<(), CliError> {
     match &lab.script {
         Some(file) if file.as_os_str() != "-" => {
@@ -116,12 +116,12 @@ fn command(lab: &Lab, cluster: &Mutex<Cluster>) -> Result<(), CliError> {
 /// The nodes of a lab.
 struct Cluster {
     machines: Vec<Machine>,
-    /// Keys that were written so far.
+    /// The number of keys written so far.
     keys: u64,
-    /// Of the partitions, once there are any.
+    /// Replicas per partition, once the database is partitioned.
     copies: Option<u64>,
     place: PathBuf,
-    /// For the console.
+    /// The state shown in the console.
     board: Arc<Mutex<Board>>,
 }
 
@@ -164,7 +164,7 @@ fn converse(cluster: &Mutex<Cluster>) -> Result<(), CliError> {
         if line.trim().is_empty() {
             continue;
         }
-        // Without it the line is only missing in the history.
+        // A failure only leaves the line out of the history.
         let _ = editor.add_history_entry(&line);
         match run_line(cluster, line.trim()) {
             Ok(true) => {}
@@ -174,7 +174,8 @@ fn converse(cluster: &Mutex<Cluster>) -> Result<(), CliError> {
     }
 }
 
-/// Runs a command of the user; `false`: it was the last. While nodes are only watched, the console may kill and start them.
+/// Runs a user's command and returns `false` if the lab should exit. During `watch`, the console can still
+/// kill and start nodes.
 fn run_line(cluster: &Mutex<Cluster>, line: &str) -> Result<bool, CliError> {
     match line.split_once(char::is_whitespace).unwrap_or((line, "")) {
         ("watch", seconds) => {
@@ -189,14 +190,14 @@ fn run_line(cluster: &Mutex<Cluster>, line: &str) -> Result<bool, CliError> {
 }
 
 impl Cluster {
-    /// Ends all nodes and removes their data.
+    /// Kills all nodes and removes their data.
     fn end(&mut self) {
         self.machines.clear();
-        // What stays is in the system's directory for such things.
+        // Any leftovers are in the system's temporary directory.
         drop(std::fs::remove_dir_all(&self.place));
     }
 
-    /// Tells the console how the nodes are.
+    /// Publishes the state of the nodes to the console.
     fn tell(&self) {
         let seen = |machine: &Machine| Seen {
             name: format!("n{}", machine.number),
@@ -207,7 +208,7 @@ impl Cluster {
         self.board.lock().nodes = self.machines.iter().map(seen).collect();
     }
 
-    /// Runs a command, and lets the console know; `false`: it was the last.
+    /// Runs a command and updates the console. Returns `false` if the lab should exit.
     fn run(&mut self, line: &str) -> Result<bool, CliError> {
         line.clone_into(&mut self.board.lock().busy);
         let ran = self.execute(line);
@@ -280,7 +281,7 @@ impl Cluster {
         self.start(number)
     }
 
-    /// Gives every database to all nodes, but for the one that `partition` divides.
+    /// Replicates every database on all nodes, except the one that `partition` uses.
     fn share(&mut self) -> Result<(), CliError> {
         for database in (0..16).map(|number| format!("db{number}")).filter(|name| name != PARTITIONED) {
             let said = self.machines[0].ask(&["T.PLACE", &database, "COPIES", "all"])?;
@@ -291,7 +292,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Keeps the keys in a database that is partitioned.
+    /// Switches to a partitioned database for the keys.
     fn partition(&mut self, copies: u64) -> Result<(), CliError> {
         if self.copies.is_some() {
             return refuse(
@@ -310,13 +311,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a node; it joins the first other one that runs, if it is new.
+    /// Starts a node. A new node joins through the first other node that is running.
     fn start(&mut self, number: usize) -> Result<(), CliError> {
         let others = self.machines.iter().filter(|machine| machine.number != number);
         let join: Vec<String> = others.filter_map(|machine| machine.cluster.clone()).collect();
         let machine = &mut self.machines[number - 1];
         machine.start(&join)?;
-        // One without a majority goes on waiting by itself.
+        // A node cannot become ready without a quorum, so wait only if there is one.
         let running = self.machines.iter().filter(|machine| machine.state == State::Running).count();
         let machine = &self.machines[number - 1];
         if running * 2 > self.machines.len() {
@@ -325,7 +326,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Cuts each node of one group off from those of the other.
+    /// Partitions the network between two groups of nodes.
     fn cut(&mut self, groups: &str) -> Result<(), CliError> {
         let Some((one, other)) = groups.split_once('|') else {
             return refuse("between whom? For example: cut 1 | 2,3");
@@ -352,7 +353,7 @@ impl Cluster {
     fn fill(&mut self, words: &str) -> Result<(), CliError> {
         let (of, count) = words.split_once(char::is_whitespace).unwrap_or((words, "1000"));
         let count = number(count.trim())?;
-        // A cache is filled with the same keys again.
+        // The partitioned database acts as a cache and is refilled with the same keys.
         let first = if self.copies.is_some() { 0 } else { self.keys };
         self.keys = first + count;
         let told = fill(self.machine(of)?, first, count)?;
@@ -360,7 +361,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until all nodes that run have the same number of keys.
+    /// Waits until all running nodes have the same number of keys.
     fn settle(&self) -> Result<(), CliError> {
         let began = Instant::now();
         if let Some(copies) = self.copies {
@@ -380,7 +381,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until each partition has its copies, and all nodes have alike many.
+    /// Waits until every partition has all its replicas and they are spread evenly across the nodes.
     fn settle_partitions(&self, copies: u64, began: Instant) -> Result<(), CliError> {
         wait_until("the partitions to be where they belong", || {
             let running = self.machines.iter().filter(|machine| machine.state == State::Running);
@@ -398,7 +399,7 @@ impl Cluster {
     }
 
     fn stat(&self) -> String {
-        // One that is cut off knows no leader.
+        // A node that is cut off sees no leader, so prefer a view that has one.
         let all = self.machines.iter().filter_map(|machine| machine.nodes().ok());
         let seen: Vec<Node> =
             all.max_by_key(|nodes| nodes.iter().any(|node| node.role == "leader")).unwrap_or_default();
@@ -428,7 +429,7 @@ fn number(word: &str) -> Result<u64, CliError> {
     word.parse().map_err(|_| CliError::Refused(format!("{word:?} is no number")))
 }
 
-/// Looks again and again until it is so.
+/// Polls until the condition holds.
 fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) -> Result<(), CliError> {
     let began = Instant::now();
     while !is_so() {

@@ -1,8 +1,8 @@
-//! Where settings come from: flags beat the environment, that beats the configuration file, that beats the defaults.
+//! Merges the sources of settings. In order of precedence: flags, the environment, the configuration file, defaults.
 //!
-//! The flags are the one list of settings: a key of the file is a flag's name with `_` for `-`, and its value is read as
-//! the flag's would be. What must stay true: a file with a key or a value that cannot be is refused with the line, also
-//! when something else beats that value.
+//! The flags are the only list of settings. A key in the file is a flag name with `_` for `-`, and its value
+//! is parsed like the flag's. Invariant: an invalid key or value in the file is rejected with its line
+//! number, even if another source overrides it.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -16,9 +16,9 @@ use toml::de::{DeTable, DeValue};
 
 use crate::error::CliError;
 
-/// The setting that names the file; it cannot stand in the file.
+/// The setting that names the file. It is not allowed in the file itself.
 const FILE: &str = "config";
-/// A file larger than this is none of ours.
+/// The maximum size of a configuration file.
 const FILE_MAX: u64 = 1 << 20;
 
 /// Where a value came from.
@@ -30,7 +30,7 @@ pub(crate) enum Source {
     Environment(String),
     /// A line of the configuration file.
     File { path: PathBuf, line: usize },
-    /// Nobody said anything.
+    /// The setting was not given.
     Default,
 }
 
@@ -45,28 +45,28 @@ impl std::fmt::Display for Source {
     }
 }
 
-/// A setting as it is in force.
+/// The effective value of a setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Effective {
-    /// As in the file.
+    /// The name as written in the configuration file.
     pub(crate) name: String,
-    /// As text; a secret is not shown.
+    /// The value as text. Secrets are hidden.
     pub(crate) value: String,
     pub(crate) source: Source,
 }
 
-/// What is shown for a secret.
+/// The placeholder for a secret.
 const HIDDEN: &str = "(hidden)";
 
 /// An entry of the file.
 struct Entry {
     line: usize,
-    /// The words that say the same on the command line; several for a list, none for `false`.
+    /// The equivalent command-line arguments: several for a list, none for `false`.
     words: Vec<OsString>,
 }
 
-/// The words of a command line with those added that the configuration file stands for, and the sources of all settings.
-/// `command` is the whole program's, `path` the names of the subcommand that has the settings.
+/// Returns the command line extended with the arguments from the configuration file, and the source of every
+/// setting. `command` is the root command, and `path` names the subcommand that has the settings.
 ///
 /// # Errors
 /// `Usage` for the command line, `File` for the file.
@@ -104,7 +104,8 @@ pub(crate) fn resolve(
     Ok((all, effective.collect()))
 }
 
-/// The command as one that takes an empty variable of the environment for one that is not set, as containers and units write them.
+/// Makes the command treat empty environment variables as unset, because containers and systemd units often
+/// define them.
 pub(crate) fn without_empty(command: Command) -> Command {
     let heeded = |arg: Arg| {
         let is_empty = arg.get_env().and_then(std::env::var_os).is_some_and(|value| value.is_empty());
@@ -113,7 +114,8 @@ pub(crate) fn without_empty(command: Command) -> Command {
     command.mut_args(heeded).mut_subcommands(without_empty)
 }
 
-/// What a command line and the environment say. A setting that needs another one may find it in the file.
+/// Parses the command line and the environment. Missing required settings are tolerated, because the file may
+/// supply them.
 fn told_by(command: &Command, words: &[OsString]) -> Result<ArgMatches, clap::Error> {
     match command.clone().try_get_matches_from(words) {
         Err(error) if error.kind() == ErrorKind::MissingRequiredArgument => {
@@ -126,13 +128,13 @@ fn told_by(command: &Command, words: &[OsString]) -> Result<ArgMatches, clap::Er
 /// Why settings could not be read.
 #[derive(Debug)]
 pub(crate) enum ResolveError {
-    /// The command line or the environment, or a wish for help.
+    /// An invalid command line or environment, or a request for help.
     Usage(clap::Error),
     /// The configuration file.
     File(CliError),
 }
 
-/// The subcommand at `path`, and what was said to it.
+/// The subcommand at `path` and its matches.
 fn descend<'a>(
     command: &'a Command,
     matches: &'a ArgMatches,
@@ -144,7 +146,7 @@ fn descend<'a>(
     })
 }
 
-/// The settings among a subcommand's arguments: those that the environment can give.
+/// The arguments of a subcommand that are settings, meaning that they have an environment variable.
 fn settings(command: &Command) -> impl Iterator<Item = &Arg> {
     command.get_arguments().filter(|arg| arg.get_env().is_some())
 }
@@ -153,7 +155,7 @@ fn variable(arg: &Arg) -> String {
     arg.get_env().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// The environment variable of the setting with this flag, in a command or below it.
+/// The environment variable for a long flag of the command or one of its subcommands.
 pub(crate) fn variable_of(command: &Command, long: &str) -> Option<String> {
     let own = settings(command).find(|arg| arg.get_long() == Some(long)).map(variable);
     own.or_else(|| command.get_subcommands().find_map(|below| variable_of(below, long)))
@@ -163,7 +165,7 @@ fn is_said(told: &ArgMatches, id: &str) -> bool {
     matches!(told.value_source(id), Some(ValueSource::CommandLine | ValueSource::EnvVariable))
 }
 
-/// A value for people.
+/// Formats a value for display.
 fn shown(arg: &Arg, matches: &ArgMatches) -> String {
     let id = arg.get_id().as_str();
     if matches!(arg.get_action(), ArgAction::SetTrue | ArgAction::SetFalse) {
@@ -180,14 +182,14 @@ fn shown(arg: &Arg, matches: &ArgMatches) -> String {
     }
 }
 
-/// What the help says about a default that is not one fixed value: `[default: half the cores]`.
+/// The help's description of a computed default, such as `[default: half the cores]`.
 fn default_text(arg: &Arg) -> String {
     let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
     let text = help.split_once("[default: ").and_then(|(_, rest)| rest.split_once(']'));
     text.map_or_else(|| "(none)".to_owned(), |(text, _)| format!("({text})"))
 }
 
-/// Reads the file and holds every entry against the flag of the same name.
+/// Reads the file and validates every entry against the flag of the same name.
 fn read(file: &Path, target: &Command) -> Result<BTreeMap<String, Entry>, ResolveError> {
     let refuse = |cause: String| ResolveError::File(CliError::ConfigFile { path: file.to_owned(), cause });
     let size = std::fs::metadata(file).map_err(|cause| refuse(cause.to_string()))?.len();
@@ -212,7 +214,7 @@ fn read(file: &Path, target: &Command) -> Result<BTreeMap<String, Entry>, Resolv
             .find(|arg| arg.get_id() == name && name != FILE)
             .ok_or_else(|| refuse(unknown(name, target)))?;
         let words = words_for(arg, value).map_err(|cause| refuse(format!("{name}: {cause}")))?;
-        // Held against the flag alone, so that what is wrong is told with its line.
+        // Validate each entry separately, so that an error can name its line.
         let tried = alone(arg).try_get_matches_from(words.clone());
         if let Err(error) = tried {
             return Err(refuse(crate::refusals::first_paragraph(&error)));
@@ -222,7 +224,7 @@ fn read(file: &Path, target: &Command) -> Result<BTreeMap<String, Entry>, Resolv
     Ok(entries)
 }
 
-/// A command line that has this setting and nothing else, no environment and no setting that it needs.
+/// A command with only this setting, without its environment variable or its dependencies.
 fn alone(arg: &Arg) -> Command {
     let id = arg.get_id().as_str().to_owned();
     let mut copy =
@@ -241,7 +243,7 @@ fn unknown(name: &str, target: &Command) -> String {
     format!("there is no setting {shown:?}; the settings are {}", known.join(", "))
 }
 
-/// The words that say the same as an entry of the file.
+/// Converts an entry of the file to command-line arguments.
 fn words_for(arg: &Arg, value: &Spanned<DeValue<'_>>) -> Result<Vec<OsString>, String> {
     let flag = format!("--{}", arg.get_long().unwrap_or(arg.get_id().as_str()));
     let is_switch = matches!(arg.get_action(), ArgAction::SetTrue);

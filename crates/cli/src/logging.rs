@@ -1,4 +1,4 @@
-//! The log: to stderr, for people or for machines, as much as is asked for; the last lines stay in memory for the console.
+//! Logging to stderr, as text or JSON. The most recent lines are also kept in memory for the console.
 
 use std::io::{self, IsTerminal};
 
@@ -11,18 +11,18 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use crate::arguments::LogFormat;
 use crate::error::CliError;
 
-/// Changes what is logged from now on.
+/// Replaces the log filter at run time.
 pub(crate) type Reload = Box<dyn Fn(EnvFilter) + Send>;
 
-/// Starts the log of this process, whose last lines `buffer` gets. To be called once, before anything is logged.
+/// Initializes logging, with recent lines copied to `buffer`. Call it once, before anything is logged.
 ///
 /// # Errors
 /// `LogFilter`.
 pub(crate) fn start(level: Option<&str>, format: LogFormat, buffer: &LogBuffer) -> Result<Reload, CliError> {
     let log = tracing_subscriber::fmt().with_env_filter(filter(level)?).with_writer(io::stderr);
-    // A log that nobody reads any more must not take the node down with it.
+    // A closed stderr must not crash the node.
     let log = log.log_internal_errors(false);
-    // It fails only when the log has ended, with the process.
+    // Reloading fails only after the subscriber is dropped, when the process exits.
     match format {
         LogFormat::Human => {
             let log = log.with_ansi(io::stderr().is_terminal()).with_filter_reloading();
@@ -39,11 +39,11 @@ pub(crate) fn start(level: Option<&str>, format: LogFormat, buffer: &LogBuffer) 
     }
 }
 
-/// The words without the spaces around them. Refuses a word that is no level: it would be taken for a module's name, and
-/// silence all others.
+/// Trims the directives. Rejects one without a valid level, which would be parsed as a module name and
+/// silence all other modules.
 fn levels(wanted: &str) -> Result<String, String> {
     let words: Vec<_> = wanted.split(',').map(str::trim).filter(|word| !word.is_empty()).collect();
-    // The library takes an empty word for a level.
+    // `LevelFilter` accepts the empty string as a level.
     let is_level = |word: &str| !word.is_empty() && word.parse::<LevelFilter>().is_ok();
     let has_level = |word: &str| word.rsplit(['=', ']']).next().is_some_and(is_level);
     match words.iter().find(|word| !has_level(word)) {
@@ -54,7 +54,7 @@ fn levels(wanted: &str) -> Result<String, String> {
     }
 }
 
-/// What is logged: what the setting says, else `RUST_LOG`, else all from `info` upwards.
+/// The log filter: the setting if given, otherwise `RUST_LOG`, otherwise `info`.
 ///
 /// # Errors
 /// `LogFilter`.

@@ -1,8 +1,10 @@
-//! The `mnemon` binary: a node of its own, for Redis clients, and the tools for those who run it.
+//! The `mnemon` binary: a standalone node for Redis clients, and the tools to operate it.
 //!
-//! Here are the command line, the log, signals and exit statuses; what a node is belongs to `mnemon-node`. Status 0 is an
-//! orderly end, 1 a refusal by a running node, 2 a command line or setting that cannot be, an address that cannot be
-//! listened on, or a node that cannot be asked; `check alarms` alone ends as monitoring plugins do. Whatever goes wrong is told in one line on stderr.
+//! This crate handles the command line, logging, signals and exit statuses; the node itself is in
+//! `mnemon-node`. Exit status 0 means success, and 1 means that a running node rejected the request. Status 2
+//! means an invalid command line or setting, an address that cannot be bound, or an unreachable node. Only
+//! `check alarms` differs: it uses the statuses of monitoring plugins. Every error is reported in one line on
+//! stderr.
 
 mod arguments;
 mod bench;

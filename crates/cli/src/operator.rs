@@ -1,4 +1,4 @@
-//! The operator's side of a node's HTTP listener: one question, one answer, a deadline.
+//! A blocking client for a node's HTTP API, with a timeout for each request.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,54 +13,54 @@ use crate::client::Server;
 use crate::error::CliError;
 use crate::trust::Trust;
 
-/// Seconds that a long row of commands may take at least.
+/// The minimum timeout for long command pipelines, in seconds.
 const REDIS_WITHIN: u64 = 60;
-/// An answer may have so many bytes.
+/// The maximum size of a response, in bytes.
 const ANSWER_MAX: u64 = 64 << 20;
 
-/// Which node is asked.
+/// The node to connect to.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Target {
-    /// The node's HTTP address; https:// where it speaks TLS.
+    /// The node's HTTP address; use https:// for TLS.
     #[arg(long, env = "MNEMON_CONNECT_HTTP", value_name = "URL", default_value = "http://127.0.0.1:7072")]
     connect: String,
 
-    /// The user whose password it is.
+    /// The user to authenticate as.
     #[arg(long, env = "MNEMON_LOGIN", value_name = "NAME", default_value = "default")]
     user: String,
 
-    /// The password; better given by the environment, where other users of this machine cannot read it.
+    /// The password; prefer the environment variable, which other users of this machine cannot read.
     #[arg(long, env = "MNEMON_PASSWORD", value_name = "PASSWORD", hide_env_values = true)]
     password: Option<String>,
 
     #[command(flatten)]
     trust: Trust,
 
-    /// How long to wait for an answer, in seconds.
+    /// Response timeout in seconds.
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = clap::value_parser!(u64).range(1..=3600))]
     timeout: u64,
 }
 
-/// An answer: its status and its text.
+/// The status and body of a response.
 pub(crate) struct Said {
     pub(crate) status: u16,
     pub(crate) text: String,
 }
 
 impl Target {
-    /// A node that asks for no password and speaks no TLS.
+    /// A node without a password or TLS.
     pub(crate) fn at(url: &str) -> Self {
         let trust = Trust { ca: None };
         Self { connect: url.to_owned(), user: "default".to_owned(), password: None, trust, timeout: 10 }
     }
 
-    /// The address without a slash at its end; `http://` may be left out.
+    /// The base URL without a trailing slash. The scheme defaults to `http://`.
     pub(crate) fn url(&self) -> String {
         let url = self.connect.trim_end_matches('/');
         if url.contains("://") { url.to_owned() } else { format!("http://{url}") }
     }
 
-    /// The address of the same node for Redis clients, with the same login.
+    /// The RESP address of the same node, with the same credentials.
     ///
     /// # Errors
     /// `Unreachable`; `Refused` when it has none.
@@ -71,7 +71,7 @@ impl Target {
             CliError::Refused("the node has no address for Redis clients; start it with --resp".to_owned())
         })?;
         let url = self.url();
-        // A node that listens everywhere is reached where it was asked.
+        // If the node listens on all interfaces, use the host of its HTTP URL.
         let connect = match url.parse::<Uri>().ok().as_ref().and_then(Uri::host) {
             Some(host) if address.ip().is_unspecified() => format!("{host}:{}", address.port()),
             _ => address.to_string(),
@@ -81,7 +81,7 @@ impl Target {
         Ok(Server { connect, user, password, tls, trust, timeout: self.timeout.max(REDIS_WITHIN) })
     }
 
-    /// Asks for a path.
+    /// Sends a GET request.
     ///
     /// # Errors
     /// `Unreachable`.
@@ -89,18 +89,19 @@ impl Target {
         self.said(self.request(path, None)?)
     }
 
-    /// Asks for something to be done, with a body of JSON.
+    /// Sends a POST request with a JSON body.
     ///
     /// # Errors
-    /// `Unreachable`; whether it was done is then not known.
+    /// `Unreachable`; the outcome of the request is then unknown.
     pub(crate) fn post(&self, path: &str, body: &[u8]) -> Result<Said, CliError> {
         self.said(self.request(path, Some(body))?)
     }
 
-    /// Writes the answer of a path to `out`, however long it is; the bytes.
+    /// Streams the response for a path to `out`, without a size limit. Returns the number of bytes.
     ///
     /// # Errors
-    /// `Unreachable`, also when the answer breaks off; `Refused` with what the node says; `System` of `out`.
+    /// `Unreachable`, also if the response is cut off; `Refused` with the node's error; `System` if writing
+    /// to `out` fails.
     pub(crate) fn download(&self, path: &str, out: &mut impl std::io::Write) -> Result<u64, CliError> {
         let response = self.request(path, None)?;
         if response.status().as_u16() != 200 {
@@ -121,7 +122,7 @@ impl Target {
         CliError::Unreachable { url: self.url(), cause }
     }
 
-    /// Sends a request and waits for the head of its answer.
+    /// Sends a request and waits for the response headers.
     fn request(&self, path: &str, body: Option<&[u8]>) -> Result<Response<Body>, CliError> {
         let url = self.url();
         let deadline = Some(Duration::from_secs(self.timeout));
@@ -161,18 +162,18 @@ impl Target {
         Ok(Said { status, text: text.map_err(|cause| self.failed(cause.to_string()))? })
     }
 
-    /// Asks for a path and reads the answer.
+    /// Sends a GET request and decodes the response.
     ///
     /// # Errors
-    /// `Unreachable`, `Refused` with what the node says.
+    /// `Unreachable`; `Refused` with the node's error.
     pub(crate) fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, CliError> {
         self.understand(&self.get(path)?)
     }
 
-    /// Reads an answer.
+    /// Decodes a JSON response.
     ///
     /// # Errors
-    /// `Refused` with what the node says.
+    /// `Refused` with the node's error.
     pub(crate) fn understand<T: DeserializeOwned>(&self, said: &Said) -> Result<T, CliError> {
         if !matches!(said.status, 200 | 202) {
             return Err(self.refusal(said));
@@ -187,7 +188,7 @@ impl Target {
 
     fn refusal(&self, said: &Said) -> CliError {
         CliError::Refused(match serde_json::from_str::<Failure>(&said.text) {
-            // What the node says is for clients of HTTP.
+            // The node's message is written for HTTP clients, so replace it.
             Ok(failure) if failure.error == "NOAUTH" && self.password.is_none() => {
                 "NOAUTH the node has a password: set MNEMON_PASSWORD, or say --password".to_owned()
             }

@@ -1,4 +1,4 @@
-//! What commands print on stdout: tables for people, JSON for programs.
+//! Output on stdout, as tables or JSON.
 
 use std::io::Write as _;
 
@@ -6,27 +6,27 @@ use clap::ValueEnum;
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, Table};
 
-/// How an answer is printed.
+/// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Form {
-    /// For people.
+    /// A human-readable table.
     Table,
-    /// For programs.
+    /// Machine-readable JSON.
     Json,
 }
 
-/// Writes to stdout. A reader that has gone, `mnemon ctl tables | head -1`, is no failure.
+/// Writes to stdout. A closed pipe, as in `mnemon ctl tables | head -1`, is not an error.
 pub(crate) fn print(text: &str) {
     let mut out = std::io::stdout().lock();
     drop(out.write_all(text.as_bytes()).and_then(|()| out.flush()));
 }
 
-/// Writes a line for people to stderr, where it is no part of what a program reads.
+/// Writes a message to stderr, so that it does not mix with machine-readable output.
 pub(crate) fn note(text: &str) {
     drop(writeln!(std::io::stderr(), "mnemon: {text}"));
 }
 
-/// Rows below a header, in columns; columns that hold nothing but numbers stand to the right.
+/// Formats rows as a table with a header. Numeric columns are right-aligned.
 pub(crate) fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let rows: Vec<Vec<String>> = rows.map(|row| row.iter().map(|cell| printable(cell)).collect()).collect();
     let mut table = Table::new();
@@ -44,7 +44,7 @@ pub(crate) fn table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) ->
     lines
 }
 
-/// A column's name in capitals; units stay as they are.
+/// Converts a column name to upper case, except for units.
 fn title(name: &str) -> String {
     let word = |word: &str| if word == "µs" { word.to_owned() } else { word.to_uppercase() };
     name.split(' ').map(word).collect::<Vec<_>>().join(" ")
@@ -56,12 +56,12 @@ fn is_number(cell: &str) -> bool {
         || cell == "-"
 }
 
-/// A cell without signs that would move the terminal's cursor or change its colours.
+/// Replaces control characters, which could move the terminal's cursor or change its colours.
 pub(crate) fn printable(cell: &str) -> String {
     cell.chars().map(|sign| if sign.is_control() { '\u{fffd}' } else { sign }).collect()
 }
 
-/// Bytes for people.
+/// Formats a size with a binary unit.
 pub(crate) fn human_bytes(bytes: u64) -> String {
     let units = [(1_u64 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
     match units.into_iter().find(|(unit, _)| bytes >= *unit) {
@@ -70,7 +70,7 @@ pub(crate) fn human_bytes(bytes: u64) -> String {
     }
 }
 
-/// A duration for people, in its two largest units.
+/// Formats a duration in its two largest units.
 pub(crate) fn human_seconds(seconds: u64) -> String {
     let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);
     match (days, hours, minutes) {

@@ -1,4 +1,5 @@
-//! How far long work is: as a bar on a terminal, in lines elsewhere. How far a node is with loading its tables, its log and `/readyz` tell, too.
+//! Progress of long operations: a bar on a terminal, plain lines otherwise. A node also reports its loading
+//! progress in its log and at `/readyz`.
 
 use std::io::IsTerminal as _;
 use std::time::Duration;
@@ -9,10 +10,10 @@ use mnemon_node::{Node, NodeError};
 use crate::output::note;
 
 const LOADING: &str = "loading {bar:32} {percent:>3} % of {human_len} rows, {eta} left  {msg}";
-/// How often the bar moves.
+/// The update interval of the bar.
 const STEP: Duration = Duration::from_millis(100);
 
-/// Waits until the node has loaded its tables, and shows how that goes on.
+/// Waits until the node has loaded its tables, showing the progress.
 ///
 /// # Errors
 /// As [`Node::loaded`].
@@ -33,7 +34,7 @@ pub(crate) async fn watch(node: &Node) -> Result<(), NodeError> {
             }
             return ended;
         }
-        // The whole is what was left when the bar was first drawn; tables that are done are no longer listed.
+        // Fix the total when the bar is first drawn, because finished tables drop out of the list.
         let (bar, whole) = drawn.get_or_insert_with(|| (bar(Some(total), LOADING), total));
         bar.set_position(whole.saturating_sub(total.saturating_sub(done)));
         let names: Vec<&str> = loading.iter().take(3).map(|table| table.table.as_str()).collect();
@@ -41,14 +42,14 @@ pub(crate) async fn watch(node: &Node) -> Result<(), NodeError> {
     }
 }
 
-/// A bar with this template, which is hidden where there is no terminal. `None`: nobody knows how much there is.
+/// Creates a progress bar that is hidden without a terminal. `total` is `None` if it is unknown.
 pub(crate) fn bar(total: Option<u64>, template: &str) -> ProgressBar {
     let bar = total.map_or_else(ProgressBar::no_length, ProgressBar::new);
-    // Templates are fixed, and the plain bar does as well.
+    // The templates are constants, and the default style is an acceptable fallback.
     bar.with_style(ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()))
 }
 
-/// Says once what goes on, whether or not there is a bar.
+/// Prints a status line, whether or not the bar is visible.
 pub(crate) fn tell(bar: &ProgressBar, text: &str) {
     if bar.is_hidden() {
         note(text);
@@ -57,7 +58,7 @@ pub(crate) fn tell(bar: &ProgressBar, text: &str) {
     }
 }
 
-/// Says that a copy has all that its source has.
+/// Reports that a copy has caught up with its source.
 pub(crate) fn tell_in_step(bar: &ProgressBar, source: &str) {
     tell(
         bar,

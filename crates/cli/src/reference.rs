@@ -1,6 +1,6 @@
-//! Texts made from the command line's grammar: the manual page, and what shells complete commands and flags by.
+//! Generates the manual page and shell completions from the command-line grammar.
 //!
-//! Both hold all of the grammar and nothing else, so that a new flag is in them without another line.
+//! Both are derived entirely from the grammar, so new flags appear in them automatically.
 
 #[cfg(test)]
 mod settings;
@@ -12,7 +12,7 @@ use clap_complete::Shell;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 
-/// The statuses that the program ends with.
+/// The exit statuses of the program.
 const STATUSES: [(&str, &str); 4] = [
     ("0", "An orderly end; yes, of a question."),
     ("1", "A running node refuses, or answers no."),
@@ -23,9 +23,9 @@ const STATUSES: [(&str, &str); 4] = [
     ("3", "Of `mnemon check alarms` alone: the node cannot be asked. There, 1 is a warning and 2 critical."),
 ];
 
-/// The script by which a shell completes the words of `program`. That of fish ends at `ctl backup` and knows nothing behind it.
+/// The completion script for `program`. The fish script covers only two levels of subcommands, such as `ctl backup`.
 pub(crate) fn completions(program: Command, shell: Shell) -> String {
-    // `serve` may be left out, so its flags stand behind the program's name, too.
+    // `serve` is optional, so its flags can also follow the program name directly.
     let settings: Vec<Arg> =
         program.find_subcommand("serve").into_iter().flat_map(Command::get_arguments).cloned().collect();
     let name = program.get_name().to_owned();
@@ -63,7 +63,7 @@ fn write_page(program: &Command, out: &mut Vec<u8>) -> io::Result<()> {
     statuses.to_writer(out)
 }
 
-/// A section for each command below this one that can be run.
+/// Writes a section for each leaf command below this one.
 fn write_commands(above: &Command, out: &mut Vec<u8>) -> io::Result<()> {
     for command in above.get_subcommands() {
         if command.has_subcommands() {
@@ -79,7 +79,7 @@ fn write_commands(above: &Command, out: &mut Vec<u8>) -> io::Result<()> {
         if command.get_arguments().next().is_some() {
             page.render_options_section(&mut section)?;
         }
-        // They are parts of this section. A line of text never begins with a full stop: it would be escaped.
+        // Demote the headings to subsections. Text lines cannot match, because a leading full stop is escaped.
         let section = String::from_utf8_lossy(&section).replace("\n.SH ", "\n.SS ");
         out.extend_from_slice(section.as_bytes());
     }

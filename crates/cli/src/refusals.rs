@@ -1,7 +1,7 @@
-//! What is wrong with a command line or a variable of the environment, in one line that names its cause.
+//! One-line error messages for an invalid command line or environment variable.
 //!
-//! What clap has found is told without its usage text. A value from the environment is blamed on its variable, and a flag of
-//! Redis is answered with the one that does the same here.
+//! Clap's error is printed without its usage text. An invalid value from the environment is attributed to its
+//! variable, and for a Redis flag the Mnemon equivalent is suggested.
 
 use std::ffi::OsString;
 
@@ -10,7 +10,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use crate::layers;
 
-/// Flags that users of Redis try first, and what does the same here.
+/// Common Redis flags and their Mnemon equivalents.
 const REDIS_FLAGS: [(&str, &str); 13] = [
     ("--port", "--resp 127.0.0.1:PORT"),
     ("--bind", "--resp HOST:PORT"),
@@ -27,7 +27,7 @@ const REDIS_FLAGS: [(&str, &str); 13] = [
     ("--replicaof", "--cluster and --join"),
 ];
 
-/// Why `program` refuses these words.
+/// Explains in one line why `program` rejected these arguments.
 pub(crate) fn in_one_line(program: &Command, error: &clap::Error, words: &[OsString]) -> String {
     if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
         return missing_command(program, words);
@@ -41,7 +41,7 @@ pub(crate) fn in_one_line(program: &Command, error: &clap::Error, words: &[OsStr
     }
 }
 
-/// That the words call a command that has commands of its own, and none of these.
+/// The message for a command that was given without its required subcommand.
 fn missing_command(program: &Command, words: &[OsString]) -> String {
     let mut command = program;
     for word in words {
@@ -51,7 +51,7 @@ fn missing_command(program: &Command, words: &[OsString]) -> String {
     format!("'{}' needs one of {}", command.get_name(), names.join(", "))
 }
 
-/// The argument whose value cannot be, and the environment variable that has the value, if it has none from the command line.
+/// The invalid argument and its environment variable, if the value did not come from the command line.
 fn blamed_variable(program: &Command, error: &clap::Error, words: &[OsString]) -> Option<(String, String)> {
     let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg) else { return None };
     let flag = argument.split_whitespace().next()?;
@@ -66,7 +66,7 @@ fn blamed_variable(program: &Command, error: &clap::Error, words: &[OsString]) -
     std::env::var_os(&variable).map(|_| (argument.clone(), variable))
 }
 
-/// What is wrong, without the usage that follows it, in one line.
+/// Clap's error message in one line, without the usage text.
 pub(crate) fn first_paragraph(error: &clap::Error) -> String {
     let text = error.render().to_string();
     let lines = text.lines().map(str::trim).take_while(|line| !line.is_empty());

@@ -1,4 +1,4 @@
-//! `mnemon repair`: what is intact of a stopped node's data directory, and a directory with just that.
+//! `mnemon repair`: checks the data directory of a stopped node and salvages the intact data.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -8,22 +8,23 @@ use clap::Args;
 use crate::error::CliError;
 use crate::output::print;
 
-/// Which directory, and whether to change it.
+/// The options of `repair`.
 #[derive(Debug, Args)]
 pub(crate) struct Repair {
     /// The data directory; its node must be stopped.
     #[arg(value_name = "DIR")]
     directory: PathBuf,
 
-    /// Says what is intact and what would be lost, and changes nothing.
+    /// Reports what is intact and what would be lost, without changing anything.
     #[arg(long)]
     dry_run: bool,
 }
 
-/// Looks, repairs if it may, and tells. Status 0: the directory is intact, or is again; 1: it is damaged.
+/// Checks the directory, repairs it unless this is a dry run, and prints a report. The exit status is 0 if
+/// the directory is intact or was repaired, and 1 if it is still damaged.
 ///
 /// # Errors
-/// `Node` when a node uses the directory, or the disc fails.
+/// `Node` if a node is using the directory or the disk fails.
 pub(crate) fn run(repair: &Repair) -> Result<ExitCode, CliError> {
     let report = mnemon_node::repair(&repair.directory, repair.dry_run)?;
     print(&report.to_string());

@@ -1,4 +1,4 @@
-//! `mnemon serve`: starts a node, says where it is, and ends it when it is told to.
+//! `mnemon serve`: starts a node, prints its addresses and stops it on a signal.
 
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
@@ -13,20 +13,20 @@ use crate::logging::Reload;
 use crate::signals::{Hangups, Signals};
 use crate::{descriptors, logging, progress, systemd, webhook};
 
-/// How long the announcement waits for tables to be loaded.
+/// How long the start banner waits for tables to load.
 const READY_WITHIN: Duration = Duration::from_millis(50);
 
-/// Runs a node until a signal ends it.
+/// Runs a node until a signal stops it.
 pub(crate) fn run(settings: Settings) -> Result<(), CliError> {
     let logs = LogBuffer::new();
     let relog = logging::start(settings.log.as_deref(), settings.log_format, &logs)?;
-    // The threads that serve clients are the node's own; this one starts, waits and stops.
+    // The node has its own threads for clients. This runtime only starts it, waits and stops it.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(serve(settings, relog, logs))
 }
 
 async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(), CliError> {
-    // Taken before anybody is told that the node is there, so that a script that reads it may stop the node at once.
+    // Install the handlers before printing the banner, so that a script can stop the node as soon as it sees it.
     let mut signals = Signals::new()?;
     let mut hangups = Hangups::new()?;
     tokio::spawn(async move {
@@ -43,7 +43,7 @@ async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(),
     if let Some(url) = &settings.alarm_webhook {
         webhook::start(url.clone(), node.alarms())?;
     }
-    // A small node is ready at once and should say so.
+    // A small node loads immediately, and its banner should report it as ready.
     let mut loaded = tokio::time::timeout(READY_WITHIN, node.loaded()).await;
     if let Some(address) = node.resp_addr()
         && !matches!(loaded, Ok(Err(_)))
@@ -105,7 +105,7 @@ async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(),
     }
 }
 
-/// Reads the settings again and takes over what a running node can change by them. Certificates are followed anyway.
+/// Reloads the settings and applies those that can change at run time. Certificates are reloaded independently.
 fn reload(relog: &Reload) {
     let settings = match arguments::parse(std::env::args_os()) {
         Parsed::Serve(settings) => settings,
@@ -126,7 +126,7 @@ fn reload(relog: &Reload) {
     }
 }
 
-/// The node that the settings describe.
+/// Creates a node builder from the settings.
 ///
 /// # Errors
 /// `Usage` for a file that cannot be read.
@@ -167,7 +167,7 @@ pub(crate) fn builder(settings: &Settings) -> Result<NodeBuilder, CliError> {
     settings.cluster.apply(settings.erlang.apply(settings.clients.apply(node))?)
 }
 
-/// Says on stdout that the node is ready. Its parent may have closed that; the node runs all the same.
+/// Prints the start banner. The node keeps running if its parent has closed stdout.
 fn announce(name: &str, listeners: &Listeners) {
     let mut out = io::stdout().lock();
     let written = out.write_all(banner(name, listeners).as_bytes()).and_then(|()| out.flush());
@@ -176,27 +176,27 @@ fn announce(name: &str, listeners: &Listeners) {
     }
 }
 
-/// Where a node listens.
+/// The addresses and state shown in the start banner.
 struct Listeners {
     resp: SocketAddr,
-    /// Where TLS is spoken; it may be the address before.
+    /// The TLS address, which may equal `resp`.
     tls: Option<SocketAddr>,
     http: Option<SocketAddr>,
-    /// Where HTTPS is spoken; it may be the address before.
+    /// The HTTPS address, which may equal `http`.
     https: Option<SocketAddr>,
-    /// Where the line protocol is spoken.
+    /// The line protocol address.
     line: Option<SocketAddr>,
-    /// Where other nodes of the cluster reach it.
+    /// The address for other nodes of the cluster.
     cluster: Option<SocketAddr>,
-    /// What Erlang nodes call this one, and where they connect.
+    /// The Erlang node name and distribution address.
     erlang: Option<(String, SocketAddr)>,
-    /// A password is needed.
+    /// Whether a password is required.
     protected: bool,
     /// The data directory.
     data: Option<PathBuf>,
-    /// Tables that are still being loaded from it.
+    /// The number of tables that are still loading.
     loading: usize,
-    /// Whether tables of several nodes are still to come.
+    /// Whether the node is still waiting for replicated tables.
     awaits_cluster: bool,
 }
 

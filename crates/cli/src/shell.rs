@@ -1,7 +1,7 @@
-//! `mnemon shell`: commands typed by people, or read from a script, and their answers printed.
+//! `mnemon shell`: runs commands interactively or from a script, and prints the replies.
 //!
-//! What must stay true: a command is sent once; when the connection is lost while its answer is awaited, that is told and
-//! nothing is repeated, since it may have been applied.
+//! Invariant: a command is sent only once. If the connection is lost before the reply, the shell reports that
+//! and does not retry, because the command may have been applied.
 
 mod guide;
 mod interrupt;
@@ -23,46 +23,46 @@ use guide::Guide;
 use interrupt::Interrupt;
 use print::render;
 
-/// A line of a script may have so many bytes.
+/// The maximum length of a script line, in bytes.
 const LINE_MAX: u64 = 512 << 20;
-/// How long who listens waits between two looks at whether Ctrl-C was pressed.
+/// How often to check for Ctrl-C while listening.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Commands for a server, typed or read.
+/// The options of `shell`.
 #[derive(Debug, Args)]
 pub(crate) struct Shell {
     #[command(flatten)]
     server: Server,
 
-    /// Runs this command and ends; may be given several times.
+    /// Runs this command and exits; may be repeated.
     #[arg(short, long = "command", value_name = "COMMAND")]
     command: Vec<String>,
 
-    /// How answers are printed [default: pretty on a terminal, else raw].
+    /// Output format [default: pretty on a terminal, otherwise raw].
     #[arg(short, long, value_enum)]
     output: Option<Style>,
 }
 
-/// How an answer is printed.
+/// The output format of replies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Style {
-    /// For people: types are shown, records stand in a table.
+    /// Human-readable, with types shown and records in a table.
     Pretty,
-    /// Strings as they are, a line each.
+    /// Unquoted strings, one per line.
     Raw,
-    /// One JSON value a line.
+    /// One JSON value per line.
     Json,
 }
 
-/// An answer as people read it.
+/// Formats a reply in the pretty style.
 pub(crate) fn as_text(reply: &Reply) -> String {
     String::from_utf8_lossy(&render(reply, Style::Pretty, None)).into_owned() + "\n"
 }
 
-/// Runs commands: those of the command line, else those of stdin, typed or piped.
+/// Runs the commands given with `-c`, or otherwise those from stdin.
 ///
 /// # Errors
-/// `UnreachableResp`, `Refused` when there is no connection; `Lost` when it breaks.
+/// `UnreachableResp` or `Refused` if connecting fails; `Lost` if the connection breaks.
 pub(crate) fn run(mut shell: Shell) -> Result<ExitCode, CliError> {
     shell.server.ask_password()?;
     let by_default = if io::stdout().is_terminal() { Style::Pretty } else { Style::Raw };
@@ -76,7 +76,7 @@ pub(crate) fn run(mut shell: Shell) -> Result<ExitCode, CliError> {
     } else if io::stdin().is_terminal() {
         talk.interrupt = Some(Interrupt::new()?);
         prompt::run(&mut talk)?;
-        // Who typed has seen what failed.
+        // An interactive user has already seen any errors.
         return Ok(ExitCode::SUCCESS);
     } else {
         talk.run_script(&mut io::stdin().lock())?;
@@ -84,16 +84,16 @@ pub(crate) fn run(mut shell: Shell) -> Result<ExitCode, CliError> {
     Ok(if talk.failed { ExitCode::from(1) } else { ExitCode::SUCCESS })
 }
 
-/// A conversation with a server.
+/// A shell session.
 struct Talk {
     server: Server,
     client: Client,
     style: Style,
-    /// Columns of the terminal, where there is one.
+    /// The terminal width, if there is a terminal.
     width: Option<u16>,
-    /// Who hears Ctrl-C, on a terminal.
+    /// The Ctrl-C handler, on a terminal.
     interrupt: Option<Interrupt>,
-    /// A command was answered by an error.
+    /// Whether any command has failed.
     failed: bool,
 }
 
@@ -132,7 +132,7 @@ impl Talk {
         }
     }
 
-    /// Answers `help` in a script. It asks over a connection of its own, since the script may be within `MULTI`.
+    /// Handles `help` in a script. Uses a separate connection, because the script may be inside `MULTI`.
     fn help(&self, words: &Words) -> Result<(), CliError> {
         let lost = |cause| CliError::Lost { url: self.server.connect.clone(), cause };
         let guide = Guide::learn(&mut Client::connect(&self.server)?).map_err(lost)?;
@@ -168,7 +168,7 @@ impl Talk {
         }
     }
 
-    /// Shows messages until Ctrl-C is pressed, and ends what was begun.
+    /// Prints messages until Ctrl-C is pressed, then ends the subscription.
     fn listen(&mut self, words: &Words) -> io::Result<()> {
         let Some(interrupt) = self.interrupt.take() else { return Ok(()) };
         crate::output::print("(listening; Ctrl-C ends it)\n");
@@ -195,11 +195,11 @@ impl Talk {
         }
         self.client.wait_at_most(Some(Duration::from_secs(self.server.timeout)))?;
         let Some(end) = end_of(words) else {
-            // Nothing ends it but the end of the connection; the next line is sent through a new one.
+            // This command can be stopped only by disconnecting. The next line uses a new connection.
             return self.client.hang_up();
         };
         self.client.send(&[end])?;
-        // Messages that were on their way are not shown any more.
+        // Discard messages that were already in flight.
         self.client.send(&["PING"])?;
         while !matches!(self.client.receive()?, Reply::Simple(text) if text == "PONG") {}
         Ok(())
@@ -213,7 +213,7 @@ impl Talk {
         let mut text = render(reply, self.style, self.width);
         text.push(b'\n');
         let mut out = io::stdout().lock();
-        // A reader that has gone is no failure.
+        // A closed pipe is not an error.
         drop(out.write_all(&text).and_then(|()| out.flush()));
     }
 
@@ -223,14 +223,14 @@ impl Talk {
     }
 }
 
-/// How a command is answered.
+/// How the server responds to a command.
 #[derive(Debug, PartialEq, Eq)]
 enum Manner {
-    /// By one answer.
+    /// With one reply.
     Once,
-    /// By messages, until somebody ends it.
+    /// With a stream of messages, until the client stops it.
     Listens,
-    /// By so many messages instead of an answer.
+    /// With this many push messages instead of a reply.
     ByMessages(usize),
     /// Not at all.
     Silent,
@@ -245,13 +245,13 @@ fn manner(words: &Words) -> Manner {
         return Manner::Listens;
     }
     if ["UNSUBSCRIBE", "PUNSUBSCRIBE", "SUNSUBSCRIBE"].iter().any(|word| is(word)) {
-        // One for each name. Without names there is one: the shell has ended its subscriptions itself.
+        // One message per name. Without names there is one, because the shell has no subscriptions left.
         return Manner::ByMessages(words.len().saturating_sub(1).max(1));
     }
     if is("CLIENT") && is_at(1, "REPLY") { Manner::Silent } else { Manner::Once }
 }
 
-/// What ends the listening that a command has begun.
+/// The command that ends the subscription started by `words`.
 fn end_of(words: &Words) -> Option<&'static str> {
     let name = String::from_utf8_lossy(words.first()?).to_ascii_uppercase();
     Some(match &*name {
@@ -263,9 +263,9 @@ fn end_of(words: &Words) -> Option<&'static str> {
     })
 }
 
-/// Cuts a line into words by Redis's rules of quoting.
+/// Splits a line into words using Redis's quoting rules.
 fn split(line: &[u8]) -> Result<Words, String> {
-    // The blank keeps a line that begins with `*` from being read as something else than a line.
+    // The leading space prevents a line that starts with `*` from being parsed as a RESP array.
     let line = [b" ", line.trim_ascii(), b"\r\n"].concat();
     let mut parser = Parser::new(Limits { max_inline_len: usize::MAX, ..Limits::default() });
     match parser.advance(&line) {

@@ -1,9 +1,9 @@
-//! The wish to stop, and that to read the settings again, as the operating system brings them.
+//! Operating system signals that request a stop or a reload of the settings.
 
 use std::io;
 use std::thread;
 
-/// Waits for SIGTERM and SIGINT (Ctrl-C); elsewhere than on Unix for Ctrl-C.
+/// Waits for SIGTERM and SIGINT (Ctrl-C). Other platforms than Unix have only Ctrl-C.
 pub(crate) struct Signals {
     #[cfg(unix)]
     terminate: tokio::signal::unix::Signal,
@@ -12,7 +12,7 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// Takes the signals over; from here on they no longer end the process by themselves. Inside a tokio runtime only.
+    /// Installs the handlers, so that these signals no longer terminate the process. Requires a tokio runtime.
     pub(crate) fn new() -> io::Result<Self> {
         #[cfg(unix)]
         {
@@ -26,10 +26,11 @@ impl Signals {
         Ok(Self {})
     }
 
-    /// Takes the signals over for the rest of the process and has a thread of its own handle them, while the others wait for a server.
+    /// Installs the handlers for the rest of the process and runs `handle` on a dedicated thread, so that
+    /// other threads can block on a server.
     ///
     /// # Errors
-    /// When the system gives no thread or signals.
+    /// If the thread or the handlers cannot be created.
     pub(crate) fn handle_aside(handle: impl AsyncFnOnce(Self) + Send + 'static) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
         let signals = {
@@ -40,7 +41,7 @@ impl Signals {
         thread.spawn(move || runtime.block_on(handle(signals))).map(drop)
     }
 
-    /// Waits for the next one; gives its name and the exit status that shells know it by.
+    /// Waits for the next signal. Returns its name and its conventional exit status.
     pub(crate) async fn next(&mut self) -> (&'static str, i32) {
         #[cfg(unix)]
         tokio::select! {
@@ -57,11 +58,11 @@ impl Signals {
     }
 }
 
-/// Waits for SIGHUP, which elsewhere than on Unix never comes.
+/// Waits for SIGHUP, which exists only on Unix.
 pub(crate) struct Hangups(#[cfg(unix)] tokio::signal::unix::Signal);
 
 impl Hangups {
-    /// Takes the signal over, which otherwise ends the process. Inside a tokio runtime only.
+    /// Installs the handler, so that SIGHUP no longer terminates the process. Requires a tokio runtime.
     pub(crate) fn new() -> io::Result<Self> {
         #[cfg(unix)]
         return tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup()).map(Self);
@@ -69,7 +70,7 @@ impl Hangups {
         Ok(Self())
     }
 
-    /// Waits for the next one.
+    /// Waits for the next SIGHUP.
     pub(crate) async fn next(&mut self) {
         #[cfg(unix)]
         if self.0.recv().await.is_some() {

@@ -1,13 +1,14 @@
-//! The command that starts this node, for operators who find it down. Other nodes show it, so it has no secrets.
+//! The command that starts this node, shown to operators when it is down. Other nodes display it, so secrets
+//! are removed.
 
 use std::path::Path;
 
-/// What stands for a secret.
+/// The placeholder for a secret.
 const HIDDEN: &str = "...";
 /// Files that Docker and Podman put into each container.
 const OF_CONTAINERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
 
-/// What the grammar hides: the flags whose values are secrets, and the variables of the environment that stand for them.
+/// The flags whose values the grammar marks as secret, and their environment variables.
 struct Secrets {
     flags: Vec<String>,
     variables: Vec<String>,
@@ -29,7 +30,7 @@ impl Secrets {
     }
 }
 
-/// How this process was started: by a unit of systemd, or by a command.
+/// The command that restarts this process: through its systemd unit, or directly.
 pub(crate) fn start_command() -> String {
     let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     if let Some(unit) = unit(&groups) {
@@ -38,10 +39,10 @@ pub(crate) fn start_command() -> String {
     if std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
         && let Ok(pod) = std::env::var("HOSTNAME")
     {
-        // It is started again without being told to; this says why it is not.
+        // Kubernetes restarts the pod automatically. This command shows why it has not.
         return format!("kubectl describe pod {pod}");
     }
-    // What was started by hand within a container is started by its command.
+    // A process that was started manually inside a container is restarted with its own command.
     let is_main = std::process::id() == 1 || std::os::unix::process::parent_id() == 1;
     if is_main && OF_CONTAINERS.iter().any(|file| Path::new(file).exists()) {
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
@@ -54,7 +55,7 @@ pub(crate) fn start_command() -> String {
     command(std::env::current_dir().ok().as_deref(), variables, &words, &secrets)
 }
 
-/// The unit among `/proc/self/cgroup`, as `0::/system.slice/mnemon.service`.
+/// Finds the systemd unit in `/proc/self/cgroup`, which has lines like `0::/system.slice/mnemon.service`.
 fn unit(groups: &str) -> Option<&str> {
     let mut paths = groups.lines().filter_map(|line| line.rsplit_once(":/system.slice/"));
     paths.find_map(|(_, path)| {
@@ -95,7 +96,7 @@ fn command(
     told.join(" ")
 }
 
-/// A word as shells take it.
+/// Quotes a word for the shell.
 fn quoted(word: &str) -> String {
     let is_plain = |sign: char| sign.is_ascii_alphanumeric() || "-_./:=,@%+".contains(sign);
     if !word.is_empty() && word.chars().all(is_plain) {

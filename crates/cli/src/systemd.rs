@@ -1,6 +1,6 @@
-//! What systemd is told of a service of `Type=notify`: that it takes clients. What starts after the service waits until then.
+//! Notifies systemd (`Type=notify`) that the node accepts clients. Dependent units wait for this notification.
 
-/// Says that the node answers. Does nothing where no one asked to be told.
+/// Sends the readiness notification. Does nothing if `NOTIFY_SOCKET` is not set.
 #[cfg(target_os = "linux")]
 pub(crate) fn ready() {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return };
@@ -12,7 +12,7 @@ pub(crate) fn ready() {
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn ready() {}
 
-/// Sends a message to a socket that is a path or, behind an `@`, a name that only the kernel knows.
+/// Sends a message to a Unix socket, given as a path or, with a leading `@`, as an abstract name.
 #[cfg(target_os = "linux")]
 fn send(socket: &std::ffi::OsStr, message: &str) -> std::io::Result<()> {
     use std::os::linux::net::SocketAddrExt as _;

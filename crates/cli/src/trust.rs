@@ -1,4 +1,4 @@
-//! Which certificates the tools trust, and TLS as they speak it.
+//! Trusted certificates and TLS connections for the command-line tools.
 
 use std::net::TcpStream;
 use std::path::PathBuf;
@@ -16,15 +16,15 @@ use crate::error::CliError;
 /// A blocking connection over TLS.
 pub(crate) type SecureStream = StreamOwned<ClientConnection, TcpStream>;
 
-/// Whose certificates are trusted.
+/// The source of trusted certificates.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Trust {
-    /// A PEM file with the certificates to trust [default: those of this system].
+    /// PEM file with the certificates to trust [default: the system's trust store].
     #[arg(long, env = "MNEMON_CA", value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
 }
 
-/// What does the arithmetic.
+/// The cryptography provider.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
@@ -40,7 +40,7 @@ impl Trust {
             Some(file) => CertificateDer::pem_file_iter(file)
                 .and_then(Iterator::collect)
                 .map_err(|cause| refused(cause.to_string()))?,
-            // Some of its files may be unreadable; what matters is whether any could be read.
+            // Ignore unreadable files in the system's store, as long as some certificate loads.
             None => rustls_native_certs::load_native_certs().certs,
         };
         if found.is_empty() { Err(refused("there is no certificate in it".to_owned())) } else { Ok(found) }
@@ -50,7 +50,7 @@ impl Trust {
         self.ca.as_ref().map_or_else(|| "this system's list".to_owned(), |file| file.display().to_string())
     }
 
-    /// TLS that trusts them.
+    /// A TLS client configuration that trusts these certificates.
     ///
     /// # Errors
     /// `Trust`.
@@ -69,7 +69,7 @@ impl Trust {
         Ok(Arc::new(config))
     }
 
-    /// The same for requests by HTTP.
+    /// The TLS configuration for HTTP requests.
     ///
     /// # Errors
     /// `Trust`.
@@ -84,17 +84,17 @@ impl Trust {
 /// The name that a server's certificate must have, from HOST:PORT.
 ///
 /// # Errors
-/// What is wrong with the name.
+/// A message if the host name is invalid.
 pub(crate) fn server_name(address: &str) -> Result<ServerName<'static>, String> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
     ServerName::try_from(host.to_owned()).map_err(|cause| format!("{host}: {cause}"))
 }
 
-/// Speaks TLS through a connection; the handshake happens with the first bytes.
+/// Wraps a connection in TLS. The handshake happens on first use.
 ///
 /// # Errors
-/// What is wrong with the host's name.
+/// A message if the host name is invalid.
 pub(crate) fn secure(
     config: Arc<ClientConfig>,
     address: &str,

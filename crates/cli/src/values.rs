@@ -1,4 +1,4 @@
-//! Values of flags: texts in, checked values out.
+//! Parsers for flag values.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 
@@ -6,7 +6,7 @@ use mnemon_node::{Bounds, Durability, Storage, parse_durability};
 
 use crate::arguments::ListenAddress;
 
-/// An address, or a host's name with a port; of several addresses an IPv4 one, as clients try that first.
+/// Parses an address, or resolves a host name with a port. Prefers IPv4, because clients try it first.
 pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
     let form = "write HOST:PORT, for example 127.0.0.1:7070 or [::1]:7070";
     let found: Vec<SocketAddr> =
@@ -15,7 +15,7 @@ pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
     best.copied().ok_or_else(|| format!("the host has no address; {form}"))
 }
 
-/// A host's name as requests say it, without a port.
+/// Parses a host name without a port, as it appears in requests.
 pub(crate) fn host_name(text: &str) -> Result<String, String> {
     let is_part = |char: char| char.is_ascii_alphanumeric() || "-_.".contains(char);
     if !text.is_empty() && text.chars().all(is_part) {
@@ -32,14 +32,14 @@ pub(crate) fn storage(text: &str) -> Result<Storage, String> {
     }
 }
 
-/// Bytes, with Redis's units.
+/// Parses a size with Redis's units.
 pub(crate) fn bytes(text: &str) -> Result<u64, String> {
     let mut bounds = Bounds::default();
     bounds.set("maxmemory", text).map_err(with_example)?;
     Ok(bounds.max_memory)
 }
 
-/// Bytes, and not none: what is done after none would never end.
+/// Parses a non-zero size. A threshold of zero would trigger its action endlessly.
 pub(crate) fn some_bytes(text: &str) -> Result<u64, String> {
     bytes(text).and_then(|bytes| if bytes > 0 { Ok(bytes) } else { Err("at least 1".to_owned()) })
 }
@@ -48,7 +48,7 @@ pub(crate) fn durability(text: &str) -> Result<Durability, String> {
     parse_durability(text).map_err(|error| error.to_string())
 }
 
-/// What is wrong with a bound, with a value that would do where it is one of memory.
+/// Adds an example value to the error message of a memory limit.
 pub(crate) fn with_example(cause: String) -> String {
     if cause.contains("be a memory") { format!("{cause}, for example 256mb") } else { cause }
 }

@@ -1,6 +1,7 @@
-//! Tells an address of alarms that the node raises and clears, as JSON by HTTP.
+//! Posts the alarms that the node raises and clears to a webhook, as JSON.
 //!
-//! What must stay true: alarms arrive in order, each at least once while the node runs, unless the address refuses it; an address that does not answer costs one waiting thread and no more.
+//! Invariants: while the node runs, alarms are delivered in order and at least once, unless the webhook
+//! rejects them. An unresponsive webhook blocks only one thread.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -17,10 +18,10 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// Whether this can be the address of a webhook.
+/// Validates a webhook URL.
 ///
 /// # Errors
-/// What is wrong with it.
+/// A message that describes the expected form.
 pub(crate) fn url(text: &str) -> Result<String, String> {
     let parsed = text.parse::<Uri>().ok();
     let is_web = parsed
@@ -29,10 +30,10 @@ pub(crate) fn url(text: &str) -> Result<String, String> {
     if is_web { Ok(text.to_owned()) } else { Err("write http://HOST/PATH or https://HOST/PATH".to_owned()) }
 }
 
-/// Tells of each change from now on, until the node has ended.
+/// Posts every alarm change from now until the node stops.
 ///
 /// # Errors
-/// `Trust`, for an address with https:// where no certificates are trusted.
+/// `Trust` for an https:// URL if no trusted certificates can be loaded.
 pub(crate) fn start(url: String, log: &Arc<AlarmLog>) -> Result<(), CliError> {
     let mut config = Agent::config_builder()
         .timeout_global(Some(ANSWER_WITHIN))
@@ -47,7 +48,7 @@ pub(crate) fn start(url: String, log: &Arc<AlarmLog>) -> Result<(), CliError> {
 }
 
 fn tell(agent: &Agent, url: &str, log: &Weak<AlarmLog>) {
-    // What is known from before was told then.
+    // Alarms from an earlier run were posted by that run.
     let mut told = 0;
     let mut pause = LOOK_EVERY;
     while let Some(log) = log.upgrade() {
@@ -56,7 +57,7 @@ fn tell(agent: &Agent, url: &str, log: &Weak<AlarmLog>) {
         match records.iter().try_for_each(|record| post(agent, url, record)) {
             Ok(()) => (told, pause) = (last, LOOK_EVERY),
             Err(cause) => {
-                // The address may have a key in its path.
+                // Do not log the URL, whose path may contain a secret.
                 tracing::warn!(%cause, "the webhook for alarms was not told; it is tried again");
                 pause = (pause * 2).min(PAUSE_MAX);
             }
@@ -65,9 +66,9 @@ fn tell(agent: &Agent, url: &str, log: &Weak<AlarmLog>) {
     }
 }
 
-/// Sends a record. One that is refused is not sent again, as others may be taken.
+/// Posts a record. A rejected record is not retried, so that it does not block later ones.
 fn post(agent: &Agent, url: &str, record: &AlarmRecord) -> Result<(), ureq::Error> {
-    // Texts and numbers, so this cannot fail.
+    // Serializing strings and numbers cannot fail.
     let body = serde_json::to_vec(record).unwrap_or_default();
     let status =
         agent.post(url).header("content-type", "application/json").send(&body[..])?.status().as_u16();
@@ -81,13 +82,13 @@ fn post(agent: &Agent, url: &str, record: &AlarmRecord) -> Result<(), ureq::Erro
     }
 }
 
-/// What the status of an answer means for a record.
+/// The outcome of a delivery, derived from the HTTP status.
 #[derive(Debug, PartialEq, Eq)]
 enum Answer {
     Taken,
-    /// The same would be refused again.
+    /// A permanent rejection, which a retry would not fix.
     Refused,
-    /// It may be taken later. An address that sends elsewhere has taken nothing.
+    /// A transient failure. A redirect also counts as not delivered.
     Failed,
 }
 

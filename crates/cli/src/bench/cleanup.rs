@@ -1,6 +1,6 @@
-//! Removes the keys that a run has written.
+//! Deletes the keys that a run has written.
 //!
-//! The seed tells them anew, so nothing has to be remembered while the load runs.
+//! The keys are regenerated from the seed, so nothing is recorded while the load runs.
 
 use std::sync::Arc;
 
@@ -12,15 +12,15 @@ use crate::bench::workload::{Test, Workload, key_name};
 use crate::client::Client;
 use crate::error::CliError;
 
-/// Numbers of keys that are looked through for equal ones at a time.
+/// Key numbers that are deduplicated at a time.
 const BATCH: usize = 1 << 20;
-/// Keys of one `DEL`.
+/// Keys per `DEL`.
 const DEL_KEYS: usize = 1_000;
 
-/// Removes the keys that these requests of these tests have written.
+/// Deletes the keys written by the given tests.
 ///
 /// # Errors
-/// `Unreachable`, `Lost`; `Refused` when the server keeps them.
+/// `Unreachable`, `Lost`; `Refused` if the server rejects the deletion.
 pub(super) fn run(bench: &Bench, tests: &[(Test, Arc<Requests>)]) -> Result<(), CliError> {
     let lost = |cause| CliError::Lost { url: bench.server.connect.clone(), cause };
     for (test, requests) in tests {

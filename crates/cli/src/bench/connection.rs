@@ -1,4 +1,4 @@
-//! One client's connection: requests out, answers in, plainly or over TLS.
+//! The connection of one benchmark client, over TCP or TLS.
 
 use std::io;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::client::encode;
 use crate::error::CliError;
 use crate::trust::server_name;
 
-/// What bytes go through.
+/// The transport.
 enum Link {
     Plain(TcpStream),
     Secure(Box<TlsStream<TcpStream>>),
@@ -60,10 +60,10 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Sends requests and reads as many answers.
+    /// Sends requests and reads `count` replies.
     ///
     /// # Errors
-    /// `Lost`; `Refused` with the first error among the answers.
+    /// `Lost`; `Refused` with the first error reply.
     pub(super) async fn exchange(&mut self, requests: &[u8], count: u64) -> Result<(), CliError> {
         let (answers, address) = (&mut self.answers, &self.address);
         match &mut self.link {
@@ -79,7 +79,7 @@ impl Connection {
     }
 }
 
-/// Sends requests and reads as many answers.
+/// Sends requests and reads `count` replies.
 async fn exchange(
     reader: impl AsyncRead + Unpin,
     writer: impl AsyncWrite + Unpin,
@@ -89,12 +89,12 @@ async fn exchange(
     count: u64,
 ) -> Result<(), CliError> {
     let lost = |cause: io::Error| CliError::Lost { url: address.to_owned(), cause };
-    // A server that stops reading until its answers are read would otherwise stop us, too.
+    // Write and read concurrently, because a server may stop reading until its replies are consumed.
     tokio::try_join!(
         async {
             let mut writer = writer;
             writer.write_all(requests).await.map_err(lost)?;
-            // TLS keeps back what the socket did not take at once.
+            // TLS buffers data that the socket did not accept immediately.
             writer.flush().await.map_err(lost)
         },
         answers.read(reader, address, count)
@@ -102,14 +102,14 @@ async fn exchange(
     .map(|_| ())
 }
 
-/// What has come and was not yet read.
+/// Received bytes that have not been decoded yet.
 struct Answers {
     decoder: Decoder,
     unread: Vec<u8>,
 }
 
 impl Answers {
-    /// Reads so many answers, also behind an error: what was sent has been done then.
+    /// Reads `count` replies, even after an error reply, so that no request is in flight on return.
     async fn read(
         &mut self,
         mut reader: impl AsyncRead + Unpin,

@@ -1,6 +1,6 @@
-//! The clients of a test: each sends a batch, waits for all its answers, and notes how long that took.
+//! The clients of a test. Each sends a batch, waits for all replies and records the latency.
 //!
-//! When one fails, or a signal comes, the others end after the batch that they have sent: nothing is on its way to the server then.
+//! After a failure or a signal, the clients finish their current batch and stop, so no request is left in flight.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -19,10 +19,10 @@ use crate::client::Client;
 use crate::error::CliError;
 use crate::stop::Stop;
 
-/// Latencies up to an hour, to three digits.
+/// The histogram records latencies of up to an hour, with three significant digits.
 const LONGEST_NS: u64 = 3_600_000_000_000;
 
-/// The requests of a test: those that are left, and those that each client has taken.
+/// The request budget of a test: how many remain, and how many each client has claimed.
 pub(super) struct Requests {
     left: AtomicU64,
     taken: Vec<AtomicU64>,
@@ -35,7 +35,7 @@ impl Requests {
         Self { left: AtomicU64::new(count), taken, stop }
     }
 
-    /// Gives a client up to `most` of the requests that are left.
+    /// Claims up to `most` of the remaining requests for a client.
     fn take(&self, client: u32, most: u64) -> u64 {
         if self.stop.status().is_some() {
             return 0;
@@ -48,23 +48,23 @@ impl Requests {
         count
     }
 
-    /// Leaves none.
+    /// Discards the remaining requests.
     fn end(&self) {
         self.left.store(0, Relaxed);
     }
 
-    /// What each client has taken, in the order of their numbers.
+    /// The number of requests that each client has claimed, ordered by client number.
     pub(super) fn taken(&self) -> impl Iterator<Item = u64> {
         self.taken.iter().map(|taken| taken.load(Relaxed))
     }
 }
 
-/// Runs one test to its end.
+/// Runs one test to completion.
 ///
 /// # Errors
-/// Those of the first client that fails.
+/// The error of the first client that fails.
 pub(super) fn run(bench: &Bench, test: Test, requests: &Arc<Requests>) -> Result<Measured, CliError> {
-    // Tells a wrong address or password in one line, ahead of all clients.
+    // Report a wrong address or password once, before the clients start.
     drop(Client::connect(&bench.server)?);
     let tls = bench.server.is_secure().then(|| bench.server.trust.config()).transpose()?;
     let threads = bench.threads.min(bench.clients);
@@ -101,7 +101,7 @@ struct Part {
     ended: Instant,
 }
 
-/// The clients of one thread: every `threads`-th one.
+/// Runs the clients of one thread, which is every `threads`-th client.
 fn run_thread(
     bench: &Bench,
     test: Test,

@@ -1,26 +1,26 @@
-//! The requests of each test, from a seed.
+//! Generates the requests of each test from a seed.
 
 use clap::ValueEnum;
 
 use crate::client::encode;
 
-/// Keys of one `MGET`.
+/// Keys per `MGET`.
 const MGET_KEYS: usize = 10;
-/// Fields of a hash.
+/// Fields per hash.
 const FIELDS: u64 = 16;
-/// What each number drawn adds to the state.
+/// The state increment of SplitMix64.
 const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 const KEY: &str = "key";
 const COUNTER: &str = "counter";
 const HASH: &str = "hash";
 
-/// The key of this number.
+/// The key with the given number.
 pub(super) fn key_name(kind: &str, number: u64) -> Vec<u8> {
     format!("bench:{kind}:{number:012}").into_bytes()
 }
 
-/// What is tested.
+/// A benchmark test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Test {
     /// `PING`
@@ -49,7 +49,7 @@ impl Test {
         }
     }
 
-    /// What its keys are called, if it writes any.
+    /// The kind of keys that the test writes, if any.
     pub(super) fn writes(self) -> Option<&'static str> {
         match self {
             Self::Set => Some(KEY),
@@ -69,14 +69,14 @@ pub(super) struct Workload {
 }
 
 impl Workload {
-    /// The requests of the client of this number.
+    /// Creates the workload of the client with the given number.
     pub(super) fn new(test: Test, keyspace: u64, size: usize, seed: u64, client: u64) -> Self {
         let mut workload = Self { test, keyspace, value: Vec::new(), state: seed ^ (client << 32) };
         workload.value = (0..size).map(|_| b'a' + (workload.next() % 26) as u8).collect();
         workload
     }
 
-    /// The numbers of the keys that the first so many requests of this client write to.
+    /// The numbers of the keys written by the client's first `requests` requests.
     pub(super) fn written(
         test: Test,
         keyspace: u64,
@@ -85,7 +85,7 @@ impl Workload {
         client: u64,
         requests: u64,
     ) -> impl Iterator<Item = u64> {
-        // A value has taken a number for each of its bytes.
+        // Generating the value consumed one random number per byte.
         let state = (seed ^ (client << 32)).wrapping_add(STEP.wrapping_mul(size as u64));
         let mut workload = Self { test, keyspace, value: Vec::new(), state };
         (0..requests).map(move |_| {
@@ -97,7 +97,7 @@ impl Workload {
         })
     }
 
-    /// SplitMix64: one addition and a few shifts, so that making requests costs little beside sending them.
+    /// SplitMix64, which is cheap enough that generating requests costs little compared with sending them.
     fn next(&mut self) -> u64 {
         self.state = self.state.wrapping_add(STEP);
         let mixed = (self.state ^ (self.state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -1,4 +1,4 @@
-//! `mnemon ctl alarms` and `mnemon ctl alarm`: what is wrong, what was, and what operators say to it.
+//! `mnemon ctl alarms` and `mnemon ctl alarm`: list, acknowledge and clear alarms.
 
 use clap::{Args, Subcommand};
 use mnemon_http::api::{Alarm, AlarmAction, AlarmEntry, AlarmHistory, Alarms};
@@ -7,13 +7,13 @@ use super::{Options, show};
 use crate::error::CliError;
 use crate::output::{human_seconds, printable, table};
 
-/// Which alarms are asked for.
+/// The options of `ctl alarms`.
 #[derive(Debug, Args)]
 pub(super) struct Listing {
-    /// Those that were raised and cleared as well, of all nodes, the latest last.
+    /// Shows the alarm history of all nodes, including cleared alarms, newest last.
     #[arg(long)]
     history: bool,
-    /// The most entries of the history.
+    /// Maximum number of history entries.
     #[arg(long, value_name = "N", default_value = "50", value_parser = clap::value_parser!(u16).range(1..=1_000), requires = "history")]
     limit: u16,
     #[command(flatten)]
@@ -22,21 +22,22 @@ pub(super) struct Listing {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Action {
-    /// Says that you see to an alarm. It stays until its cause has gone.
+    /// Acknowledges an alarm. It stays active until its cause is resolved.
     Acknowledge(Meant),
-    /// Clears an alarm by hand, as one of a node that is gone. It is raised again when its cause has ended and comes back, or becomes worse.
+    /// Clears an alarm manually, for example for a node that is gone. It is raised again if its cause recurs
+    /// or gets worse.
     Clear(Meant),
 }
 
-/// An alarm that goes on.
+/// Identifies an active alarm.
 #[derive(Debug, Args)]
 pub(super) struct Meant {
-    /// Its name, as node_down.
+    /// The name of the alarm, such as node_down.
     name: String,
-    /// What it is about, as the name of a node, where `ctl alarms` shows that.
+    /// The subject of the alarm, such as a node name, if `ctl alarms` shows one.
     #[arg(default_value = "")]
     subject: String,
-    /// What to say, for those who look later.
+    /// A comment to store with the alarm.
     #[arg(long, value_name = "TEXT", default_value = "")]
     comment: String,
     #[command(flatten)]
@@ -59,7 +60,7 @@ pub(super) fn list(listing: &Listing) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Has something done to an alarm.
+/// Acknowledges or clears an alarm.
 ///
 /// # Errors
 /// `Unreachable`, `Refused`.

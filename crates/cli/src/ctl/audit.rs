@@ -1,4 +1,4 @@
-//! `mnemon ctl audit`: what was changed over HTTP.
+//! `mnemon ctl audit`: lists the changes made over HTTP.
 
 use mnemon_http::api::AuditEntry;
 

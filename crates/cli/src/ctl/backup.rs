@@ -16,9 +16,9 @@ use crate::output::{Form, human_bytes, print, table};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BackupQuestion {
-    /// Takes a backup while everybody goes on, and waits for its end.
+    /// Takes an online backup and waits for it to finish.
     Create {
-        /// Its name [default: after the node and the time].
+        /// The name of the backup [default: the node name and the time].
         name: Option<String>,
         /// Only these tables.
         #[arg(long, value_name = "TABLE,...", value_delimiter = ',')]
@@ -26,40 +26,40 @@ pub(super) enum BackupQuestion {
         #[command(flatten)]
         options: Options,
     },
-    /// Reads a backup to its end and checks every byte.
+    /// Reads a whole backup and verifies its checksums.
     Verify {
-        /// Its name in the node's directory of backups.
+        /// The name of a backup in the node's backup directory.
         #[arg(required_unless_present = "file")]
         name: Option<String>,
-        /// A file on this machine instead; no node is asked.
+        /// Verifies a local file instead, without contacting a node.
         #[arg(long, value_name = "FILE", conflicts_with = "name")]
         file: Option<PathBuf>,
         #[command(flatten)]
         options: Options,
     },
-    /// The backups in the node's directory.
+    /// Lists the backups in the node's backup directory.
     List(Options),
 }
 
-/// What `ctl restore` is told.
+/// The options of `ctl restore`.
 #[derive(Debug, Args)]
 pub(super) struct Restoring {
-    /// The backup's name in the node's directory of backups.
+    /// The name of a backup in the node's backup directory.
     #[arg(required_unless_present = "cancel")]
     name: Option<String>,
     /// Only these tables.
     #[arg(long, value_name = "TABLE,...", value_delimiter = ',')]
     tables: Option<Vec<String>>,
-    /// What becomes of a table that is there: clear, keep, recreate or skip.
+    /// How to treat existing tables: clear, keep, recreate or skip.
     #[arg(long, value_name = "MODE", default_value = "clear", value_parser = mode)]
     mode: Mode,
-    /// Another way for one table; may be given several times.
+    /// Overrides the mode for one table; may be repeated.
     #[arg(long, value_name = "TABLE=MODE", value_parser = one)]
     table: Vec<(String, Mode)>,
-    /// Not now: when the node starts again, before anybody is served.
+    /// Restores when the node next starts, before it serves clients.
     #[arg(long)]
     at_next_start: bool,
-    /// Takes back --at-next-start.
+    /// Cancels a restore scheduled with --at-next-start.
     #[arg(long, conflicts_with_all = ["name", "tables", "mode", "table", "at_next_start"])]
     cancel: bool,
     #[command(flatten)]
@@ -75,7 +75,7 @@ fn one(text: &str) -> Result<(String, Mode), String> {
     Ok((table.to_owned(), mode(way)?))
 }
 
-/// Asks and prints.
+/// Runs a `ctl backup` subcommand and prints the result.
 ///
 /// # Errors
 /// `Unreachable`, `Refused`.
@@ -105,7 +105,7 @@ pub(super) fn run(question: &BackupQuestion) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Asks and prints.
+/// Runs `ctl restore` and prints the result.
 ///
 /// # Errors
 /// `Unreachable`, `Refused`.
@@ -140,7 +140,7 @@ fn say(form: Form, text: &str) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Begins a piece of work and waits for its end.
+/// Starts a job and waits for it to finish.
 fn done<T: DeserializeOwned>(target: &Target, path: &str, request: &impl Serialize) -> Result<T, CliError> {
     let body = serde_json::to_vec(request).map_err(|cause| CliError::Refused(cause.to_string()))?;
     let mut job: Job = target.understand(&target.post(path, &body)?)?;
@@ -201,7 +201,7 @@ fn list(backups: &[Backup]) -> String {
     table(&header, rows)
 }
 
-/// `chosen`: the tables of `--tables`. That others were skipped needs no row.
+/// `chosen` is the value of `--tables`. Tables outside it are not listed as skipped.
 fn list_restored(restored: &Restored, chosen: Option<&[String]>) -> String {
     let done = restored.tables.iter().map(|done| {
         let what = if done.made { "made".to_owned() } else { done.mode.to_string() };

@@ -1,4 +1,4 @@
-//! What `mnemon ctl` shows of a cluster.
+//! Formats cluster state for `mnemon ctl`.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -31,7 +31,7 @@ pub(super) fn list_groups(groups: &[Group]) -> String {
     table(&["tables", "nodes", "not reached"], rows) + &list_moves(groups)
 }
 
-/// Nothing while no partition is about to move.
+/// Lists the pending partition moves. Empty if there are none.
 fn list_moves(groups: &[Group]) -> String {
     let mut rows = Vec::new();
     for Group { nodes, moving, .. } in groups {
@@ -46,7 +46,7 @@ fn list_moves(groups: &[Group]) -> String {
     }
 }
 
-/// Tables by name. Partitions are counted: `-o json` has their names.
+/// Lists tables by name. Partitions are only counted; `-o json` shows their names.
 fn shown<'n>(names: impl Iterator<Item = &'n String>) -> String {
     let (mut shown, mut partitions) = (Vec::new(), BTreeMap::<&str, u32>::new());
     for name in names {
@@ -63,7 +63,7 @@ fn shown<'n>(names: impl Iterator<Item = &'n String>) -> String {
     shown.join(", ")
 }
 
-/// The tables that are not among those of a node.
+/// Lists the tables that are not in `of_node`.
 pub(super) fn list_remote(groups: &[Group], of_node: &[TableSummary]) -> String {
     let is_here = |name: &String| of_node.iter().any(|table| table.name == *name);
     let line = |group: &Group| {

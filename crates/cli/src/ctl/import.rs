@@ -1,5 +1,5 @@
-//! `mnemon ctl import`: a file of text into a table. The file is read here, and records are sent to the node. What comes from
-//! Redis and Mnesia is left to [`redis`] and [`mnesia`](super::mnesia).
+//! `mnemon ctl import`: imports a text file into a table. The file is parsed locally and the records are sent
+//! to the node. Imports from Redis and Mnesia are in [`redis`] and [`mnesia`](super::mnesia).
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
@@ -22,27 +22,28 @@ use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::{human_bytes, print};
 
-/// Records that are sent at once.
+/// Maximum records per batch.
 const BATCH_RECORDS: usize = 2_000;
-/// Bytes that are sent at once, one record at least.
+/// Maximum bytes per batch. A batch always has at least one record.
 const BATCH_BYTES: usize = 1 << 20;
-/// Bytes that are looked at to tell the format of a file.
+/// Bytes inspected to detect the format of a file.
 const BEGINNING_BYTES: u64 = 1_024;
 
-/// A file, and how it is read where it does not show that itself.
+/// The options of `ctl import`.
 #[derive(Debug, Args)]
 #[command(allow_missing_positional = true)]
 pub(super) struct Import {
-    /// The table's name; left out for a dump of Redis's (RDB), which has databases of its own.
+    /// The name of the table; omit it for a Redis dump (RDB), which names its own databases.
     #[arg(value_name = "TABLE")]
     table: Option<String>,
     /// The file; - is standard input.
     #[arg(required_unless_present_any = ["from", "mnesia"], conflicts_with_all = ["from", "mnesia"])]
     file: Option<PathBuf>,
-    /// Copies a running Redis server, redis://[[USER]:PASSWORD@]HOST[:PORT] (rediss:// for TLS), and follows what changes there until Ctrl-C.
+    /// Copies a running Redis server, redis://[[USER]:PASSWORD@]HOST[:PORT] (rediss:// for TLS), and
+    /// replicates its changes until Ctrl-C.
     #[arg(long, value_name = "URL", env = "MNEMON_FROM", hide_env_values = true, group = "running")]
     from: Option<String>,
-    /// With --from and --mnesia-node: ends as soon as all is there that the server had.
+    /// With --from or --mnesia-node: exits after the initial copy instead of following changes.
     #[arg(long, requires = "running")]
     once: bool,
     /// With --from: accepts a node of a Redis Cluster, and copies only the keys of its slots.
@@ -50,28 +51,29 @@ pub(super) struct Import {
     one_shard: bool,
     #[command(flatten)]
     mnesia: MnesiaImport,
-    /// From Redis and Mnesia: replaces keys or tables that are there already, instead of refusing them.
+    /// From Redis and Mnesia: replaces existing keys or tables instead of failing.
     #[arg(long)]
     replace: bool,
-    /// jsonl or csv [default: what the file's name ends with, else what its text begins with].
+    /// jsonl or csv [default: detected from the file extension, or else from the content].
     #[arg(long, value_name = "FORMAT", value_parser = format)]
     format: Option<TextFormat>,
-    /// Taken for the sake of symmetry with export: `$expires_at` is honoured wherever it stands.
+    /// Accepted for symmetry with export. `$expires_at` is always honoured.
     #[arg(long, hide = true)]
     expiry: bool,
-    /// CSV: what stands between fields: a character, or tab [default: the comma, semicolon or tab of the heading].
+    /// CSV: the field delimiter, a character or tab [default: comma, semicolon or tab, detected from the header].
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
     delimiter: Option<u8>,
-    /// CSV: what stands before the fraction of a number, . or , [default: as each number shows].
+    /// CSV: the decimal mark, . or , [default: detected for each number].
     #[arg(long, value_name = "MARK", value_parser = parsed::<DecimalMark>)]
     decimal: Option<DecimalMark>,
-    /// The file's encoding, such as windows-1252 [default: UTF-8, and UTF-16 as spreadsheets write it].
+    /// The file's encoding, such as windows-1252 [default: UTF-8, or UTF-16 with a byte order mark].
     #[arg(long, value_name = "NAME", value_parser = parsed::<TextEncoding>)]
     encoding: Option<TextEncoding>,
-    /// CSV: columns to leave out, by their names in the heading, with commas between them.
+    /// CSV: comma-separated names of columns to ignore.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     ignore_columns: Vec<String>,
-    /// CSV of other programs: the values "" and "7" keep their quotes [default: they are the empty text and the text 7, as in exports].
+    /// CSV from other programs: the values "" and "7" keep their quotes [default: they are read as the empty
+    /// string and the string 7, as in exports].
     #[arg(long)]
     keep_quotes: bool,
     #[command(flatten)]
@@ -92,7 +94,8 @@ impl Import {
     }
 }
 
-/// Records of JSON begin with a bracket, in UTF-8 or UTF-16 and with or without a byte order mark. A heading of CSV does not.
+/// Detects the format: JSON starts with a bracket and a CSV header does not. Works for UTF-8 and UTF-16, with
+/// or without a byte order mark.
 fn format_by_text(beginning: &[u8]) -> TextFormat {
     match beginning.iter().find(|byte| byte.is_ascii_graphic()) {
         Some(b'{' | b'[') | None => TextFormat::Jsonl,
@@ -113,7 +116,7 @@ fn delimiter(text: &str) -> Result<u8, String> {
     }
 }
 
-/// Reads a file, or what a Redis server or a Mnesia database has.
+/// Imports from a file, a Redis server or a Mnesia database.
 ///
 /// # Errors
 /// `Unreachable`, `Refused` with the line or the record, `System`; `Source` for a Redis server, `ErlangNode` for one with Mnesia.
@@ -187,7 +190,7 @@ fn counted(records: u64) -> String {
     format!("{records} record{}", if records == 1 { "" } else { "s" })
 }
 
-/// A record on its way to a node has a length that the node takes.
+/// Checks that a record fits in a request to the node.
 fn check_length(line: u64, bytes: usize) -> Result<(), BackupError> {
     if bytes <= BODY_BYTES_MAX {
         return Ok(());
@@ -199,7 +202,7 @@ fn check_length(line: u64, bytes: usize) -> Result<(), BackupError> {
     Err(BackupError::Line { line, cause })
 }
 
-/// The schema that the text of a table is read by.
+/// The schema used to parse the text of a table.
 ///
 /// # Errors
 /// `Unreachable`, `Refused`.
@@ -211,9 +214,9 @@ pub(super) fn text_schema(target: &Target, table: &str) -> Result<Schema, CliErr
     schema_of(&found).map_err(|cause| CliError::Refused(cause.to_string()))
 }
 
-/// As much of a table's schema as its records have to fit.
+/// The parts of a table's schema that are needed to validate records.
 fn schema_of(found: &Table) -> Result<Schema, mnemon_table::TableError> {
-    // Each is written with its type behind its name, which is no part of the name of an index.
+    // Attributes are listed with their type after the name. Index names do not include the type.
     let written: Vec<&str> = found.attributes.iter().map(|attribute| attribute.name.as_str()).collect();
     let attributes = parse_attributes(&written.join(","))?;
     let pairs = attributes.iter().zip(&found.attributes);

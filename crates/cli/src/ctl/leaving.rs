@@ -1,4 +1,4 @@
-//! `mnemon ctl leave`: a node that goes for good, because an operator says so, or because Kubernetes has no place for its pod any more.
+//! `mnemon ctl leave`: permanently removes a node, at an operator's request or after a Kubernetes scale-down.
 
 use std::time::Duration;
 
@@ -11,18 +11,18 @@ use super::{Options, show};
 use crate::error::CliError;
 use crate::operator::Target;
 
-/// How long a pod that is not to come back waits for the others to let it go. What it has to hand on may take longer.
+/// How long a scaled-down pod waits for the cluster to accept its removal. Moving its data may take longer.
 const AGREED_WITHIN: Duration = Duration::from_secs(60);
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
-/// A node that goes on as a member.
+/// A node that remains a member.
 #[derive(Debug, Serialize)]
 struct Stays {
     name: String,
     why: String,
 }
 
-/// Has the node leave; with `if_scaled_down` only if its pod will not be started again.
+/// Makes the node leave. With `if_scaled_down`, it leaves only if its pod will not restart.
 ///
 /// # Errors
 /// `Unreachable`, `Refused`.
@@ -39,7 +39,7 @@ pub(super) fn run(if_scaled_down: bool, Options { output, target }: &Options) ->
     Ok(())
 }
 
-/// Has a node leave, however long its tables take to the other nodes.
+/// Makes a node leave, and waits without a deadline for its tables to move to other nodes.
 fn leave(target: &Target) -> Result<LetGo, CliError> {
     let mut told = String::new();
     loop {
@@ -55,11 +55,13 @@ fn leave(target: &Target) -> Result<LetGo, CliError> {
     }
 }
 
-/// The same for the node of a pod that is one too many. Nobody is there to ask again, so it is tried for a while: the node may still be joining, its cluster
-/// lets several go at once, and Kubernetes may be busy.
+/// Makes the node leave if its pod was scaled down. No operator is there to retry, so transient errors are
+/// retried for a while: the node may still be joining, several nodes may be leaving at once, and Kubernetes
+/// may be busy.
 fn leave_if_scaled_down(target: &Target) -> Result<Result<LetGo, Stays>, CliError> {
     let until = Instant::now() + AGREED_WITHIN;
-    // The pod's own setting: services send it clients for a moment longer, and a node that has left serves none.
+    // Honour the pod's stop delay: services keep routing clients to it briefly, and a node that has left
+    // cannot serve them.
     let mut stop_delay_s = std::env::var("MNEMON_STOP_DELAY").ok().and_then(|seconds| seconds.parse().ok());
     let passes = |cause: &CliError| match cause {
         CliError::Refused(cause) => ["JOINING", "NOQUORUM"].iter().any(|code| cause.starts_with(code)),

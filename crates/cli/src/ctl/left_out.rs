@@ -1,15 +1,16 @@
-//! What an import has left out, by the reason: told once when it happens first, and with its number at the end.
+//! Counts the items that an import skipped. Each reason is reported when it first occurs, and with its total
+//! at the end.
 
 use std::collections::BTreeMap;
 
 use crate::output::{note, printable};
 
-/// How often each reason was met, and what it was about first.
+/// For each reason, the count and the first affected item.
 #[derive(Default)]
 pub(super) struct LeftOut(BTreeMap<String, (u64, Option<String>)>);
 
 impl LeftOut {
-    /// Notes that something was left out. `about`: what it was, if the reason does not say so.
+    /// Records a skipped item. `about` identifies the item if the reason does not.
     pub(super) fn add(&mut self, reason: String, about: Option<&str>) {
         if !self.0.contains_key(&reason) {
             let about = about.map(|about| format!("{about}: ")).unwrap_or_default();

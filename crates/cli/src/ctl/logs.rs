@@ -1,4 +1,4 @@
-//! `mnemon ctl logs`: the last log lines of all nodes, and those that follow.
+//! `mnemon ctl logs`: prints and follows the log lines of all nodes.
 
 use std::time::Duration;
 
@@ -9,32 +9,32 @@ use super::{Options, escaped};
 use crate::error::CliError;
 use crate::output::{Form, note, print, printable};
 
-/// How often following asks for new lines.
+/// The polling interval of `--follow`.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
-/// Which lines are asked for.
+/// The options of `ctl logs`.
 #[derive(Debug, Args)]
 pub(super) struct Listing {
-    /// The least severe level: error, warn, info, debug or trace.
+    /// Minimum level: error, warn, info, debug or trace.
     #[arg(long, value_name = "LEVEL", default_value = "trace", value_parser = ["error", "warn", "info", "debug", "trace"])]
     level: String,
     /// Only the lines of this node.
     #[arg(long, value_name = "NAME", default_value = "")]
     node: String,
-    /// Only lines that contain this text, in whatever case.
+    /// Only lines that contain this text, ignoring case.
     #[arg(long, value_name = "TEXT", default_value = "")]
     text: String,
-    /// The most lines.
+    /// Maximum number of lines.
     #[arg(long, value_name = "N", default_value = "50", value_parser = clap::value_parser!(u16).range(1..=1_000))]
     limit: u16,
-    /// Goes on with the lines that are logged from now on, until Ctrl-C.
+    /// Keeps printing new lines until Ctrl-C.
     #[arg(short, long)]
     follow: bool,
     #[command(flatten)]
     options: Options,
 }
 
-/// Prints the lines, the newest at the end.
+/// Prints the lines, newest last.
 ///
 /// # Errors
 /// `Unreachable`, `Refused`.
@@ -55,14 +55,14 @@ pub(super) fn list(listing: &Listing) -> Result<(), CliError> {
         }
         let Some(newer) = found.newer.filter(|_| *follow) else { return Ok(()) };
         std::thread::park_timeout(ASK_EVERY);
-        // The limit is that of the beginning: of what follows nothing is to be late, or lost.
+        // `--limit` applies only to the first request. Later lines must not be delayed or lost.
         found = target.read(&format!("{path}&limit=1000&after={newer}"))?;
     }
 }
 
 fn shown(form: Form, line: &LogLine) -> String {
     match form {
-        // Texts and a number; this cannot fail.
+        // Serializing strings and a number cannot fail.
         Form::Json => serde_json::to_string(line).unwrap_or_default() + "\n",
         Form::Table => {
             let LogLine { node, time_ms, level, target, text } = line;

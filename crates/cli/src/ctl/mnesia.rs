@@ -1,8 +1,8 @@
-//! `mnemon ctl import` of Mnesia's tables: from the file that `mnesia:backup/1` has written (`--mnesia-backup`), or from a running node
-//! (`--mnesia-node`, [`live`]).
+//! `mnemon ctl import` for Mnesia: from a file written by `mnesia:backup/1` (`--mnesia-backup`), or from a
+//! running node (`--mnesia-node`, [`live`]).
 //!
-//! A backup is read here, in two passes. The first checks all of it and lists what Mnemon does not support; nothing is changed before that
-//! is done. The second sends the records to the tables, which have been created in between.
+//! A backup is read locally in two passes. The first validates it and lists what Mnemon does not support,
+//! without changing anything. The tables are then created, and the second pass sends the records.
 
 mod batch;
 mod check;
@@ -27,13 +27,13 @@ use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::{note, print};
 
-/// Where Mnesia's tables are, and how they are imported.
+/// The options of an import from Mnesia.
 #[derive(Debug, Args)]
 pub(super) struct MnesiaImport {
-    /// Imports the tables of a Mnesia database from its backup, the file that mnesia:backup/1 has written.
+    /// Imports the tables of a Mnesia backup written by mnesia:backup/1.
     #[arg(long = "mnesia-backup", id = "mnesia_backup", value_name = "FILE", conflicts_with_all = ["table", "file"], group = "mnesia")]
     file: Option<PathBuf>,
-    /// Copies the tables of a running Erlang node that has them, and follows what changes there until Ctrl-C.
+    /// Copies the Mnesia tables stored on a running Erlang node, and replicates their changes until Ctrl-C.
     #[arg(
         long = "mnesia-node", id = "mnesia_node", value_name = "NAME@HOST", conflicts_with_all = ["table", "file"],
         groups = ["mnesia", "running"], requires = "cookie_file"
@@ -48,16 +48,16 @@ pub(super) struct MnesiaImport {
     /// From Mnesia: only these tables.
     #[arg(long, value_name = "TABLE,...", value_delimiter = ',', requires = "mnesia")]
     tables: Option<Vec<String>>,
-    /// From Mnesia: renames a table; may be given several times.
+    /// From Mnesia: renames a table; may be repeated.
     #[arg(long, value_name = "TABLE=NAME", value_parser = renaming, requires = "mnesia")]
     rename: Vec<(String, String)>,
-    /// From Mnesia: leaves out what Mnemon does not support, instead of refusing to import.
+    /// From Mnesia: skips what Mnemon does not support instead of failing.
     #[arg(long, requires = "mnesia")]
     skip_unsupported: bool,
     /// From Mnesia: imports attributes with the atom undefined as null, which is None in Rust.
     #[arg(long, requires = "mnesia")]
     undefined_as_null: bool,
-    /// From Mnesia: checks the tables and lists what would be done. No node of Mnemon is asked.
+    /// From Mnesia: checks the tables and lists what would be done, without contacting a Mnemon node.
     #[arg(long, requires = "mnesia")]
     dry_run: bool,
 }
@@ -73,8 +73,8 @@ impl MnesiaImport {
         self.file.is_some() || self.node.is_some()
     }
 
-    /// Imports the tables. Those that exist are replaced, or the import is refused. Changes on a running node are followed until a signal,
-    /// unless it is to be done `once`.
+    /// Imports the tables. Existing tables are replaced if `replace` is set, and are an error otherwise.
+    /// Changes on a running node are followed until a signal arrives, unless `once` is set.
     ///
     /// # Errors
     /// `Refused` with the table or the record's number; `Unreachable`; `ErlangNode`, `Usage`.
@@ -122,10 +122,11 @@ impl MnesiaImport {
         Plan::new(definitions, self.tables.as_deref(), &self.rename)
     }
 
-    /// Reads all of a backup and lists what becomes of it.
+    /// Reads the whole backup and prints the import plan.
     ///
     /// # Errors
-    /// `Refused` when the backup cannot be read, or has what is unsupported and must not be left out.
+    /// `Refused` if the backup cannot be read, or has unsupported content and `--skip-unsupported` is not
+    /// set.
     fn check(&self, source: &dyn Source, plan: &mut Plan) -> Result<(), CliError> {
         check::check(source, plan)?;
         print(&plan.to_string());
@@ -141,7 +142,7 @@ impl MnesiaImport {
     }
 }
 
-/// Has the node refuse writes to the tables that refuse them in Mnesia.
+/// Makes the tables that are read-only in Mnesia read-only on the node.
 fn make_read_only(target: &Target, plan: &Plan) -> Result<(), CliError> {
     for planned in plan.tables.iter().filter(|planned| planned.is_read_only) {
         run(target, ["T.ACCESS", planned.schema.name(), "ro"])?;
@@ -149,10 +150,11 @@ fn make_read_only(target: &Target, plan: &Plan) -> Result<(), CliError> {
     Ok(())
 }
 
-/// The names of the tables that exist and will be replaced.
+/// The names of the existing tables that will be replaced.
 ///
 /// # Errors
-/// `Refused` when they are not to be, or when the node has no disc for a table that needs one.
+/// `Refused` if any exist and `replace` is not set, or if a table needs a data directory and the node has
+/// none.
 fn existing(target: &Target, plan: &Plan, replace: bool) -> Result<Vec<String>, CliError> {
     let is_planned = |name: &str| plan.tables.iter().any(|planned| planned.schema.name() == name);
     let names = all_tables(target)?.into_iter().map(|found| found.name);
@@ -197,7 +199,7 @@ fn create(target: &Target, plan: &Plan, existing: &[String]) -> Result<(), CliEr
     Ok(())
 }
 
-/// Has the node run a command.
+/// Runs a command on the node.
 fn run(target: &Target, words: impl IntoIterator<Item = impl Into<String>>) -> Result<(), CliError> {
     let words = words.into_iter().map(Into::into).collect();
     let body = serde_json::to_vec(&Command { database: 0, words });

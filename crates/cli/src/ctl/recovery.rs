@@ -1,4 +1,4 @@
-//! `mnemon ctl recover`: what is left of a cluster that has lost its majority, and going on with one of its nodes.
+//! `mnemon ctl recover`: shows the state of a cluster that has lost its quorum, and recovers it from one node.
 
 use std::io::{self, BufRead as _, Write as _};
 
@@ -11,10 +11,10 @@ use crate::output::{print, table};
 
 #[derive(Debug, Args)]
 pub(super) struct Recovering {
-    /// The node that goes on, by its name: the one that is asked.
+    /// The name of the node to keep, which must be the connected node.
     #[arg(long, value_name = "NODE")]
     keep: String,
-    /// Goes on without asking.
+    /// Skips the confirmation prompt.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -22,7 +22,7 @@ pub(super) struct Recovering {
 }
 
 impl Recovering {
-    /// Shows what there is, asks, and goes on.
+    /// Shows the state of the members, asks for confirmation and recovers the cluster.
     ///
     /// # Errors
     /// `Unreachable`, `Refused`.

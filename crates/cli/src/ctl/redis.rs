@@ -1,4 +1,4 @@
-//! Bringing over what a Redis server has: from a file that it has saved, or from the server itself while it goes on.
+//! Imports data from Redis, either from an RDB file or from a running server.
 
 mod counts;
 mod deadlines;
@@ -24,24 +24,25 @@ use crate::progress::bar;
 
 pub(super) use self::following::follow;
 
-/// Bytes read at once.
+/// The size of one read, in bytes.
 const PIECE: usize = 256 << 10;
-/// Keys between two looks at the bar.
+/// Keys between updates of the progress bar.
 const BAR_EVERY: u64 = 1_024;
 
-/// What is done with keys that are there already.
+/// How to treat keys that already exist on the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Present {
-    /// They are replaced.
+    /// Existing keys are overwritten.
     Replaced,
-    /// There must be none.
+    /// The import fails if the node has any keys.
     Refused,
 }
 
-/// Brings the keys of a file over that Redis has saved; `-` is standard input.
+/// Imports the keys of an RDB file; `-` is standard input.
 ///
 /// # Errors
-/// `Unreachable`; `Refused` when the file is none of Redis's, the node has keys already, something was left out, or the final counts differ.
+/// `Unreachable`; `Refused` if the file is not an RDB file, the node already has keys, anything was skipped,
+/// or the final counts differ.
 pub(super) fn import_file(target: &Target, file: &Path, present: Present) -> Result<(), CliError> {
     let (input, length): (Box<dyn Read>, u64) = if file.as_os_str() == "-" {
         (Box::new(io::stdin().lock()), 0)
@@ -74,7 +75,7 @@ pub(super) fn import_file(target: &Target, file: &Path, present: Present) -> Res
     counts::report(&mut sink, &there, false)
 }
 
-/// Why keys were not taken over.
+/// Why the import failed.
 enum Failed {
     Reading(RdbError),
     Writing(CliError),
@@ -126,7 +127,7 @@ fn take_over<R: Read>(
     Ok(sizes)
 }
 
-/// A bar for so many bytes; 0: nobody knows how many there are.
+/// A progress bar for `length` bytes; 0 means that the length is unknown.
 fn drawn(length: u64) -> ProgressBar {
     let template = match length {
         0 => "{spinner} {bytes}, {msg}",

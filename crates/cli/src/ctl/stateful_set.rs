@@ -1,4 +1,4 @@
-//! What Kubernetes says of the StatefulSet that a pod belongs to, asked from within the pod, as the pod's account may.
+//! Reads a pod's StatefulSet from the Kubernetes API, using the pod's service account.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,11 +9,11 @@ use ureq::Agent;
 use crate::error::CliError;
 use crate::trust::Trust;
 
-/// Where a pod finds who it is, and whom to trust.
+/// The directory with the pod's token, namespace and CA certificate.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// What matters of it here.
+/// The fields of a StatefulSet that are used here.
 #[derive(Debug, Deserialize)]
 pub(super) struct StatefulSet {
     #[serde(default)]
@@ -59,7 +59,7 @@ fn read(name: &str) -> Result<String, CliError> {
     }
 }
 
-/// Where Kubernetes answers, as every pod is told.
+/// The URL of the Kubernetes API, from the variables that every pod has.
 fn server() -> Option<String> {
     let [host, port] = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"].map(std::env::var);
     let (host, port) = host.ok().zip(port.ok())?;
@@ -71,10 +71,10 @@ fn server() -> Option<String> {
 }
 
 impl StatefulSet {
-    /// Asks for that of the pod with this name, in which this program runs.
+    /// Fetches the StatefulSet of `pod`, the pod in which this program runs.
     ///
     /// # Errors
-    /// `Refused`: this is no such pod, or its account may not ask; `Unreachable`.
+    /// `Refused` if this is not such a pod or its account lacks permission; `Unreachable`.
     pub(super) fn of_pod(pod: &str) -> Result<Self, CliError> {
         let Some((name, _)) = parts(pod) else {
             return refuse(format!("the node's name is {pod:?}, and not that of a pod, as mnemon-0"));
@@ -108,7 +108,7 @@ impl StatefulSet {
         }
     }
 
-    /// Why this pod will be started again, or keeps what it has; `None`: it is one too many.
+    /// The reason why this pod will restart or keep its data, or `None` if it was scaled down.
     pub(super) fn keeps(&self, pod: &str) -> Option<String> {
         let Spec { replicas, ordinals } = &self.spec;
         let is_kept = parts(pod).is_none_or(|(_, number)| number < ordinals.start.saturating_add(*replicas));

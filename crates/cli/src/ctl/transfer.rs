@@ -1,4 +1,4 @@
-//! `mnemon ctl export`: a table as a file of text.
+//! `mnemon ctl export`: writes a table to a text file.
 
 mod size_check;
 
@@ -16,17 +16,17 @@ use crate::operator::Target;
 use crate::output::{human_bytes, print};
 use size_check::SizeCheck;
 
-/// A table and a file.
+/// The options of `ctl export`.
 #[derive(Debug, Args)]
 pub(super) struct Transfer {
     /// The table's name.
     table: String,
     /// The file; - is standard output.
     file: PathBuf,
-    /// jsonl or csv [default: what the file's name ends with, else jsonl].
+    /// jsonl or csv [default: detected from the file extension, or else jsonl].
     #[arg(long, value_name = "FORMAT", value_parser = format)]
     format: Option<TextFormat>,
-    /// Tell of each record when it expires, as `$expires_at`.
+    /// Includes the expiry time of each record, as `$expires_at`.
     #[arg(long)]
     expiry: bool,
     #[command(flatten)]
@@ -34,7 +34,7 @@ pub(super) struct Transfer {
 }
 
 impl Transfer {
-    /// Where the export is asked for.
+    /// The URL path of the export.
     fn path(&self) -> String {
         let expiry = if self.expiry { "&expiry" } else { "" };
         format!("/api/v1/tables/{}/export?format={}{expiry}", escaped(&self.table), self.format())
@@ -44,13 +44,13 @@ impl Transfer {
         self.format.or_else(|| format_by_name(&self.file)).unwrap_or_default()
     }
 
-    /// Writes the export, and names the records in it that an import would refuse; how many bytes it has.
+    /// Writes the export and warns about records that an import would reject. Returns the size in bytes.
     fn download(&self, out: impl Write) -> Result<u64, CliError> {
         self.target.download(&self.path(), &mut SizeCheck::new(out, self))
     }
 }
 
-/// The format that a file's name says.
+/// The format implied by the file extension.
 pub(super) fn format_by_name(file: &Path) -> Option<TextFormat> {
     match file.extension()?.to_str()?.to_ascii_lowercase().as_str() {
         "json" => Some(TextFormat::Jsonl),
@@ -82,7 +82,7 @@ pub(super) fn export(wanted: &Transfer) -> Result<(), CliError> {
             Ok(())
         }
         Err(cause) => {
-            // What matters is why; the draft's name tells what it is if it stays.
+            // Report the original error. If the temporary file remains, its name identifies it.
             let _ = fs::remove_file(&draft);
             Err(cause)
         }
@@ -97,7 +97,7 @@ fn write(wanted: &Transfer, draft: &Path) -> Result<u64, CliError> {
     Ok(bytes)
 }
 
-/// A file that cannot be read or written.
+/// Wraps an I/O error with the file name.
 pub(super) fn of_file(file: &Path) -> impl Fn(io::Error) -> CliError {
     move |cause| CliError::Refused(format!("{}: {cause}", file.display()))
 }

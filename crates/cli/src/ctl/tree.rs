@@ -1,16 +1,16 @@
-//! The tree of processes for people: a line a process, drawn below the one that started it.
+//! Draws the process tree, with one line per process below its parent.
 
 use mnemon_http::api::{Process, Tree};
 
 use crate::output::{human_bytes, human_seconds, printable, table};
 
-/// Levels that are drawn; what is deeper is counted by its parent.
+/// The maximum depth drawn. Deeper processes are only counted at their parent.
 const DEEPEST: usize = 64;
 
-/// What is told of a process.
+/// The number of columns per process.
 const COLUMNS: usize = 11;
 
-/// The tree as lines.
+/// Renders the tree as text.
 pub(super) fn draw(tree: &Tree) -> String {
     let mut rows = Vec::new();
     for process in &tree.processes {
@@ -42,8 +42,8 @@ pub(super) fn draw(tree: &Tree) -> String {
     drawn
 }
 
-/// Adds a process and those below it; `own` and `below` stand before its name and before those of its children. Recurses
-/// no deeper than [`DEEPEST`].
+/// Adds rows for a process and its descendants. `own` is the prefix of its name, and `below` that of its
+/// children. Recurses no deeper than [`DEEPEST`].
 fn push(rows: &mut Vec<Vec<String>>, process: &Process, own: &str, below: &str, depth: usize) {
     let name = process.child.as_ref().or(process.name.as_ref()).unwrap_or(&process.module);
     let last_exit = process.last_exit.as_deref().unwrap_or("-");

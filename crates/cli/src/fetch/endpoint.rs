@@ -1,4 +1,4 @@
-//! `GET /api/v1/fetch` of a node: what `mnemon fetch` does, for every HTTP client.
+//! A node's `GET /api/v1/fetch` endpoint, which offers `mnemon fetch` to any HTTP client.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -15,34 +15,36 @@ use crate::fetch::late_store::LateStore;
 use crate::fetch::node_store::NodeStore;
 use crate::fetch::store_kind;
 
-/// Shorter than the HTTP server takes for any answer, so that the cause is told.
+/// Shorter than the HTTP server's own timeout, so that the client sees the real cause.
 const WITHIN: Duration = Duration::from_secs(9);
 
-/// Which hosts a node may ask for others.
+/// Settings of the fetch endpoint, including the allowed hosts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub(crate) struct FetchHosts {
-    /// A host that GET /api/v1/fetch may ask, at addresses of the public internet alone; may be repeated [default: none].
+    /// Host that GET /api/v1/fetch may contact, at public internet addresses only; may be repeated [default: none].
     #[arg(long, env = "MNEMON_FETCH_HOST", value_name = "NAME", value_delimiter = ',')]
     fetch_host: Vec<String>,
 
-    /// A host that GET /api/v1/fetch may ask wherever it is, on this machine and in private networks too; may be repeated.
+    /// Host that GET /api/v1/fetch may contact at any address, including loopback and private networks; may
+    /// be repeated.
     #[arg(long, env = "MNEMON_FETCH_PRIVATE_HOST", value_name = "NAME", value_delimiter = ',')]
     fetch_private_host: Vec<String>,
 
-    /// Where these answers are kept [default: in db0].
+    /// Where fetched responses are cached [default: in db0].
     #[arg(long, env = "MNEMON_FETCH_STORE", value_name = "WHERE", value_parser = store_kind())]
     fetch_store: Option<StoreKind>,
 
-    /// A Redis (redis://HOST:PORT) or Postgres (postgres://USER@HOST/DATABASE) that says which of these answers to drop.
+    /// Redis (redis://HOST:PORT) or Postgres (postgres://USER@HOST/DATABASE) server that publishes cache
+    /// invalidations.
     #[arg(long, env = "MNEMON_FETCH_FOLLOW", value_name = "URL", hide_env_values = true)]
     fetch_follow: Option<String>,
 
-    /// The channel there [default: http_cache].
+    /// Channel on which invalidations are published [default: http_cache].
     #[arg(long, env = "MNEMON_FETCH_CHANNEL", value_name = "NAME")]
     fetch_channel: Option<String>,
 }
 
-/// Fetches for those who ask a node.
+/// Fetches URLs on behalf of a node's HTTP clients.
 pub(crate) struct Endpoint {
     cache: HttpCache,
     store: Store,
@@ -50,7 +52,7 @@ pub(crate) struct Endpoint {
     following: OnceLock<Following>,
 }
 
-/// Where a node keeps the answers.
+/// Where a node caches responses.
 enum Store {
     /// In its database db0.
     Database(Arc<OnceLock<Arc<Host>>>),
@@ -58,7 +60,7 @@ enum Store {
 }
 
 impl FetchHosts {
-    /// Whether the settings fit those of the node.
+    /// Checks that these settings are compatible with the node's.
     ///
     /// # Errors
     /// `Usage`.
@@ -75,10 +77,10 @@ impl FetchHosts {
         Err(CliError::Usage(cause))
     }
 
-    /// `None` where no host may be asked.
+    /// Builds the endpoint, or returns `None` if no host is allowed.
     ///
     /// # Errors
-    /// `Usage` for what is no host, and for what is no channel.
+    /// `Usage` for an invalid host or channel.
     pub(crate) fn endpoint(&self) -> Result<Option<Arc<Endpoint>>, CliError> {
         if self.fetch_host.is_empty() && self.fetch_private_host.is_empty() {
             if self.fetch_follow.is_some() {
@@ -114,12 +116,12 @@ impl FetchHosts {
 }
 
 impl Endpoint {
-    /// Answers are kept from now on, and dropped as the channel says.
+    /// Starts caching responses on the node and following the invalidation channel.
     pub(crate) fn keep_on(&self, node: &Node) {
         match &self.store {
             Store::Database(databases) => {
                 if let Some(host) = node.databases() {
-                    // It is done once.
+                    // This is called only once.
                     let _ = databases.set(Arc::clone(host));
                 }
             }

@@ -1,5 +1,5 @@
-//! The answers of a node in the store that its operator names. It can be opened when the node runs, and for most stores its cluster.
-//! Until then every call is an error, and the origin is asked.
+//! The response store selected by `--fetch-store`. It can be opened only once the node, and for most stores
+//! its cluster, is running. Until then every call fails and requests go to the origin.
 
 use std::future::ready;
 use std::sync::{Arc, OnceLock};
@@ -8,15 +8,15 @@ use std::time::Duration;
 use mnemon::Node;
 use mnemon_http_cache::{AnswerStore, Builder, Claim, FetchError, Kept, StoreFuture};
 
-/// Before a store that cannot be opened is tried again; each time twice as long, up to the second.
+/// The initial and maximum delay of the exponential backoff for opening the store.
 const RETRY_AFTER: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(30)];
 
-/// A store that is opened later. All clones are one.
+/// A store that is opened later. Clones share the same store.
 #[derive(Clone, Default)]
 pub(crate) struct LateStore(Arc<OnceLock<Arc<dyn AnswerStore>>>);
 
 impl LateStore {
-    /// Opens it in the background, as often as it takes.
+    /// Opens the store in the background, retrying until it succeeds.
     pub(crate) fn open(&self, settings: Builder, node: Node) {
         let store = self.clone();
         tokio::spawn(async move {
@@ -24,7 +24,7 @@ impl LateStore {
             loop {
                 match settings.open_store(&node).await {
                     Ok(opened) => {
-                        // This task alone opens it.
+                        // Only this task sets the store.
                         let _ = store.0.set(opened);
                         return;
                     }

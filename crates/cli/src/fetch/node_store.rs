@@ -1,4 +1,4 @@
-//! Answers that a running node keeps, in the database db0 of its clients.
+//! Caches responses in the database db0 of a running node.
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -12,18 +12,18 @@ use serde::{Deserialize, Serialize};
 use crate::client::{Client, Server, Words};
 use crate::error::CliError;
 
-/// Stands before the address in the key of an answer.
+/// Precedes the URL in the key of a response.
 const PREFIX: &str = "http:";
-/// How the keys of all answers begin. Other keys with the prefix belong to the users of the database.
+/// The prefixes of all response keys. Other keys that start with `http:` belong to users of the database.
 const ANSWERS: [&[u8]; 2] = [b"http:http://", b"http:https://"];
-/// What finds them, and little else.
+/// A `SCAN` pattern that matches all response keys and few others.
 const ANSWERS_PATTERN: &[u8] = b"http:http*://*";
-/// How the key of a tag's mark begins: as that of an answer, but no address lacks the host.
+/// The key prefix of tag markers. It looks like a response key but cannot collide, because every URL has a host.
 const TAGS: &str = "http:http://?tag=";
-/// How the keys of requests begin that are under way.
+/// The key prefix of requests in flight.
 const CLAIMS: &str = "http-request:";
 
-/// What stands before the body.
+/// The metadata stored before the body.
 #[derive(Serialize, Deserialize)]
 struct Head {
     policy: String,
@@ -31,15 +31,15 @@ struct Head {
     fresh_until_ms: u64,
 }
 
-/// A node that keeps answers.
+/// The node that stores the responses.
 pub(crate) enum NodeStore {
-    /// A running one.
+    /// A remote node.
     Other(Connection),
-    /// The one in this process, when it has started.
+    /// The node in this process, once it has started.
     This(Arc<OnceLock<Arc<Host>>>),
 }
 
-/// A connection that all share; `None`: it broke, and the next one who asks connects anew.
+/// A shared connection. `None` means that it was lost, and the next request reconnects.
 pub(crate) struct Connection {
     server: Server,
     client: Arc<Mutex<Option<Client>>>,
@@ -107,7 +107,7 @@ impl Connection {
     }
 }
 
-/// The key of an answer, or of the mark of a tag.
+/// The key of a response or of a tag marker.
 fn key(url: &str) -> Vec<u8> {
     match url.strip_prefix("tag:") {
         Some(tag) => format!("{TAGS}{tag}").into_bytes(),
@@ -126,7 +126,7 @@ impl AnswerStore for NodeStore {
                 return Ok(None);
             };
             let Some(end) = bytes.iter().position(|byte| *byte == b'\n') else { return Ok(None) };
-            // What somebody else has under the key is none of ours.
+            // A value written by another program is treated as a miss.
             let Ok(Head { policy, status, fresh_until_ms }) = serde_json::from_slice(&bytes[..end]) else {
                 return Ok(None);
             };
@@ -203,7 +203,7 @@ impl AnswerStore for NodeStore {
     }
 }
 
-/// The cursor and the keys that `SCAN` answers.
+/// Parses a `SCAN` reply into its cursor and keys.
 fn page(reply: Reply) -> Result<(Vec<u8>, Words), FetchError> {
     let bytes = |reply| match reply {
         Reply::Bulk(bytes) => Some(bytes),

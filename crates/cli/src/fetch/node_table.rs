@@ -1,5 +1,5 @@
-//! Answers in a table of a running node, which is reached as Redis clients do. Programs open the same table for the same store, so both
-//! have the same answers.
+//! Caches responses in a table of a running node, accessed over RESP. Programs that embed the cache use the
+//! same table for the same store, so they share its responses.
 
 use std::time::Duration;
 
@@ -14,14 +14,14 @@ use crate::fetch::node_store::Connection;
 
 const ATTRIBUTES: &str = "url:string,policy:string,status:int,fresh_until_ms:int,body:binary";
 
-/// A table of answers, and for stores that nodes share one of the requests that are under way.
+/// A table of responses and, for stores shared between nodes, a table of requests in flight.
 pub(crate) struct NodeTable {
     connection: Connection,
     answers: String,
     requests: Option<String>,
 }
 
-/// The options of `T.CREATE` for a store; `None`: a node has no such table.
+/// The `T.CREATE` options for a store, or `None` if the store is not a table.
 fn options(kind: StoreKind) -> Option<&'static [&'static str]> {
     let options: &'static [&'static str] = match kind {
         StoreKind::Local => &["STORAGE", "ram", "COPIES", "local"],
@@ -40,10 +40,10 @@ fn words(words: &[&str]) -> Words {
 }
 
 impl NodeTable {
-    /// Opens the tables, or makes them where there are none.
+    /// Opens the tables, creating them if necessary.
     ///
     /// # Errors
-    /// `Store` when they cannot be made.
+    /// `Store` if they cannot be created.
     pub(crate) async fn open(connection: Connection, kind: StoreKind) -> Result<Self, FetchError> {
         let Some(options) = options(kind) else {
             let cause = format!("the store {kind} is in a program's own memory; leave out --connect");
@@ -77,7 +77,7 @@ impl NodeTable {
         self.connection.ask(words)
     }
 
-    /// The record under a text.
+    /// Reads the record with a string key.
     async fn record(&self, table: &str, key: &str) -> Result<Option<Value>, FetchError> {
         let reply = self.ask(words(&["T.READ", table, &json!(key).to_string()])).await?;
         let Reply::Array(records) = reply else { return Ok(None) };
@@ -85,7 +85,7 @@ impl NodeTable {
         serde_json::from_slice(&record).map(Some).map_err(|cause| FetchError::Store(cause.to_string()))
     }
 
-    /// Writes a record; whether it was written.
+    /// Writes a record. Returns whether it was written.
     async fn put(&self, table: &str, record: &Value, options: &[&str]) -> Result<bool, FetchError> {
         let record = record.to_string();
         let reply = self.ask(words(&[&["T.WRITE", table, &record][..], options].concat())).await?;
@@ -93,7 +93,7 @@ impl NodeTable {
     }
 }
 
-/// Bytes as tables have them in JSON.
+/// Encodes bytes in the JSON form that tables use.
 fn encoded(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => json!(text),
@@ -108,7 +108,7 @@ fn decoded(value: &Value) -> Option<Vec<u8>> {
     }
 }
 
-/// `None`: it is no answer.
+/// Decodes a cached response, or returns `None` if the record is not one.
 fn kept(record: &Value) -> Option<Kept> {
     Some(Kept {
         url: record["url"].as_str()?.to_owned(),

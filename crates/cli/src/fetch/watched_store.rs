@@ -1,4 +1,5 @@
-//! A store that remembers its first failure. A cache goes on without its store, but the command must say that answers were not kept.
+//! A store that records its first failure. The cache keeps working without its store, but the command must
+//! report that responses were not saved.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -8,7 +9,7 @@ use mnemon_http_cache::{AnswerStore, Claim, Kept, StoreFuture};
 /// Why the first read or write failed, if any did.
 pub(super) type Failure = Arc<OnceLock<String>>;
 
-/// Passes all calls on.
+/// Forwards all calls to the wrapped store.
 pub(super) struct WatchedStore {
     pub(super) store: Arc<dyn AnswerStore>,
     pub(super) failure: Failure,

@@ -1,7 +1,8 @@
-//! The console of a lab: one address that stays, whichever nodes run.
+//! The lab's console: a fixed address that works whichever nodes are running.
 //!
-//! It hands requests on to a node that runs, and answers by itself what concerns the nodes as processes: which there are, to kill, start and restart one.
-//! Nodes decide what a request may do. What must stay true: it listens on this machine only, and no page from elsewhere kills anything.
+//! It proxies requests to a running node, which authorizes them. It handles process control itself: listing,
+//! killing, starting and restarting nodes. Invariants: it listens on loopback only, and pages from other
+//! origins cannot control the nodes.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -16,18 +17,18 @@ use super::Cluster;
 use super::machine::State;
 use crate::error::CliError;
 
-/// Bytes of a request's head.
+/// The maximum size of a request head, in bytes.
 const HEAD_MAX: u64 = 64 << 10;
-/// How long a browser may take to send its request, and a node to begin its answer.
+/// The timeout for a browser to send its request, and for a node to start its response.
 const WITHIN: Duration = Duration::from_secs(60);
-/// Where the lab itself answers.
+/// The path prefix that the lab handles itself.
 const OWN: &str = "/api/v1/lab";
 
-/// What the console knows of the nodes without waiting for a command that runs.
+/// The state of the nodes, which the console can read while a command is running.
 #[derive(Default)]
 pub(super) struct Board {
     pub(super) nodes: Vec<Seen>,
-    /// The command that runs; empty while none does.
+    /// The running command, or empty if there is none.
     pub(super) busy: String,
 }
 
@@ -39,10 +40,10 @@ pub(super) struct Seen {
     pub(super) pid: Option<u32>,
 }
 
-/// Serves the console until the program ends; its address.
+/// Serves the console until the program exits. Returns its address.
 ///
 /// # Errors
-/// `System`, when the port cannot be had.
+/// `System` if the port cannot be bound.
 pub(super) fn serve(port: u16, cluster: &Arc<Mutex<Cluster>>) -> Result<SocketAddr, CliError> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
     let address = listener.local_addr()?;
@@ -50,20 +51,20 @@ pub(super) fn serve(port: u16, cluster: &Arc<Mutex<Cluster>>) -> Result<SocketAd
     std::thread::spawn(move || {
         for client in listener.incoming().flatten() {
             let (board, cluster) = (board.clone(), cluster.clone());
-            // A browser that goes away takes its request with it.
+            // If the browser disconnects, its request is dropped.
             std::thread::spawn(move || drop(answer(client, &board, &cluster)));
         }
     });
     Ok(address)
 }
 
-/// Shows a page in the user's browser, where there is one.
+/// Opens a page in the user's browser, if a display is available.
 pub(super) fn open(url: &str) {
     let has_screen = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some());
     let program = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
     if has_screen || cfg!(target_os = "macos") {
         use std::process::{Command, Stdio};
-        // The address is printed as well.
+        // A failure is harmless, because the URL is also printed.
         drop(Command::new(program).arg(url).stdout(Stdio::null()).stderr(Stdio::null()).spawn());
     }
 }
@@ -97,7 +98,8 @@ impl Head {
         pairs.find(|(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
     }
 
-    /// Whether it comes from a page of this address. Other pages cannot send the header, nor name this machine by an address of their own.
+    /// Whether the request comes from the console's own origin. Other origins cannot set the custom header,
+    /// and the host check prevents DNS rebinding.
     fn is_own(&self) -> bool {
         let host = self.value("host").unwrap_or_default();
         let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
@@ -106,7 +108,7 @@ impl Head {
         is_here && self.value("x-mnemon-console").is_some()
     }
 
-    /// As it is handed on: for this request alone, as the next one may be for another node.
+    /// The head to forward. Keep-alive is disabled, because the next request may go to another node.
     fn for_node(&self) -> String {
         let is_kept = |line: &&String| {
             let name = line.split(':').next().unwrap_or_default();
@@ -123,7 +125,7 @@ fn answer(client: TcpStream, board: &Mutex<Board>, cluster: &Weak<Mutex<Cluster>
     let head = Head::read(&mut from)?;
     let (_, path) = head.asked();
     if path == OWN || path.starts_with("/api/v1/lab/") {
-        // What is left unread would reset the connection.
+        // Closing with unread data would reset the connection.
         let length = head.value("content-length").and_then(|length| length.parse().ok()).unwrap_or(0);
         io::copy(&mut from.take(length), &mut io::sink())?;
         let (status, body) = lab(&head, board, cluster);
@@ -133,7 +135,7 @@ fn answer(client: TcpStream, board: &Mutex<Board>, cluster: &Weak<Mutex<Cluster>
         board.lock().nodes.iter().find(|node| node.state == State::Running).and_then(|node| node.http);
     let node = running.map(|http| TcpStream::connect_timeout(&http, WITHIN));
     let Some(Ok(node)) = node else {
-        // The page itself is needed to start one.
+        // Serve the console's files even without a node, so that the user can start one.
         if let Some((kind, text)) = console_file(path) {
             return send(&client, "200 OK", kind, text);
         }
@@ -143,7 +145,7 @@ fn answer(client: TcpStream, board: &Mutex<Board>, cluster: &Weak<Mutex<Cluster>
     hand_on(client, from, &head, node)
 }
 
-/// Lets a node answer.
+/// Proxies the request to a node.
 fn hand_on(
     mut client: TcpStream,
     mut from: BufReader<TcpStream>,
@@ -160,7 +162,7 @@ fn hand_on(
     client.write_all(&status)?;
     client.write_all(b"x-mnemon-lab: 1\r\n")?;
     let answered = io::copy(&mut told, &mut client);
-    // Ends the thread that waits for more of the request.
+    // Unblocks the thread that forwards the request body.
     let ended = client.shutdown(Shutdown::Both);
     drop(body.join());
     answered.and(ended)

@@ -1,4 +1,4 @@
-//! Work for the lab's nodes, and what came of it.
+//! Generates load on the lab's nodes and reports the results.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -12,11 +12,11 @@ use super::machine::{Machine, NodeAddress};
 use crate::error::CliError;
 use crate::output::print;
 
-/// Commands that are sent before the first answer is read.
+/// The pipeline depth.
 const PIPELINE: u64 = 100;
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Writes `count` keys behind the number `first` through a node; says how it went.
+/// Writes `count` keys through a node, numbered from `first`. Returns a summary.
 pub(super) fn fill(machine: &Machine, first: u64, count: u64) -> Result<String, CliError> {
     let mut client = machine.client()?;
     let (began, mut written, mut refused) = (Instant::now(), 0, BTreeMap::<String, u64>::new());
@@ -45,7 +45,7 @@ pub(super) fn fill(machine: &Machine, first: u64, count: u64) -> Result<String, 
     ))
 }
 
-/// What came of one node's writes since somebody looked last.
+/// The results of one node's writes since the last report.
 #[derive(Default)]
 struct Tally {
     written: AtomicU64,
@@ -53,7 +53,7 @@ struct Tally {
     longest_ms: AtomicU64,
 }
 
-/// Writes through all running nodes at once, and shows each second what came of it.
+/// Writes through all running nodes concurrently, and prints the results every second.
 pub(super) fn watch(running: &[NodeAddress], seconds: u64) -> Result<(), CliError> {
     let tallies: Vec<Tally> = running.iter().map(|_| Tally::default()).collect();
     let is_over = AtomicBool::new(false);
@@ -88,7 +88,7 @@ fn write_until(machine: &NodeAddress, tally: &Tally, is_over: &AtomicBool) {
     let key = format!("watched by n{}", machine.number);
     while !is_over.load(Relaxed) {
         let Ok(mut client) = machine.client() else {
-            // It may be started again.
+            // The node may be restarted.
             std::thread::park_timeout(LOOK_EVERY);
             continue;
         };

@@ -1,4 +1,4 @@
-//! A node of the lab: its process, and what is asked of it.
+//! A node of the lab: its process and the requests sent to it.
 
 use std::fmt;
 use std::fs::File;
@@ -18,7 +18,7 @@ use crate::shell::as_text;
 /// The database that is partitioned.
 pub(super) const PARTITIONED: &str = "db1";
 
-/// What a process is doing.
+/// The state of a node's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     Running,
@@ -38,11 +38,11 @@ impl fmt::Display for State {
     }
 }
 
-/// A node, and the process that it is while it runs.
+/// A node, and its process while it is running.
 pub(super) struct Machine {
     pub(super) number: usize,
     pub(super) state: State,
-    /// The nodes that its network does not reach.
+    /// The nodes that this node is cut off from.
     pub(super) cut_off: Vec<String>,
     pub(super) resp: Option<SocketAddr>,
     pub(super) cluster: Option<String>,
@@ -53,7 +53,7 @@ pub(super) struct Machine {
     process: Option<Child>,
 }
 
-/// Where clients reach a node that runs.
+/// The client address of a running node.
 pub(super) struct NodeAddress {
     pub(super) number: usize,
     resp: SocketAddr,
@@ -61,7 +61,7 @@ pub(super) struct NodeAddress {
 }
 
 impl NodeAddress {
-    /// A connection for Redis clients.
+    /// Opens a RESP connection.
     pub(super) fn client(&self) -> Result<Client, CliError> {
         let mut client = Client::connect(&Server::at(self.resp.to_string()))?;
         if self.is_partitioned {
@@ -88,7 +88,7 @@ impl Machine {
         })
     }
 
-    /// Starts the process at its earlier addresses, and waits until it listens.
+    /// Starts the process on its previous addresses and waits until it is listening.
     pub(super) fn start(&mut self, join: &[String]) -> Result<(), CliError> {
         if self.process.is_some() {
             return Err(CliError::Refused(format!("n{} runs already; it is {}", self.number, self.state)));
@@ -188,7 +188,7 @@ impl Machine {
         }
     }
 
-    /// Has the node's network reach all but those it is cut off from.
+    /// Sends the node the current list of nodes that it is cut off from.
     pub(super) fn tell_cut(&self) -> Result<(), CliError> {
         let Some(target) = self.target() else { return Ok(()) };
         let nodes = CutOff { nodes: self.cut_off.clone(), one_way: false };
@@ -210,18 +210,18 @@ impl Machine {
         Ok(target.read::<Nodes>("/api/v1/nodes")?.nodes)
     }
 
-    /// Where clients reach it, while it runs.
+    /// The node's client address, while it is running.
     pub(super) fn listen_address(&self) -> Option<NodeAddress> {
         let resp = self.resp.filter(|_| self.state == State::Running)?;
         Some(NodeAddress { number: self.number, resp, is_partitioned: self.is_partitioned })
     }
 
-    /// Where its console is.
+    /// The node's HTTP address.
     pub(super) fn http_address(&self) -> Option<SocketAddr> {
         self.http.as_ref()?.strip_prefix("http://")?.parse().ok()
     }
 
-    /// A connection for Redis clients.
+    /// Opens a RESP connection.
     pub(super) fn client(&self) -> Result<Client, CliError> {
         match self.listen_address() {
             Some(listen_address) => listen_address.client(),
@@ -229,11 +229,11 @@ impl Machine {
         }
     }
 
-    /// How many keys its own copy has.
+    /// The number of keys in this node's replica.
     pub(super) fn keys(&self) -> Result<i64, CliError> {
         let mut client = self.client()?;
         if self.is_partitioned {
-            // What is told of a partitioned one is what this node has.
+            // For a partitioned database, `INFO` counts only the keys on this node.
             let (told, begin) =
                 (as_text(&client.ask(&["INFO", "keyspace"])?), format!("{PARTITIONED}:keys="));
             let keys = told.lines().find_map(|line| line.strip_prefix(&begin)?.split(',').next());
@@ -246,7 +246,7 @@ impl Machine {
         }
     }
 
-    /// How many keys there are, on whatever node.
+    /// The number of keys across all nodes.
     pub(super) fn size(&self) -> Option<i64> {
         match self.client().ok()?.ask(&["DBSIZE"]).ok()? {
             Reply::Int(keys) => Some(keys),
@@ -254,7 +254,7 @@ impl Machine {
         }
     }
 
-    /// How many partitions this node is to have.
+    /// The number of partitions assigned to this node.
     pub(super) fn partitions(&self) -> Result<u64, CliError> {
         let Some(target) = self.target() else { return Ok(0) };
         let own = format!("n{}", self.number);
@@ -264,7 +264,7 @@ impl Machine {
         Ok(own.filter(|table| table.starts_with(&begin)).count() as u64)
     }
 
-    /// The answer to a command, as text.
+    /// Runs a command and returns the reply as text.
     pub(super) fn ask(&self, words: &[&str]) -> Result<String, CliError> {
         Ok(as_text(&self.client()?.ask(words)?))
     }
@@ -273,7 +273,7 @@ impl Machine {
 impl Drop for Machine {
     fn drop(&mut self) {
         if let Some(process) = &mut self.process {
-            // Both fail only when it has ended already.
+            // Both calls fail only if the process has already exited.
             drop(process.kill());
             drop(process.wait());
         }

@@ -1,6 +1,8 @@
-//! The tables of settings in `docs/operating.md`: meaning and default are made from the flags. Test code only.
+//! Generates the meaning and default columns of the settings tables in `docs/operating.md` from the flags.
+//! Test code only.
 //!
-//! The order of the rows and their last column belong to the page. `tests/it/manual.rs` checks that each setting has a row.
+//! The row order and the last column are maintained in the page. `tests/it/manual.rs` checks that each
+//! setting has a row.
 
 use std::path::Path;
 
@@ -24,7 +26,7 @@ fn cells(flag: &Arg) -> String {
     }
 }
 
-/// A line as it should be, if it is the row of a setting.
+/// The expected form of a line, if it is the row of a setting.
 fn row(serve: &Command, line: &str) -> Option<String> {
     let (name, rest) = line.strip_prefix("| `")?.split_once('`')?;
     let flag = serve.get_arguments().find(|flag| flag.get_id() == name)?;

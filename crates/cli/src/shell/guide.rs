@@ -1,4 +1,4 @@
-//! What the shell knows of the server's commands and tables: completions and hints.
+//! Completions and hints, based on the server's commands and tables.
 
 use std::io;
 
@@ -10,14 +10,14 @@ use crate::shell::syntax;
 /// A command, as the server describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Entry {
-    /// Upper case.
+    /// The name in upper case.
     name: String,
-    /// What stands behind the name.
+    /// The syntax of the arguments.
     arguments: Vec<String>,
     summary: String,
 }
 
-/// What `help` says.
+/// The text that `help` prints.
 const HELP: &str = "\
 help COMMAND     what a command takes and does; help T. lists those on tables, help H those that begin with H
 Tab              completes commands, and tables behind commands that begin with T.
@@ -27,7 +27,7 @@ exit, Ctrl-D     ends the shell
 Quote as for redis-cli: T.WRITE users '{\"id\":1}'. Each command is explained in docs/commands.md.
 ";
 
-/// What is known.
+/// The server's commands and tables.
 #[derive(Debug, Default)]
 pub(super) struct Guide {
     commands: Vec<Entry>,
@@ -35,7 +35,7 @@ pub(super) struct Guide {
 }
 
 impl Guide {
-    /// Asks the server what it can do. What it does not tell is left out.
+    /// Fetches the server's commands and tables. Information that it does not provide is omitted.
     pub(super) fn learn(client: &mut Client) -> io::Result<Self> {
         let docs = client.ask(&["COMMAND", "DOCS"])?;
         let infos = client.ask(&["COMMAND"])?;
@@ -44,7 +44,7 @@ impl Guide {
         Ok(guide)
     }
 
-    /// Asks the server what tables there are.
+    /// Fetches the table names.
     pub(super) fn learn_tables(&mut self, client: &mut Client) -> io::Result<()> {
         if self.command("T.LIST").is_some() {
             let tables = client.ask(&["T.LIST"])?;
@@ -57,7 +57,7 @@ impl Guide {
         self.commands.iter().find(|entry| entry.name.eq_ignore_ascii_case(name))
     }
 
-    /// Where the word under the cursor begins, and what it may become.
+    /// The start of the word under the cursor, and its completions.
     pub(super) fn complete(&self, line: &str, cursor: usize) -> (usize, Vec<String>) {
         let before = line.get(..cursor).unwrap_or(line);
         let start = before.rfind(char::is_whitespace).map_or(0, |at| at + 1);
@@ -76,11 +76,11 @@ impl Guide {
         (start, tables.cloned().collect())
     }
 
-    /// What may still be typed, and what the command does.
+    /// The remaining arguments and the summary of the command.
     pub(super) fn hint(&self, line: &str) -> Option<String> {
         let mut words = line.split_whitespace();
         let entry = self.command(words.next()?)?;
-        // A word that is being typed is not there yet.
+        // Do not count the word that is still being typed.
         let typed =
             words.count() - usize::from(!line.ends_with(char::is_whitespace) && line.trim().contains(' '));
         if !line.contains(char::is_whitespace) {
@@ -91,7 +91,7 @@ impl Guide {
         Some(format!("{blank}{rest}")).filter(|hint| !hint.is_empty())
     }
 
-    /// What `help`, or `help COMMAND`, says.
+    /// The output of `help` or `help COMMAND`.
     pub(super) fn help(&self, topic: Option<&str>) -> String {
         let Some(topic) = topic else {
             return format!("{HELP}{} commands are known to this server\n", self.commands.len());
@@ -118,7 +118,7 @@ impl Guide {
     }
 }
 
-/// The commands of `COMMAND DOCS`; their arguments from there, or, if it does not tell, from `COMMAND`.
+/// Parses `COMMAND DOCS`. Arguments that it does not describe are derived from `COMMAND`.
 fn commands(docs: Reply, infos: &Reply) -> Vec<Entry> {
     let mut found: Vec<Entry> = pairs(&docs)
         .into_iter()
@@ -145,7 +145,7 @@ fn commands(docs: Reply, infos: &Reply) -> Vec<Entry> {
     found
 }
 
-/// Arguments within arguments that are shown.
+/// The maximum nesting depth of displayed arguments.
 const DEPTH_MAX: usize = 4;
 
 /// An argument in the notation of Redis's documentation.
@@ -174,7 +174,7 @@ fn argument(described: &Reply, depth: usize) -> String {
     if flags.iter().any(|flag| flag == "optional") { format!("[{shown}]") } else { shown }
 }
 
-/// Arguments by what `COMMAND` tells: how many there are, and which are keys.
+/// Placeholder arguments, derived from the arity and key positions in `COMMAND`.
 fn placeholders(name: &str, info: &Reply) -> Vec<String> {
     let number = |place: usize| match items(info).get(place) {
         Some(Reply::Int(number)) => *number,
@@ -187,7 +187,7 @@ fn placeholders(name: &str, info: &Reply) -> Vec<String> {
         (true, ..) => "key",
         _ => "arg",
     };
-    // No description is so long; a server that says otherwise is not believed.
+    // Cap the arity, in case a server reports an implausible one.
     let least = arity.unsigned_abs().clamp(1, 16) as i64;
     let mut words: Vec<String> = (1..least).map(|place| word(place).to_owned()).collect();
     if arity < 0 {
@@ -203,7 +203,7 @@ fn items(reply: &Reply) -> &[Reply] {
     }
 }
 
-/// The pairs of a map, also of one that came in RESP2, flat.
+/// The pairs of a map, or of its flat RESP2 form.
 fn pairs(reply: &Reply) -> Vec<(&Reply, &Reply)> {
     match reply {
         Reply::Map(pairs) => pairs.iter().map(|(key, value)| (key, value)).collect(),

@@ -1,6 +1,7 @@
-//! Ctrl-C while the shell on a terminal waits for the server: it ends listening, and elsewhere the shell.
+//! Handles Ctrl-C while an interactive shell waits for the server. It stops a listening command, and
+//! otherwise exits the shell.
 //!
-//! At the prompt the line editor reads the key itself, and this hears nothing.
+//! At the prompt, the line editor reads the key itself and no signal is raised.
 
 use std::io;
 use std::sync::Arc;
@@ -8,21 +9,21 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use crate::signals::Signals;
 
-/// Nobody listens: the shell ends.
+/// Not listening: Ctrl-C exits the shell.
 const ENDS: u8 = 0;
-/// Messages are listened to.
+/// A command is listening for messages.
 const LISTENS: u8 = 1;
-/// The listening command is to stop.
+/// The listening command has been asked to stop.
 const ASKED: u8 = 2;
 
 /// What Ctrl-C means at the moment.
 pub(super) struct Interrupt(Arc<AtomicU8>);
 
 impl Interrupt {
-    /// Takes the signals over for the rest of the process.
+    /// Installs signal handlers for the rest of the process.
     ///
     /// # Errors
-    /// When the system gives no thread or signals.
+    /// If the thread or the handlers cannot be created.
     pub(super) fn new() -> io::Result<Self> {
         let state = Arc::new(AtomicU8::new(ENDS));
         let meaning = state.clone();
@@ -33,7 +34,7 @@ impl Interrupt {
                     && meaning.compare_exchange(LISTENS, ASKED, Ordering::SeqCst, Ordering::SeqCst)
                         != Err(ENDS);
                 if !asks {
-                    // As if the signal had not been taken over.
+                    // Behave as if no handler were installed.
                     std::process::exit(status);
                 }
             }
@@ -41,17 +42,17 @@ impl Interrupt {
         Ok(Self(state))
     }
 
-    /// From here on Ctrl-C ends the listening.
+    /// Makes Ctrl-C stop the listening command.
     pub(super) fn begin(&self) {
         self.0.store(LISTENS, Ordering::SeqCst);
     }
 
-    /// Whether the listening is to end.
+    /// Whether the listening command should stop.
     pub(super) fn is_asked(&self) -> bool {
         self.0.load(Ordering::SeqCst) == ASKED
     }
 
-    /// From here on it ends the shell.
+    /// Makes Ctrl-C exit the shell.
     pub(super) fn end(&self) {
         self.0.store(ENDS, Ordering::SeqCst);
     }

@@ -1,14 +1,14 @@
-//! Answers as text.
+//! Formats replies as text.
 //!
-//! What must stay true: a pretty answer cannot steer the terminal, whatever bytes it holds; nesting is bounded by the
-//! decoder, which refuses deeper answers.
+//! Invariants: pretty output never contains terminal control sequences, whatever bytes the reply holds.
+//! Nesting is bounded, because the decoder rejects deeper replies.
 
 use mnemon_resp::protocol::Reply;
 use serde_json::{Value, json};
 
 use crate::shell::{Style, records};
 
-/// The text of an answer, without a line break at its end. `width` is that of the terminal.
+/// Formats a reply without a trailing newline. `width` is the terminal width.
 pub(super) fn render(reply: &Reply, style: Style, width: Option<u16>) -> Vec<u8> {
     match style {
         Style::Json => json_of(reply).to_string().into_bytes(),
@@ -28,7 +28,7 @@ pub(super) fn render(reply: &Reply, style: Style, width: Option<u16>) -> Vec<u8>
     }
 }
 
-/// A line for each value; nothing that is not data.
+/// Writes one line per value, without decoration.
 fn raw(reply: &Reply, text: &mut Vec<u8>) {
     match reply {
         Reply::Array(items) | Reply::Set(items) | Reply::Push(items) => {
@@ -50,7 +50,7 @@ fn join<'a>(items: impl Iterator<Item = &'a Reply>, text: &mut Vec<u8>) {
     }
 }
 
-/// The text of a value that has no parts.
+/// The text of a scalar value.
 fn plain(reply: &Reply) -> String {
     match reply {
         Reply::Simple(text) | Reply::Error(text) => text.to_string(),
@@ -71,7 +71,7 @@ fn pretty(reply: &Reply, indent: usize, text: &mut String) {
         Reply::Set(items) => list(items, '~', "(empty set)", indent, text),
         Reply::Push(items) => list(items, '>', "(empty push)", indent, text),
         Reply::Pairs(pairs) => {
-            // A server's own form of an array; no decoder gives it.
+            // A server-side representation of an array, which the decoder never produces.
             let pair = |(key, value): &(Reply, Reply)| Reply::Array(vec![key.clone(), value.clone()]);
             pretty(&Reply::Array(pairs.iter().map(pair).collect()), indent, text);
         }
@@ -100,7 +100,7 @@ fn pretty(reply: &Reply, indent: usize, text: &mut String) {
         Reply::BigNumber(digits) => {
             text.push_str(&format!("(big number) {}", crate::output::printable(digits)))
         }
-        // Text for people, with its lines.
+        // Human-readable text: keep its line breaks.
         Reply::Verbatim { text: words, .. } => {
             let lines: Vec<String> = words.lines().map(crate::output::printable).collect();
             text.push_str(&lines.join("\n"));
@@ -122,7 +122,7 @@ fn list(items: &[Reply], sign: char, empty: &str, indent: usize, text: &mut Stri
     }
 }
 
-/// The number of an item; all but the first begin a line.
+/// Writes the number of an item. Every item except the first starts a new line.
 fn begin(place: usize, width: usize, sign: char, indent: usize, text: &mut String) {
     if place > 0 {
         text.push('\n');
@@ -131,7 +131,7 @@ fn begin(place: usize, width: usize, sign: char, indent: usize, text: &mut Strin
     text.push_str(&format!("{:>width$}{sign} ", place + 1));
 }
 
-/// A string as it could be typed.
+/// Quotes a string so that it can be typed back in.
 fn quote(bytes: &[u8], text: &mut String) {
     text.push('"');
     for chunk in bytes.utf8_chunks() {

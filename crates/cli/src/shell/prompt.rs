@@ -1,4 +1,4 @@
-//! The shell on a terminal: a line editor with history, completion and hints, and a connection that comes back.
+//! The interactive shell: a line editor with history, completion, hints and automatic reconnection.
 
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use crate::shell::guide::Guide;
 /// Lines of history that are kept.
 const HISTORY_MAX: usize = 10_000;
 
-/// The guide, as the line editor asks it.
+/// Adapts the guide to the line editor's traits.
 #[derive(Default)]
 struct Advice(Guide);
 
@@ -51,7 +51,7 @@ impl Completer for Advice {
     }
 }
 
-/// Reads and runs lines until the end of input, `exit` or `quit`; `help` is answered here.
+/// Reads and runs lines until the end of input, `exit` or `quit`; `help` is handled locally.
 pub(super) fn run(talk: &mut Talk) -> Result<(), CliError> {
     let failed = |cause: ReadlineError| CliError::Terminal(cause.to_string());
     let config = Config::builder()
@@ -64,7 +64,7 @@ pub(super) fn run(talk: &mut Talk) -> Result<(), CliError> {
     editor.set_helper(Some(Advice::default()));
     let history = history_file();
     if let Some(file) = &history {
-        // The first time there is none.
+        // The file does not exist on first use.
         drop(editor.load_history(file));
     }
     learn(talk, &mut editor);
@@ -108,13 +108,13 @@ pub(super) fn run(talk: &mut Talk) -> Result<(), CliError> {
 }
 
 fn learn(talk: &mut Talk, editor: &mut Editor<Advice, DefaultHistory>) {
-    // Hints are no more than that: a server that gives none, or not yet, is as good.
+    // Hints are optional, so ignore a server that cannot provide them yet.
     if let Ok(guide) = Guide::learn(&mut talk.client) {
         editor.set_helper(Some(Advice(guide)));
     }
 }
 
-/// Runs a line; a connection that was closed meanwhile is made anew before the line is sent.
+/// Runs a line, reconnecting first if the connection was closed.
 fn answer(talk: &mut Talk, line: &str) {
     if talk.client.is_gone() {
         match Client::connect(&talk.server) {
@@ -146,7 +146,7 @@ fn is_secret(line: &str) -> bool {
     }
 }
 
-/// Where the history is kept: `MNEMON_HISTORY`, else the user's directory for such things.
+/// The history file: `MNEMON_HISTORY`, or otherwise a file in the user's state directory.
 fn history_file() -> Option<PathBuf> {
     let path = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     path("MNEMON_HISTORY")
@@ -155,8 +155,8 @@ fn history_file() -> Option<PathBuf> {
         .filter(|path| may_keep(path))
 }
 
-/// Whether a history may be kept there. Not in a device such as `/dev/null`, which stands for none, as it does with `redis-cli`: who
-/// saves a history takes all others' rights to the file away.
+/// Whether the history may be saved at this path. A device such as `/dev/null` disables the history, as in
+/// `redis-cli`, because saving would make the device accessible to its owner only.
 fn may_keep(path: &Path) -> bool {
     path.metadata().map_or(true, |found| found.is_file() || found.is_dir())
 }

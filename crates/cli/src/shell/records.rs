@@ -1,4 +1,4 @@
-//! Answers that are lists of records, as a table.
+//! Formats a list of records as a table.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::output::printable;
 
-/// More columns than this are no table that anybody can read.
+/// A table with more columns would be unreadable.
 const COLUMNS_MAX: usize = 64;
 
 /// An object whose fields keep the order in which they were written.
@@ -39,7 +39,7 @@ impl<'de> Deserialize<'de> for Fields {
     }
 }
 
-/// The answer as a table, if it is a list of records and nothing else.
+/// Formats the reply as a table, if it consists only of records.
 pub(super) fn table(reply: &Reply, width: Option<u16>) -> Option<String> {
     let Reply::Array(items) = reply else { return None };
     let rows: Vec<Fields> = items.iter().map(record).collect::<Option<_>>()?;

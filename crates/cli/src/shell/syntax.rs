@@ -1,6 +1,6 @@
-//! The syntax of the commands on tables, of which `COMMAND DOCS` has only a summary.
+//! The syntax of the table commands, for which `COMMAND DOCS` has only a summary.
 
-/// All that take arguments.
+/// All table commands that take arguments.
 const COMMANDS: &[&str] = &[
     "T.ACCESS table rw|ro",
     "T.ADDINDEX table attribute",

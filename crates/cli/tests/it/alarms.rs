@@ -1,4 +1,4 @@
-//! Alarms as operators meet them: on the page of a lab, in the history, and as an exit status.
+//! Alarms as operators see them: in a lab's console, in the history, and as an exit status.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
@@ -11,7 +11,7 @@ use crate::data::place;
 use crate::http::request;
 use crate::process::{DEADLINE, Running, binary, binary_on, finished, wait_until};
 
-/// A lab that is asked as its page asks it.
+/// A lab, accessed through the same API as its console page.
 pub(crate) struct Lab {
     child: Child,
     stdin: Option<ChildStdin>,
@@ -26,7 +26,7 @@ impl Lab {
         let mut told = BufReader::new(child.stdout.take().expect("piped")).lines().map_while(Result::ok);
         let address = told
             .find_map(|line| Some(line.strip_prefix("console  http://")?.trim_end_matches('/').to_owned()));
-        // So that it can go on printing.
+        // Drain its output, so that it does not block.
         std::thread::spawn(move || told.for_each(drop));
         Self { stdin: child.stdin.take(), child, address: address.expect("it says where the console is") }
     }
@@ -36,7 +36,7 @@ impl Lab {
         writeln!(stdin, "{line}").expect("it reads");
     }
 
-    /// What the page is answered, and whether that is what it has asked for.
+    /// Sends a request. Returns whether it succeeded, and the response body.
     pub(crate) fn ask(&self, first: &str) -> (bool, Value) {
         let mut stream = TcpStream::connect(&self.address).expect("it listens");
         stream.set_read_timeout(Some(DEADLINE)).expect("a deadline can be set");
@@ -67,7 +67,7 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
-        // It ends its nodes when there are no more commands.
+        // The lab stops its nodes when its input ends.
         drop(self.stdin.take());
         drop(self.child.wait());
     }
@@ -77,7 +77,7 @@ impl Drop for Lab {
 fn a_user_of_the_lab_kills_a_node_sees_what_that_means_starts_it_and_finds_it_in_the_history_later() {
     let mut lab = Lab::start();
     assert_eq!(lab.states(), ["running"; 3]);
-    // The one that has answered the page so far.
+    // Kill the node that has served the page so far.
     assert!(lab.ask("POST /api/v1/lab/nodes/n1/kill").0);
     assert_eq!(lab.states(), ["killed", "running", "running"]);
     wait_until(|| lab.alarm("alarms", "alarms", "n1").is_some());
@@ -122,7 +122,7 @@ fn ctl(node: &Running, words: &[&str]) -> (Option<i32>, String) {
 
 #[test]
 fn the_alarms_of_a_node_are_read_while_it_is_down_and_after_all_have_been_restarted() {
-    // Each node has more processes than that.
+    // Every node exceeds this threshold.
     let mut cluster = Cluster::found("alarms-copied", &[]);
     cluster.flags = ["--alarm", "many_processes=1:off"].map(str::to_owned).to_vec();
     let other = cluster.join();

@@ -1,4 +1,4 @@
-//! Backups, restores, exports and imports of a running node, as an operator makes them.
+//! Backups, restores, exports and imports of a running node, through the command line.
 
 use std::process::Output;
 
@@ -62,7 +62,7 @@ fn a_backup_is_taken_listed_verified_and_restored() {
     client.ask("GET greeting", "$5\r\nhello\r\n");
     client.ask("T.READ users 1", "*1\r\n$21\r\n{\"id\":1,\"name\":\"Ada\"}\r\n");
 
-    // The file is nobody's: it is verified without a node, and damage is told.
+    // A backup file can be verified without a node, and damage is reported.
     let file = data.join("backups/first.backup");
     let copy = data.join("copy.backup");
     let mut bytes = std::fs::read(&file).expect("the backup is there");
@@ -251,7 +251,8 @@ fn backups_are_taken_by_schedule_and_old_ones_go() {
     assert!(names().len() <= 3, "{:?}", names());
 }
 
-/// Kills the node at some moments of a restore in place: what is found is what was there before, or all of the backup.
+/// Kills the node at various points of an in-place restore. The table must hold either its old rows or the
+/// whole backup.
 #[cfg(unix)]
 #[test]
 fn a_node_that_is_killed_in_a_restore_has_all_of_it_or_nothing() {
@@ -289,7 +290,7 @@ fn a_node_that_is_killed_in_a_restore_has_all_of_it_or_nothing() {
         let size = crate::operator::get(&node, "/api/v1/tables/db0");
         let size: serde_json::Value = serde_json::from_str(&size).expect("JSON");
         match size["rows"].as_u64() {
-            // The backup before has made `FLUSHDB` and `SET` durable.
+            // The earlier backup made `FLUSHDB` and `SET` durable.
             Some(1) => old += 1,
             Some(rows) if rows == ROWS as u64 => new += 1,
             other => panic!("after {wait_ms} ms: {other:?} rows"),

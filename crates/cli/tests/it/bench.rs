@@ -2,7 +2,7 @@
 
 use crate::process::{Running, binary, finished, wait_until};
 
-/// What the server at this address answers, as the shell prints it.
+/// The server's reply, as the shell prints it.
 fn said(address: &str, command: &str) -> String {
     let output = finished(binary().args(["shell", "--connect", address, "-c", command]));
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
@@ -45,7 +45,7 @@ fn it_measures_what_it_is_told_to() {
         let latencies = ["p50_us", "p95_us", "p99_us", "p999_us", "max_us"].map(number);
         assert!(latencies[0] > 0.0 && latencies.is_sorted(), "{outcome}");
     }
-    // All of it arrived: 1003 increments over 50 counters, and keys no further than the keyspace.
+    // Every request arrived: 1003 increments over 50 counters, and no key is outside the keyspace.
     let sum =
         finished(binary().args(["shell", "--connect", &address, "-o", "json", "-c", "KEYS bench:counter:*"]));
     let keys: Vec<String> = serde_json::from_slice(&sum.stdout).expect("JSON");
@@ -89,7 +89,7 @@ fn it_removes_the_keys_that_it_wrote_and_no_others() {
     let output = run("set,get,incr,hset");
     assert!(output.status.success(), "{output:?}");
     assert_eq!(said(&address, "KEYS *"), "mine");
-    // Neither does a run that fails leave any: a counter is no number.
+    // A failed run leaves no keys either. This one fails because a counter is not a number.
     node.connect().ask("SET bench:counter:000000000001 x", "+OK\r\n");
     let refused = run("set,incr");
     assert_eq!(refused.status.code(), Some(1), "{refused:?}");

@@ -1,4 +1,4 @@
-//! Three nodes as real processes: what one is told all have, and any of them may be killed.
+//! Three nodes as real processes: writes are replicated to all, and any node may be killed.
 
 use std::net::{SocketAddr, TcpListener};
 use std::ops::Range;
@@ -18,25 +18,25 @@ pub(crate) struct Cluster {
     place: PathBuf,
     /// `None`: killed.
     nodes: Vec<Option<Running>>,
-    /// Where they reach each other.
+    /// The cluster addresses of the nodes.
     addresses: Vec<String>,
-    /// Where clients reach them.
+    /// The client addresses of the nodes.
     clients: Vec<SocketAddr>,
-    /// What nodes are told that join or start again.
+    /// Flags for nodes that join or restart.
     pub(crate) flags: Vec<String>,
     environment: Environment,
 }
 
-/// What a node with this data directory finds in its environment.
+/// Returns the environment of the node with this data directory.
 pub(crate) type Environment = fn(&Path) -> Vec<(&'static str, PathBuf)>;
 
 impl Cluster {
-    /// Founds one; the first node is told `flags` as well.
+    /// Creates a cluster, passing `flags` to the first node.
     pub(crate) fn found(name: &str, flags: &[&str]) -> Self {
         Self::found_in(place(name), flags, |_| Vec::new())
     }
 
-    /// The same in this directory, with more in the nodes' environment.
+    /// Creates a cluster in this directory, with extra environment variables for the nodes.
     pub(crate) fn found_in(place: PathBuf, flags: &[&str], environment: Environment) -> Self {
         let data = place.join("n1");
         let first = start_in(environment(&data), &data, "n1", "127.0.0.1:0", flags);
@@ -45,7 +45,7 @@ impl Cluster {
         Self { place, nodes: vec![Some(first)], addresses, clients, flags: Vec::new(), environment }
     }
 
-    /// Lets another node join, and waits until it has.
+    /// Starts another node and waits until it has joined.
     pub(crate) fn join(&mut self) -> usize {
         let name = format!("n{}", self.nodes.len() + 1);
         let mut flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
@@ -66,7 +66,7 @@ impl Cluster {
         connect(self.node(at).address()).expect("it listens")
     }
 
-    /// Its directory.
+    /// The data directory of a node.
     pub(crate) fn data(&self, at: usize) -> PathBuf {
         self.place.join(format!("n{}", at + 1))
     }
@@ -75,18 +75,18 @@ impl Cluster {
         drop(self.nodes[at].take().map(Running::stop));
     }
 
-    /// Stops a node in good order. Gives its log.
+    /// Stops a node gracefully and returns its log.
     pub(crate) fn stop(&mut self, at: usize) -> String {
         self.node(at).signal("TERM");
         self.nodes[at].take().expect("it runs").end().1
     }
 
-    /// Starts a killed node at its old address, which is all that it has to be told.
+    /// Restarts a killed node. It needs only its old address to rejoin.
     pub(crate) fn restart(&mut self, at: usize) {
         self.restart_all(&[at]);
     }
 
-    /// The same for several that need each other.
+    /// Restarts several nodes that need each other for a quorum.
     pub(crate) fn restart_all(&mut self, all: &[usize]) {
         all.iter().for_each(|at| self.begin_again(*at));
         for at in all {
@@ -97,7 +97,7 @@ impl Cluster {
     pub(crate) fn begin_again(&mut self, at: usize) {
         let name = format!("n{}", at + 1);
         let flags: Vec<&str> = self.flags.iter().map(String::as_str).collect();
-        // Clients find it where it was.
+        // Keep the client address too.
         let resp = self.clients[at].to_string();
         let flags = [&flags[..], &["--resp", &resp]].concat();
         self.nodes[at] = Some(self.start(&name, &self.addresses[at], &flags));
@@ -108,7 +108,8 @@ impl Cluster {
         start_in((self.environment)(&data), &data, name, address, flags)
     }
 
-    /// Cuts a node off from others, and from no more; it alone knows. `one_way`: they still hear it.
+    /// Cuts a node off from exactly these nodes, without notifying them. With `one_way`, they still receive
+    /// its messages.
     pub(crate) fn cut(&self, at: usize, others: &[usize], one_way: bool) {
         let nodes: Vec<String> = others.iter().map(|other| format!("n{}", other + 1)).collect();
         let body = serde_json::json!({ "nodes": nodes, "one_way": one_way }).to_string();
@@ -116,7 +117,7 @@ impl Cluster {
         assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     }
 
-    /// The node that leads, as `ctl nodes` of another one says.
+    /// The leader, according to `ctl nodes` on the given node.
     pub(crate) fn leader(&self, asked: usize) -> usize {
         let target = self.node(asked).http();
         let mut leader = None;
@@ -133,7 +134,8 @@ impl Cluster {
 }
 
 impl Drop for Cluster {
-    /// Each group of each node reserves room for its log, which adds up to tens of gigabytes. A failed test keeps its files.
+    /// Each group of each node reserves disk space for its log, which adds up to tens of gigabytes. A failed
+    /// test keeps its files.
     fn drop(&mut self) {
         self.nodes.clear();
         if !std::thread::panicking() {
@@ -172,7 +174,7 @@ pub(crate) fn ask<T: redis::FromRedisValue>(client: &mut Connection, words: &[&s
     cmd(words[0]).arg(&words[1..]).query(client)
 }
 
-/// What a refusal says.
+/// The error message of a command that must fail.
 pub(crate) fn refusal(client: &mut Connection, words: &[&str]) -> String {
     match ask::<Value>(client, words) {
         Ok(answer) => panic!("{words:?} was answered with {answer:?}"),
@@ -192,14 +194,14 @@ fn any_of_three_nodes_may_be_killed_and_has_everything_when_it_is_back() {
         ask::<()>(client, &["T.WRITE", "users", &format!(r#"{{"id":{id},"name":"Ada {id}"}}"#)])
     };
     for round in 0..2 {
-        // The one that leads, then one that follows.
+        // Kill the leader first, then a follower.
         let leader = cluster.leader(0);
         let killed = if round == 0 { leader } else { (leader + 1) % 3 };
         let (one, other) = ((killed + 1) % 3, (killed + 2) % 3);
         written += 1;
         write(&mut cluster.client(killed), written).unwrap();
         cluster.kill(killed);
-        // The next leader is waited for; on a busy machine it may take longer than a write is patient.
+        // On a busy machine, the election may take longer than the write timeout.
         written += 1;
         wait_until(|| write(&mut cluster.client(one), written).is_ok());
         let found: Vec<String> = ask(&mut cluster.client(other), &["T.READ", "users", "1", "2"]).unwrap();
@@ -226,7 +228,7 @@ fn a_database_is_given_to_all_nodes_and_no_other_rows_are_hidden_for_it() {
     assert_eq!(ask::<String>(&mut other, &["GET", "mine"]).unwrap(), "1");
 
     ask::<()>(&mut other, &["DEL", "mine"]).unwrap();
-    // The clock of this node's own commits is ahead of the one that the database will have.
+    // Advance the node's local commit clock beyond the one that the replicated database will have.
     (0..300).for_each(|_| ask::<()>(&mut one, &["INCR", "before"]).unwrap());
     ask::<()>(&mut one, &["CONFIG", "SET", "notify-keyspace-events", "E$"]).unwrap();
     let mut listener = cluster.client(0);
@@ -239,7 +241,7 @@ fn a_database_is_given_to_all_nodes_and_no_other_rows_are_hidden_for_it() {
     events.set_read_timeout(Some(DEADLINE)).unwrap();
     assert_eq!(events.get_message().unwrap().get_payload::<String>().unwrap(), "visits");
 
-    // A node with rows of its own under that name is told so when it wants to join, and keeps them.
+    // A node that has local rows under that name gets an error when it joins, and keeps the rows.
     let data = cluster.place.join("late");
     let alone = Running::start(&mut binary_on(&data));
     ask::<()>(&mut connect(alone.address()).unwrap(), &["SET", "kept", "1"]).unwrap();
@@ -280,7 +282,7 @@ fn a_node_leaves_in_good_order_and_one_that_is_gone_is_forgotten() {
     let (status, text) = operator(cluster.node(0), &["check", "quorum"]);
     assert!(status == Some(0) && text.contains("3 of 3"), "{text}");
 
-    // The founder leads, so it hands over first.
+    // The founder is the leader, so it transfers leadership first.
     let (status, text) = operator(cluster.node(0), &["ctl", "leave"]);
     assert!(status == Some(0) && text.contains("n1 has left"), "{text}");
     let (ended, log) = cluster.nodes[0].take().unwrap().end();
@@ -288,7 +290,7 @@ fn a_node_leaves_in_good_order_and_one_that_is_gone_is_forgotten() {
     let (status, text) = operator(cluster.node(1), &["check", "quorum"]);
     assert!(status == Some(1) && text.contains("let another node join"), "{text}");
 
-    // Its directory may be that of a new member.
+    // Its directory can be reused for a new member.
     let again = start(&cluster.place.join("n1"), "n1", "127.0.0.1:0", &["--join", &cluster.addresses[1]]);
     wait_until(|| is_ready(&again));
     cluster.nodes[0] = Some(again);
@@ -322,7 +324,7 @@ fn clients_of_all_nodes_share_databases_and_messages() {
     assert_eq!(ask::<String>(&mut other, &["GET", "greeting"]).unwrap(), "hello");
     assert_eq!(ask::<i64>(&mut one, &["WAIT", "2", "30000"]).unwrap(), 2);
     assert!(ask::<i64>(&mut one, &["WAIT", "1", "9223372036854775807"]).unwrap() >= 1);
-    // From here on what is there is enough, and the write before has come.
+    // From here on local reads are allowed, and the earlier write has already arrived.
     ask::<()>(&mut other, &["READONLY"]).unwrap();
     assert_eq!(ask::<String>(&mut other, &["GET", "greeting"]).unwrap(), "hello");
 
@@ -376,7 +378,8 @@ fn the_lab_shows_that_one_copy_loses_the_share_of_a_killed_node_and_more_lose_no
     show_cache(5, 3, 5_000..5_001);
 }
 
-/// Fills a partitioned cache, kills a node, fills it again and adds a node. `left`: how many of 5,000 keys are there without the killed one.
+/// Fills a partitioned cache, kills a node, refills the cache and adds a node. `left` is how many of the
+/// 5,000 keys survive the kill.
 fn show_cache(nodes: usize, copies: usize, left: Range<usize>) {
     let script = place(&format!("lab_cache_{nodes}_{copies}")).with_extension("txt");
     let commands = format!(
@@ -424,7 +427,7 @@ fn nodes_that_start_together_found_one_cluster() {
 #[test]
 fn nodes_of_one_network_find_each_other_without_any_address() {
     let place = place("multicast");
-    // A port that nobody has. What is sent to the group stays on this machine, as the nodes listen there.
+    // A free port. Multicast traffic stays on this machine, because the nodes listen on loopback.
     let port = std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let group = format!("multicast:239.255.71.1:{port}");
     let flags = ["--expect", "3", "--discover", &group];
@@ -446,7 +449,7 @@ fn founders_look_for_a_cluster_among_all_that_can_be_found() {
         let free = || TcpListener::bind("127.0.0.1:0").unwrap();
         let listeners = [free(), free()];
         let addresses = listeners.map(|listener| listener.local_addr().unwrap().to_string());
-        // By other names, as a service has the founders, too.
+        // Use different host names, because a service also lists the founders.
         let known = std::fs::read_to_string(&found).unwrap_or_default();
         let new: String = addresses.iter().map(|at| at.replace("127.0.0.1", "localhost") + "\n").collect();
         std::fs::write(&found, known + &new).unwrap();
@@ -477,7 +480,7 @@ fn clients_hear_of_nodes_that_come_and_go() {
     };
     cluster.kill(1);
     let down = loop {
-        // That it had come up may still be on its way.
+        // The node's earlier `up` event may still be in flight.
         let event = next();
         if event["event"] == "down" {
             break event;

@@ -1,4 +1,4 @@
-//! The console as a browser asks for it: its files, who may log in, and what its pages may do.
+//! The console as a browser uses it: its files, login, and what its pages may do.
 
 use serde_json::{Value, json};
 
@@ -75,7 +75,7 @@ fn the_page_has_all_that_it_names_and_nothing_from_elsewhere() {
     assert!(request(&node, "GET /console/index.html", &[], "").starts_with("HTTP/1.1 404"));
 }
 
-/// What the page asks for to draw a chart of one series.
+/// The request that the page sends to draw a chart of one series.
 fn history(node: &Running, query: &str) -> Value {
     let answer = request(node, &format!("GET /api/v1/metrics/history?from=-600000&series={query}"), &[], "");
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
@@ -98,7 +98,7 @@ fn a_chart_has_live_values_and_those_from_before_a_restart() {
         client.ask("SET k v", "+OK\r\n");
         values(&history(&node, "commands")).iter().any(is_busy)
     });
-    // So that the last part of a minute is long enough to be noted.
+    // Wait until the last partial minute is long enough to be recorded.
     let uptime = || history(&node, "clients")["now_ms"].as_u64().expect("a time");
     let began_ms = uptime();
     wait_until(|| uptime() > began_ms + 1_100);
@@ -132,7 +132,7 @@ fn any_node_of_a_cluster_tells_the_metrics_of_the_others() {
 #[test]
 fn without_a_password_no_page_from_elsewhere_gets_in_by_logging_in() {
     let node = start("console-open", None);
-    // A page whose domain leads to this machine sends all this as a page of the node would.
+    // DNS rebinding: a page whose domain resolves to this machine sends the same headers as the node's own page.
     let port = node.http().rsplit(':').next().expect("a port").to_owned();
     let from = |path: &str, lines: &str, body: &str| {
         let head = format!("host: evil.example:{port}\r\norigin: http://evil.example:{port}\r\n{lines}");
@@ -182,7 +182,7 @@ fn users_do_what_their_role_and_their_rights_allow_and_the_audit_outlives_a_rest
     assert_eq!([write(&ada, "orders"), write(&ada, "stock"), write(&vera, "orders")], ["200", "409", "403"]);
     let read = |who, table| run(who, &["T.MATCH", table, "{}"]).0;
     assert_eq!([read(&vera, "orders"), read(&vera, "stock"), read(&ada, "stock")], ["200", "409", "409"]);
-    // An admin administers, but takes no other user's rights and sees no record of other tables.
+    // An admin can administer, but cannot gain another user's rights or see records of other tables.
     assert_eq!(run(&ada, &["CONFIG", "SET", "slowlog-max-len", "10"]).0, "200");
     for words in [&["CONFIG", "SET", "requirepass", "x"][..], &["SLOWLOG", "GET"], &["ACL", "LIST"]] {
         let refused = run(&ada, words);
@@ -227,7 +227,7 @@ fn any_node_shows_the_log_lines_of_all_and_names_those_it_cannot_ask() {
     );
 }
 
-/// The JSON that the API answers, whatever its status.
+/// The JSON response of the API, whatever its status.
 fn api(node: &Running, method: &str, path: &str, body: &str) -> Value {
     let answer = request(node, &format!("{method} /api/v1/{path}"), &[], body);
     serde_json::from_str(answer.split_once("\r\n\r\n").expect("a head and a body").1).expect("JSON")

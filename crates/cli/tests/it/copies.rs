@@ -1,4 +1,4 @@
-//! Tables that some nodes of a cluster have: used from all, given to others, and there when their nodes go.
+//! Tables on a subset of the nodes: used from every node, moved to other nodes, and surviving node failures.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,7 +31,7 @@ fn tables_of_some_nodes_are_used_from_all() {
             .contains("no node \"n7\"")
     );
 
-    // Another shape is known on all nodes, also after a move.
+    // A new schema is visible on all nodes, also after a move.
     let transform = ["T.TRANSFORM", "carts", "ATTRS", "id:int,what,price", "DEFAULTS", r#"{"price":3}"#];
     ask::<()>(&mut third, &transform).unwrap();
     for nodes in ["n1,n2", "all", "n2"] {
@@ -42,7 +42,7 @@ fn tables_of_some_nodes_are_used_from_all() {
         }
     }
 
-    // A database goes to the same nodes.
+    // Place a database on the same nodes.
     ask::<()>(&mut first, &["SET", "k", "v"]).unwrap();
     ask::<()>(&mut first, &["T.PLACE", "db0", "COPIES", "n1,n2"]).unwrap();
     assert_eq!(ask::<String>(&mut third, &["GET", "k"]).unwrap(), "v");
@@ -54,7 +54,7 @@ fn tables_of_some_nodes_are_used_from_all() {
     let tables = String::from_utf8_lossy(&tables.stdout).into_owned();
     assert!(tables.contains("on n2: carts") && tables.contains("on n1, n2: db0"), "{tables}");
 
-    // What is too large to go from node to node is told as that.
+    // A message that is too large to forward between nodes gets a specific error.
     let large = "x".repeat(30 << 20);
     for key in ["a", "b", "c"] {
         ask::<()>(&mut third, &["SET", key, &large]).unwrap();
@@ -64,7 +64,7 @@ fn tables_of_some_nodes_are_used_from_all() {
     assert_eq!(ask::<Vec<String>>(&mut first, &["MGET", "a", "b", "c"]).unwrap().len(), 3);
     assert!(refusal(&mut third, &["SET", "a", &large.repeat(3)]).contains("TOOLARGE"));
 
-    // One that has no copy empties it, and its own.
+    // A node without a replica clears that database as well as its local one.
     ask::<()>(&mut third, &["SELECT", "1"]).unwrap();
     ask::<()>(&mut third, &["SET", "k", "own"]).unwrap();
     assert!(refusal(&mut third, &["FLUSHALL", "NOW"]).contains("syntax"));
@@ -93,13 +93,13 @@ fn a_table_with_two_copies_survives_the_loss_of_either() {
         write(&mut cluster.client(2), ids[0]).unwrap();
         write(&mut cluster.client(killed), ids[1]).unwrap();
         cluster.kill(killed);
-        // On a busy machine the other one may take longer than a write is patient.
+        // On a busy machine, the failover may take longer than the write timeout.
         wait_until(|| write(&mut cluster.client(2), ids[2]).is_ok());
         write(&mut cluster.client(1 - killed), ids[3]).unwrap();
         let sum: usize = ask(&mut cluster.client(2), &["INCR", "rounds"]).unwrap();
         assert_eq!(sum, round + 1);
         cluster.restart(killed);
-        // It joins anew, and votes before the other one may go.
+        // The node rejoins, and must be a voter before the other one may go.
         let has_both = || {
             let info = ask::<HashMap<String, Value>>(&mut cluster.client(killed), &["T.INFO", "carts"]);
             info.is_ok_and(|info| matches!(&info["voters"], Value::Array(voters) if voters.len() == 2))
@@ -124,7 +124,7 @@ fn tables_go_from_nodes_to_others_while_they_are_used() {
     }
     // Both tables are on the same nodes, so the rows of one are copied.
     ask::<()>(&mut first, &["T.COPY", "MOVE", "one", "n1", "n3"]).unwrap();
-    // Each is alone there now, and goes with its group.
+    // Each table is now alone in its group, and moves with the group.
     ask::<()>(&mut third, &["T.COPY", "ADD", "two", "n3"]).unwrap();
     ask::<()>(&mut second, &["T.COPY", "DROP", "two", "n2"]).unwrap();
     let mut asked = cluster.client(0);
@@ -152,7 +152,7 @@ fn tables_go_from_nodes_to_others_while_they_are_used() {
     ask::<()>(&mut first, &["T.COPY", "MOVE", "single", "n2", "n1"]).unwrap();
     has("single", &["n1"]);
 
-    // To all nodes and back, a database too.
+    // Move to all nodes and back, including a database.
     ask::<()>(&mut second, &["SET", "k", "v"]).unwrap();
     for (placement, nodes) in [
         ("all", &["n1", "n2", "n3"][..]),
@@ -217,7 +217,7 @@ fn a_cluster_that_has_lost_its_majority_goes_on_with_one_node() {
         let said = [recovered.stdout, recovered.stderr].concat();
         (recovered.status.success(), String::from_utf8_lossy(&said).into_owned())
     };
-    // Also when nobody has read anything for a while.
+    // This also holds after a period without reads.
     cluster.node(0).hears_nothing_for(1_500);
     assert!(recover("n1").1.contains("HASQUORUM"));
     cluster.kill(1);
@@ -249,7 +249,7 @@ fn the_only_copy_stays_until_another_node_has_it_also_over_a_restart() {
     let mut third = cluster.client(2);
     ask::<()>(&mut third, &["T.CREATE", "notes", "ATTRS", "id:int", "COPIES", "n3"]).unwrap();
     ask::<()>(&mut third, &["T.WRITE", "notes", r#"{"id":1}"#]).unwrap();
-    // The node that is to have the rows is away, and then so is the one that has them.
+    // First the destination node is down, and then the source node.
     cluster.kill(0);
     ask::<()>(&mut third, &["T.PLACE", "notes", "COPIES", "n1"]).unwrap();
     cluster.kill(2);
@@ -264,7 +264,8 @@ fn the_only_copy_stays_until_another_node_has_it_also_over_a_restart() {
     assert_eq!(ask::<Vec<String>>(&mut second, &["T.MATCH", "notes", "{}"]).unwrap().len(), 2);
 }
 
-/// Each node goes by what the others have agreed on just before, though copies still come and go.
+/// Each node sees the changes that other nodes have just committed, even while replicas are still being added
+/// and removed.
 #[test]
 fn copies_change_by_one_node_right_after_another() {
     let mut cluster = Cluster::found("copies_in_turn", &[]);
@@ -290,7 +291,7 @@ fn copies_change_by_one_node_right_after_another() {
         assert_eq!(ask::<Vec<String>>(&mut second, &["T.READ", &table, "1"]).unwrap(), [r#"{"id":1}"#]);
     }
 
-    // A backup says what it has not, and nothing is called absent that another node has.
+    // A backup lists the tables that it lacks, and a table on another node is never reported as missing.
     let told = |words: &[&str]| {
         let output = finished(binary().args(words).args(["--connect", &cluster.node(0).http()]));
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
@@ -324,7 +325,7 @@ fn a_leader_that_is_back_before_the_next_election_founds_no_second_table_in_ram(
     let mut cluster = Cluster::found("quick_restart", &[]);
     cluster.join();
     cluster.join();
-    // The second node leads the table, and the first one the cluster, which so goes on without a pause.
+    // The second node leads the table and the first leads the main group, so the main group needs no election.
     let mut client = cluster.client(1);
     ask::<()>(&mut client, &["T.CREATE", "sessions", "STORAGE", "ram", "COPIES", "all"]).unwrap();
     ask::<()>(&mut client, &["T.WRITE", "sessions", "[1,1]"]).unwrap();

@@ -1,6 +1,7 @@
-//! `kill -9` under load, again and again: what was acknowledged is there, what was refused is not, nothing is half there.
+//! Repeated `kill -9` under load: acknowledged writes survive, rejected writes are absent, and no write is partial.
 //!
-//! `MNEMON_CRASH_ROUNDS` says how often (20 unless told otherwise; `just crash N`), `MNEMON_CRASH_SEED` repeats a run's choices.
+//! `MNEMON_CRASH_ROUNDS` sets the number of rounds (20 by default; `just crash N`), and `MNEMON_CRASH_SEED`
+//! repeats a run's choices.
 
 mod load;
 mod world;
@@ -26,7 +27,7 @@ pub(crate) fn setting(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} is a number")))
 }
 
-/// Numbers from a seed (xorshift).
+/// A seeded xorshift generator.
 pub(crate) struct RandomSource(pub(crate) u64);
 
 impl RandomSource {
@@ -41,11 +42,11 @@ impl RandomSource {
 /// How a round ends.
 #[derive(Debug, Clone, Copy)]
 enum End {
-    /// `kill -9` after so many acknowledged steps.
+    /// `kill -9` after this many acknowledged steps.
     Kill { after: u64 },
-    /// `kill -9` while the node makes the last checkpoint of an orderly stop.
+    /// `kill -9` during the final checkpoint of a graceful shutdown.
     KillInStop { after: u64, wait_ms: u64 },
-    /// An orderly stop.
+    /// A graceful shutdown.
     Stop { after: u64 },
 }
 
@@ -53,7 +54,7 @@ impl End {
     fn roll(round: u64, rng: &mut RandomSource) -> Self {
         let after = 50 + rng.below(1_500);
         match round % 6 {
-            // Long enough for checkpoints beside the writers, which are looked for once a second.
+            // Long enough for concurrent checkpoints, which are considered once per second.
             2 => Self::Kill { after: after * 12 },
             3 => Self::KillInStop { after, wait_ms: rng.below(25) },
             5 => Self::Stop { after },
@@ -64,15 +65,15 @@ impl End {
 
 fn start(data: &Path, round: u64) -> Running {
     let mut command = binary_on(data);
-    // In some rounds any log at all is worth a checkpoint, in others none is.
+    // Some rounds checkpoint after any write, and others never.
     let checkpoint_bytes = if round % 3 == 2 { "1" } else { "1gb" };
     command.args(["--default-durability", "commit", "--checkpoint-bytes", checkpoint_bytes, "--log", "warn"]);
-    // Rows on disc only are written every few hundred steps.
+    // Flush `disc_only` rows every few hundred steps.
     command.args(["--disc-cache-bytes", "64kb"]);
     Running::start(&mut command)
 }
 
-/// Makes the tables, and the groups of consumers.
+/// Creates the tables and the consumer groups.
 fn create_tables(client: &mut redis::Connection) {
     let kept = [("disc", "commit"), ("disc_only", "commit"), ("disc_only", "interval:50")];
     for (name, (storage, durability)) in TABLES.into_iter().zip(kept) {
@@ -98,7 +99,7 @@ fn create_tables(client: &mut redis::Connection) {
     }
 }
 
-/// What a list has, and with it all other values that are made of elements.
+/// The elements of the list, which all other collections must match.
 fn elements(client: &mut redis::Connection, key: impl Fn(&str) -> String) -> Vec<u64> {
     let list: Vec<u64> = cmd("LRANGE").arg(key("list")).arg(0).arg(-1).query(client).expect("a read");
     let set: BTreeSet<u64> = cmd("SMEMBERS").arg(key("set")).query(client).expect("a read");
@@ -119,7 +120,7 @@ fn elements(client: &mut redis::Connection, key: impl Fn(&str) -> String) -> Vec
     list
 }
 
-/// The world of a writer as the node shows it.
+/// Reads a writer's state from the node.
 fn found(client: &mut redis::Connection, writer: u64) -> World {
     let key = |name: &str| format!("{name}:{writer}");
     let records = |client: &mut redis::Connection, table: &str, id: u64| -> Option<u64> {
@@ -149,7 +150,7 @@ fn number(record: &str, attribute: &str) -> u64 {
     fields[attribute].as_u64().expect("a number")
 }
 
-/// The index of a table leads to the records that a scan finds, and to no others.
+/// Checks that a table's index finds exactly the records that a scan finds.
 fn check_index(client: &mut redis::Connection, table: &str) {
     let all: Vec<String> = cmd("T.MATCH").arg(table).arg("{}").query(client).expect("a scan");
     let mut scanned: BTreeMap<u64, BTreeSet<String>> = BTreeMap::new();
@@ -165,7 +166,7 @@ fn check_index(client: &mut redis::Connection, table: &str) {
     assert!(scanned.is_empty(), "{scanned:?}");
 }
 
-/// Records of the table that is synced later: a beginning of what was written. Gives how many.
+/// Checks that the table with delayed syncs holds a prefix of the writes. Returns the number of records.
 fn check_late(client: &mut redis::Connection, sent: u64) -> u64 {
     let all: Vec<String> = cmd("T.MATCH").arg("late").arg("{}").query(client).expect("a scan");
     let ids: BTreeSet<u64> = all.iter().map(|record| number(record, "id")).collect();
@@ -175,8 +176,8 @@ fn check_late(client: &mut redis::Connection, sent: u64) -> u64 {
     count
 }
 
-/// Holds the node against what the writers know. Gives what they may build on. `rows_may_be_gone`: the table was perhaps in RAM
-/// alone; then it has all rows or none.
+/// Checks the node against the writers' expectations, and returns the state from which they continue.
+/// `rows_may_be_gone` means that the table may have been in RAM only, so it has either all rows or none.
 fn check(client: &mut redis::Connection, known: &[Known], rows_may_be_gone: bool) -> Vec<Known> {
     let all: Vec<String> = cmd("T.MATCH").arg("rows").arg("{}").query(client).expect("a scan");
     let rows_are_gone = rows_may_be_gone && all.is_empty();
@@ -197,7 +198,7 @@ fn check(client: &mut redis::Connection, known: &[Known], rows_may_be_gone: bool
     settled
 }
 
-/// Kills a node at some moment of its start.
+/// Kills a node at some point during its startup.
 fn kill_while_starting(data: &Path, wait_ms: u64) {
     let mut command = binary_on(data);
     let node = Running::spawn(command.args(["--default-durability", "commit"]));

@@ -1,4 +1,4 @@
-//! The data directory of the real binary: who may use it, what is there again after a stop, and who waits meanwhile.
+//! The data directory of the real binary: locking, recovery after a stop, and clients that wait during loading.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use redis::{Value, cmd, from_redis_value};
 use crate::crash::connect;
 use crate::process::{Client, DEADLINE, Running, binary, binary_on, finished};
 
-/// A directory of its own for a test; what an earlier run has left is removed.
+/// A fresh directory for a test. Leftovers from an earlier run are removed.
 pub(crate) fn place(name: &str) -> PathBuf {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
     drop(std::fs::remove_dir_all(&path));
@@ -24,7 +24,7 @@ fn stop(node: Running) {
     assert_eq!(status.code(), Some(0), "{log}");
 }
 
-/// A client that waits until the tables are there.
+/// Connects a client and waits until the tables are loaded.
 fn ready(node: &Running, tables: &str) -> Client {
     let mut client = node.connect();
     client.ask(&format!("T.WAIT 30000 {tables}"), "+OK\r\n");
@@ -54,7 +54,7 @@ fn without_other_words_data_is_kept_in_the_working_directory() {
     node.connect().ask("GET k", "$-1\r\n");
 }
 
-/// A container or a machine that is paused interrupts whatever its processes wait for.
+/// Pausing a container or machine interrupts the blocking calls of its processes.
 #[cfg(unix)]
 #[test]
 fn a_node_that_is_paused_again_and_again_serves_on_and_loses_nothing() {
@@ -98,7 +98,7 @@ fn a_node_that_is_paused_again_and_again_serves_on_and_loses_nothing() {
     }
 }
 
-/// Where a table is kept, and when its commits are synced.
+/// The storage and durability of a table.
 fn kept(node: &Running, table: &str) -> (String, Option<String>) {
     let mut client = connect(node.address()).expect("it listens");
     let mut info: HashMap<String, Value> = cmd("T.INFO").arg(table).query(&mut client).expect("it is there");
@@ -197,7 +197,7 @@ fn what_stands_in_the_log_or_in_a_checkpoint_is_there_again() {
         let (status, log) = node.end();
         assert_eq!(status.code(), Some(0), "{log}");
         assert!(log.contains("checkpoint made"), "{log}");
-        // Only after the kill was there something to read in the log.
+        // The log needs replaying only after the kill.
         assert_eq!(log.contains(r#""entries":0"#), round > 0, "{log}");
     }
 }
@@ -217,7 +217,8 @@ fn waiting_for_a_table_that_is_not_there_is_refused() {
     client.ask("T.WAIT 0 db0 db1", "+OK\r\n");
 }
 
-/// As of a directory of the system with mode 0711, whose owner is another user. Root may list everything, so it gives that right up.
+/// Models a system directory with mode 0711 owned by another user. Root can list everything, so it drops that
+/// capability.
 #[cfg(target_os = "linux")]
 #[test]
 fn a_directory_below_one_that_cannot_be_listed_will_do() {

@@ -1,4 +1,4 @@
-//! What `deploy/` has: its command lines and variables are ones that the binary takes, and its packages have what they should.
+//! Checks `deploy/`: the binary accepts its command lines and variables, and its packages are complete.
 
 use std::path::Path;
 use std::process::Command;
@@ -25,7 +25,7 @@ fn binary_with<'a>(variables: impl IntoIterator<Item = &'a str>) -> Command {
     command
 }
 
-/// What `config effective` says of the data directory, and where that comes from.
+/// The data directory and its source, according to `config effective`.
 fn data_directory(mut command: Command) -> (String, String) {
     let output = finished(command.args(["config", "effective", "-o", "json"]));
     let settings: Vec<serde_json::Value> =
@@ -85,7 +85,7 @@ fn systemd_hears_when_the_service_takes_clients() {
     node.connect().ask("PING", "+PONG\r\n");
 }
 
-/// Where systemd is installed; elsewhere there is no one to ask.
+/// Runs only where systemd is installed.
 #[cfg(target_os = "linux")]
 #[test]
 fn systemd_finds_nothing_wrong_with_the_unit() {
@@ -94,13 +94,13 @@ fn systemd_finds_nothing_wrong_with_the_unit() {
     }
     let here = place("unit");
     std::fs::create_dir_all(&here).expect("the tests' directory can be written");
-    // It wants to see the program where the unit says that it is.
+    // The verifier requires the program to exist at the path in the unit.
     let program = binary().get_program().to_str().expect("a path in UTF-8").to_owned();
     let unit = here.join("mnemon.service");
     let installed = text("mnemon.service").replace("/usr/local/bin/mnemon", &program);
     std::fs::write(&unit, installed).expect("the tests' directory can be written");
     let output = finished(Command::new("systemd-analyze").args(["verify", "--man=no"]).arg(&unit));
-    // It looks at units of the system, too, and those are not ours.
+    // Ignore messages about the system's own units.
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
     let ours: Vec<&str> = told.lines().filter(|line| line.contains("mnemon")).collect();
     assert!(ours.is_empty() && output.status.success(), "{told}");
@@ -120,7 +120,7 @@ fn a_container_serves_others_only_with_a_password() {
     assert!(file.contains("\nVOLUME /data\n") && file.ends_with("CMD [\"serve\"]\n"), "{file}");
 }
 
-/// Only the pod of a StatefulSet can be one too many for it.
+/// Only a pod of a StatefulSet can be scaled down.
 #[test]
 fn a_node_that_is_no_pod_does_not_leave_because_of_a_scale() {
     let mut command = binary();
@@ -155,7 +155,7 @@ fn kubernetes_knows_every_field_of_the_manifests() {
     assert!(checked.status.success() && told.matches(" passed ").count() >= files.len(), "{told}");
 }
 
-/// The program is a script that calls the real one, as the packing is what is tried here.
+/// The program is a wrapper script for the real binary, because only the packaging is tested.
 #[cfg(target_os = "linux")]
 #[test]
 fn a_release_has_a_package_with_all_that_belongs_to_the_service_and_is_the_same_each_time() {

@@ -1,4 +1,4 @@
-//! The session of `docs/erlang.md`, typed into a real Elixir node beside three nodes of which one is killed on the way.
+//! Runs the session of `docs/erlang.md` in a real Elixir node against three nodes, one of which is killed partway.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 use crate::data::place;
 use crate::process::{DEADLINE, binary, finished, wait_until};
 
-/// A program that ends with the test.
+/// A child process that is killed when the test ends.
 struct Beside(Child);
 
 impl Drop for Beside {
@@ -20,7 +20,7 @@ impl Drop for Beside {
     }
 }
 
-/// Whether Elixir is there; with `MNEMON_REQUIRE_PEERS=1` it has to be.
+/// Whether Elixir is installed. `MNEMON_REQUIRE_PEERS=1` requires it.
 fn has_elixir() -> bool {
     let found = Command::new("elixir").arg("--version").output().is_ok_and(|output| output.status.success());
     let is_required = std::env::var_os("MNEMON_REQUIRE_PEERS").is_some_and(|value| value == "1");
@@ -32,7 +32,7 @@ fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// An expression that is typed, and what is printed then.
+/// An expression and its expected output.
 type Typed = (String, String);
 
 /// The sessions of a page, block by block.
@@ -55,7 +55,7 @@ fn sessions(page: &str) -> Vec<Vec<Typed>> {
     blocks.map(session).collect()
 }
 
-/// An Elixir node that evaluates what it is given.
+/// An Elixir node that evaluates expressions.
 struct Elixir {
     input: ChildStdin,
     printed: Receiver<String>,
@@ -94,7 +94,7 @@ impl Elixir {
     }
 }
 
-/// What a node of the test's cluster finds in its environment: `place/nN` is its directory.
+/// The environment of a node of the test cluster, whose directory is `place/nN`.
 fn environment(data: &Path) -> Vec<(&'static str, PathBuf)> {
     let place = data.parent().expect("it is below the test's");
     let name = data.file_name().expect("it has a name").to_string_lossy();
@@ -107,7 +107,7 @@ fn environment(data: &Path) -> Vec<(&'static str, PathBuf)> {
     ]
 }
 
-/// Writes a cookie that nobody else may read.
+/// Writes a cookie file that only its owner can read.
 fn write_cookie(place: &Path) {
     use std::os::unix::fs::PermissionsExt;
     std::fs::create_dir_all(place).expect("the tests' directory can be written");

@@ -1,4 +1,4 @@
-//! Tables that every node writes by itself: through splits, kills and restarts.
+//! Eventual tables, which every node writes locally, during network partitions, kills and restarts.
 
 use std::collections::HashMap;
 
@@ -14,7 +14,7 @@ use crate::process::wait_until;
 /// More keys than one message holds.
 const MANY: usize = 40_000;
 
-/// A client whose selected database is the one that all nodes write.
+/// A client that has selected the eventual database.
 fn client(cluster: &Cluster, at: usize) -> Connection {
     let mut client = cluster.client(at);
     ask::<()>(&mut client, &["SELECT", "3"]).expect("it is there");
@@ -53,7 +53,7 @@ fn every_node_writes_a_database_through_splits_and_restarts() {
         wait_until(|| ask::<usize>(client, &["DBSIZE"]).unwrap() == 5);
     }
 
-    // Alone, each side goes on, also the one without a majority.
+    // Both sides keep accepting writes, including the one without a quorum.
     cluster.cut(2, &[0, 1], false);
     ask::<()>(&mut clients[2], &["SET", "place", "alone"]).unwrap();
     ask::<usize>(&mut clients[2], &["INCR", "count"]).unwrap();
@@ -61,7 +61,7 @@ fn every_node_writes_a_database_through_splits_and_restarts() {
     ask::<usize>(&mut clients[0], &["INCR", "count"]).unwrap();
     ask::<()>(&mut clients[1], &["HSET", "all", "f2", "2"]).unwrap();
     ask::<()>(&mut clients[2], &["SET", "twice", "before"]).unwrap();
-    // Each node measures how far its clock is from that of the others, and errs by a few milliseconds.
+    // Each node estimates its clock offset from the others, with an error of a few milliseconds.
     let written = time_us(&mut clients[0]);
     wait_until(|| time_us(&mut clients[0]) > written + 100_000);
     ask::<()>(&mut clients[0], &["SET", "twice", "after"]).unwrap();
@@ -75,7 +75,7 @@ fn every_node_writes_a_database_through_splits_and_restarts() {
         wait_until(|| ask::<usize>(client, &["EXISTS", "of0"]).unwrap() == 0);
     }
 
-    // What was lost to a later write is told by one of the two nodes.
+    // One of the two nodes reports the value that a later write overwrote.
     let mut lost = HashMap::new();
     wait_until(|| {
         [0, 2].into_iter().any(|at| {
@@ -88,7 +88,7 @@ fn every_node_writes_a_database_through_splits_and_restarts() {
     let text = |text: &str| Value::BulkString(text.as_bytes().to_vec());
     assert_eq!((&fact["key"], &fact["value"]), (&text("twice"), &text("before")));
 
-    // One that starts again has nothing, and gets all before it serves, in many messages.
+    // A restarted node is empty, and receives all rows in many messages before it serves.
     cluster.kill(0);
     let mut many = redis::pipe();
     for number in 0..MANY {
@@ -103,7 +103,7 @@ fn every_node_writes_a_database_through_splits_and_restarts() {
     ask::<usize>(&mut back, &["INCR", "count"]).unwrap();
     wait_for(&mut clients[2], &["GET", "count"], "33");
 
-    // What relies on a state that all would have to agree on is refused, and says why.
+    // Commands that need consensus are rejected with an explanation.
     let cause = refusal(&mut back, &["SET", "lock", "me", "NX"]);
     assert!(cause.contains("each node writes it"), "{cause}");
     assert!(refusal(&mut back, &["RPUSH", "list", "a"]).contains(r#""db3""#));

@@ -1,4 +1,5 @@
-//! Partitions whose copies take writes whatever the network does: through splits, joins, kills, restarts and leaves.
+//! Eventual partitions, whose replicas always accept writes, during network partitions, joins, kills,
+//! restarts and leaves.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -20,7 +21,7 @@ pub(crate) fn three(name: &str, flags: &[&str]) -> Cluster {
     cluster
 }
 
-/// Makes and fills the table `pages`, in 12 partitions.
+/// Creates and fills the table `pages`, with 12 partitions.
 fn create(cluster: &Cluster, copies: &str) {
     let create = ["T.CREATE", "pages", "ATTRS", "id:int,site,hits:int", "INDEX", "site", "PARTITIONS", "12"];
     let create = [&create[..], &["COPIES", copies, "CONSISTENCY", "eventual"]].concat();
@@ -35,7 +36,7 @@ fn create(cluster: &Cluster, copies: &str) {
     }
 }
 
-/// Counts a hit of each page through this node.
+/// Increments every page's hit counter through this node.
 fn hit_all(cluster: &Cluster, at: usize) -> u64 {
     let mut client = cluster.client(at);
     for id in 0..ROWS {
@@ -109,10 +110,10 @@ fn a_node_that_is_replaced_during_a_split_brings_its_writes_back_and_no_deleted_
     assert!(refusal(&mut clients[2], &["SET", "lock", "me", "NX"]).contains("each node writes it"));
     ask::<Value>(&mut clients[2], &["T.CONFLICTS", "db1"]).unwrap();
 
-    // The second node has both partitions, and the first one has that of these keys.
+    // The second node has both partitions, and the first has the partition of these keys.
     ask::<()>(&mut clients[0], &["SADD", "{b}tags", "a", "b"]).unwrap();
     ask::<()>(&mut clients[0], &["SET", "{b}old", "1"]).unwrap();
-    // A node forwards until its own replica has loaded; only then it can tell of that one's conflicts.
+    // A node forwards until its own replica has loaded. Only then can it report that replica's conflicts.
     for client in &mut clients[..2] {
         wait_until(|| ask::<Value>(client, &["T.CONFLICTS", "db1:16"]).is_ok());
         wait_until(|| ask::<usize>(client, &["SCARD", "{b}tags"]).unwrap() == 2);

@@ -1,4 +1,4 @@
-//! `mnemon fetch`: what one has fetched, others have.
+//! `mnemon fetch`: cached responses are shared between clients.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -51,7 +51,7 @@ fn fetch(cache: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-/// How many lines say this of the cache.
+/// The number of output lines with this cache status.
 fn count(output: &Output, what: &str) -> usize {
     assert!(output.status.success(), "{output:?}");
     let rows: serde_json::Value = serde_json::from_slice(&output.stdout).expect("it is JSON");
@@ -63,7 +63,7 @@ fn what_was_fetched_is_there_when_the_program_runs_again() {
     let (address, hits) = origin();
     let place = place("fetch");
     let list = place.join("list");
-    // As a spreadsheet of another system saves it.
+    // Use the format of a spreadsheet export from another system.
     let urls: String = (0..100).map(|number| format!("http://{address}/{number}\r\n")).collect();
     std::fs::create_dir_all(&place).expect("it can be made");
     std::fs::write(&list, format!("\u{feff}# all of them\r\n\r\n{urls}")).expect("it can be written");
@@ -147,7 +147,7 @@ fn answers_are_kept_in_the_store_that_is_named() {
         }
         assert_eq!(hits.load(Ordering::SeqCst), 1, "{store}");
     }
-    // What was fetched by the command is there for the clients of all nodes.
+    // Responses cached by the command are available to the clients of all nodes.
     let through_node = format!("GET /api/v1/fetch?url=http%3A%2F%2F{address}%2Fa%3Fpartitioned");
     wait_until(|| {
         request(cluster.node(second), &through_node, &[], "").contains("cache-status: mnemon; hit\r\n")
@@ -250,7 +250,7 @@ fn a_node_drops_what_a_channel_of_redis_names() {
         "--fetch-follow",
         &redis,
     ]));
-    // It is looked for until it is there. Any server with channels will do, also a node.
+    // The node retries until the publisher is up. Any server with channels works, including a Mnemon node.
     let publisher = Running::start(binary_on(&place("fetch-publisher")).args([
         "--http",
         "off",
@@ -264,7 +264,7 @@ fn a_node_drops_what_a_channel_of_redis_names() {
     };
     wait_until(|| publish("nothing") == 1);
     let get = || request(&node, &format!("GET /api/v1/fetch?url={url}"), &[], "");
-    // The first time may be due to the connection, before which all is dropped.
+    // The first invalidation may come from connecting, which clears the whole cache.
     for _ in 0..2 {
         wait_until(|| get().contains("mnemon; hit"));
         assert_eq!(publish(&url), 1);

@@ -1,6 +1,7 @@
-//! A disc that is full: writes are refused and applied nowhere, reads go on, and writes do by themselves when there is room.
+//! A full disk: writes are rejected without effect, reads continue, and writes resume automatically when
+//! space is freed.
 //!
-//! Needs a file system of its own, so it mounts a small one in memory; where that is not allowed it says that it is skipped.
+//! The tests mount a small in-memory file system. If that is not permitted, they report that they were skipped.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,7 +12,7 @@ use crate::crash::connect;
 use crate::data::place;
 use crate::process::{Running, binary_on, wait_until};
 
-/// Room for a few segments of the log.
+/// Enough for a few log segments.
 const SIZE_MB: u32 = 80;
 const BALLAST: usize = 24 << 20;
 
@@ -36,7 +37,7 @@ impl Mounted {
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        // Lazily, as a failed test may have left a node on it.
+        // Unmount lazily, because a failed test may have left a node running on it.
         drop(Command::new("umount").arg("-l").arg(&self.0).status());
     }
 }
@@ -63,7 +64,7 @@ fn put(client: &mut Connection, number: u64) -> RedisResult<()> {
     cmd("SET").arg(format!("k{number}")).arg(text(number, 200_000)).query(client)
 }
 
-/// A text that cannot be packed.
+/// An incompressible string.
 fn text(number: u64, bytes: usize) -> String {
     let mut state = number;
     let letter = |_| {
@@ -81,7 +82,7 @@ fn put_both(client: &mut Connection) -> RedisResult<Value> {
     cmd("EXEC").query(client)
 }
 
-/// Writes until the disc is full. Gives how many were taken.
+/// Writes until the disk is full. Returns the number of accepted writes.
 fn fill(client: &mut Connection, from: u64) -> u64 {
     for number in from..from + 10_000 {
         if let Err(refused) = put(client, number) {
@@ -136,7 +137,7 @@ fn a_full_disc_refuses_writes_and_nothing_else_until_there_is_room() {
     wait_until(|| crate::operator::get(&node, "/readyz") == "ok");
     let written = fill(&mut client, written + 1);
 
-    // Full, and killed; then full, and stopped in order, which leaves no room for a checkpoint.
+    // Kill the node on a full disk, then stop it gracefully with no space for a checkpoint.
     drop(node);
     for _ in 0..2 {
         let node = start(&data);
@@ -213,7 +214,7 @@ fn a_full_disc_can_be_emptied_before_and_after_a_crash_and_takes_writes_again() 
 }
 
 const ROW_BYTES: usize = 60_000;
-/// Removed, it makes room for a segment of the log and for the reserve: whatever the trees take, writes can go on.
+/// Removing the ballast frees enough for a log segment and the reserve, so writes resume however large the trees are.
 const ROWS_BALLAST: usize = 24 << 20;
 const ROWS_SIZE_MB: u32 = 56 + 2 * (ROWS_BALLAST >> 20) as u32;
 
@@ -231,7 +232,7 @@ fn write_row(client: &mut Connection, number: u64) -> RedisResult<()> {
     cmd("T.WRITE").arg("rows").arg(record(number)).query(client)
 }
 
-/// Writes rows until there is no room. Gives how many are there then.
+/// Writes rows until the disk is full. Returns the total number of rows.
 fn fill_rows(client: &mut Connection, from: u64) -> u64 {
     for number in from..from + 10_000 {
         if let Err(refused) = write_row(client, number) {
@@ -242,7 +243,7 @@ fn fill_rows(client: &mut Connection, from: u64) -> u64 {
     panic!("the disc never gets full");
 }
 
-/// All rows up to `count` are there, whole and by their index, and the next one is not.
+/// Checks that all rows up to `count` are intact and indexed, and that the next one is absent.
 fn check_rows(client: &mut Connection, count: u64) {
     for number in 0..count {
         let rows: Vec<String> = cmd("T.READ").arg("rows").arg(number).query(client).expect("reads go on");
@@ -287,21 +288,21 @@ fn a_full_disc_refuses_writes_of_rows_on_disc_only_and_loses_none_that_it_took()
     create.query::<()>(&mut client).expect("a table");
 
     let mut count = fill_rows(&mut client, 0);
-    // How many fit depends on when they were written to the tree, and on what the log keeps until then.
+    // The count depends on when rows were flushed to the tree, and on how much log is retained until then.
     assert!(count > 10, "{count}");
     check_rows(&mut client, count);
     std::fs::remove_file(ballast(0)).expect("it can be removed");
     wait_until(|| write_row(&mut client, count).is_ok());
     count = fill_rows(&mut client, count + 1);
 
-    // Killed while it is full, twice.
+    // Kill the node twice while the disk is full.
     drop(node);
     for _ in 0..2 {
         let node = start_small(&data);
         let mut client = open(&node);
         cmd("T.WAIT").arg(30_000).arg("rows").query::<()>(&mut client).expect("it is loaded");
         check_rows(&mut client, count);
-        // A start may have freed some.
+        // The restart may have freed some space.
         count = fill_rows(&mut client, count);
         check_rows(&mut client, count);
         drop(node);

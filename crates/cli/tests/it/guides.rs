@@ -1,11 +1,11 @@
-//! The guides of the console: what they say of a cluster that is restarted node by node.
+//! The console's guide for a rolling restart.
 
 use serde_json::Value;
 
 use crate::alarms::Lab;
 use crate::process::wait_until;
 
-/// What the guide says that has begun at this time.
+/// The state of the guide that was started at this time.
 fn guide(lab: &Lab, since: u64) -> Value {
     lab.ask(&format!("GET /api/v1/rolling-restart?since={since}")).1
 }
@@ -26,7 +26,7 @@ fn a_rolling_restart_takes_each_node_once_the_leader_last_and_waits_until_it_is_
     );
     let mut restarted: Vec<String> = Vec::new();
     loop {
-        // Beside the one that is next, a node is named that cannot be asked for a moment.
+        // Besides the next node, the guide may briefly list a node that is unreachable.
         let mut next = None;
         wait_until(|| {
             let now = guide(&lab, since);

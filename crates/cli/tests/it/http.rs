@@ -1,4 +1,4 @@
-//! Requests by HTTP, written out.
+//! Raw HTTP requests.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use crate::process::Running;
 
-/// A request with these lines in its head; the whole answer.
+/// Sends a request with these header lines and returns the whole response.
 pub(crate) fn request(node: &Running, first: &str, lines: &[String], body: &str) -> String {
     let host = node.http().replace("http://", "");
     let lines: String = lines.iter().map(|line| format!("{line}\r\n")).collect();
     raw_request(node, first, &format!("host: {host}\r\n{lines}"), body)
 }
 
-/// The same with a host of one's own.
+/// The same, but the caller supplies the `Host` header.
 pub(crate) fn raw_request(node: &Running, first: &str, lines: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(node.http().replace("http://", "")).expect("it listens");
     stream.set_read_timeout(Some(Duration::from_secs(30))).expect("a deadline can be set");

@@ -1,11 +1,11 @@
-//! Three nodes that nobody has used for a while: they say little, and serve as soon as they are asked, also when one of them is gone.
+//! Three idle nodes send little traffic and still serve requests immediately, even if one of them is down.
 
 use crate::cluster::{Cluster, ask};
 
 /// Longer than a group has to be idle before it sleeps.
 const IDLE_MS: u64 = 5_000;
 
-/// Has a node write and read a key of each table. A group without a leader for five seconds would refuse it.
+/// Writes and reads a key of each table through a node. This fails if a group has no leader for five seconds.
 fn use_tables(cluster: &Cluster, at: usize, what: &str) {
     let mut client = cluster.client(at);
     for table in ["all", "named", "ram"] {

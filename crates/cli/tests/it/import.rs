@@ -1,10 +1,10 @@
-//! Files as people and their programs save them, read into tables of a running node.
+//! Imports files, as saved by people and other programs, into tables of a running node.
 
 use crate::backup::{done, refused, start};
 use crate::data::place;
 use crate::process::{Running, binary, fed};
 
-/// A file, the table it goes into, and what the table holds then.
+/// A file, its destination table, and the expected records.
 struct Case {
     attributes: &'static str,
     file: &'static str,
@@ -22,7 +22,7 @@ fn case(
     Case { attributes, file, bytes: bytes.into(), flags: &[], records }
 }
 
-/// All records of a table as JSON lines, by their first attribute.
+/// All records of a table as JSON lines, sorted by their first attribute.
 fn records(node: &Running, table: &str) -> Vec<String> {
     let text = done(node, &["ctl", "export", table, "-"]);
     let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
@@ -112,7 +112,7 @@ fn files_of_spreadsheets_are_read_as_they_are_meant() {
         let words = [&["ctl", "import", "t", path.to_str().expect("UTF-8")], flags].concat();
         done(&node, &words);
         assert_eq!(records(&node, "t"), expected, "{file}");
-        // What was read comes back from an export.
+        // The imported records survive a round trip through an export.
         let out = data.join("out.csv");
         let out = out.to_str().expect("UTF-8");
         done(&node, &["ctl", "export", "t", out]);
@@ -179,7 +179,7 @@ fn an_import_says_what_it_replaced_and_reads_standard_input() {
     assert_eq!(records(&node, "db7"), [r#"{"key":"a","value":"1"}"#, r#"{"key":"b","value":"2"}"#]);
 }
 
-/// Imports a text from standard input into a new table of `id` and `name`; gives the records, or the error.
+/// Imports text from standard input into a new table with `id` and `name`. Returns the records or the error.
 fn imported(name_type: &str, text: &str, flags: &[&str]) -> Result<Vec<String>, String> {
     let node = Running::start(binary().args(["--resp", "127.0.0.1:0", "--http", "127.0.0.1:0"]));
     node.connect().ask(&format!("T.CREATE t ATTRS id:int,name:{name_type}"), "+OK\r\n");
@@ -193,7 +193,7 @@ fn imported(name_type: &str, text: &str, flags: &[&str]) -> Result<Vec<String>, 
     }
 }
 
-/// The one record with this name, which is JSON.
+/// A single record whose name is this JSON value.
 fn named(name: &str) -> Vec<String> {
     vec![format!(r#"{{"id":1,"name":{name}}}"#)]
 }

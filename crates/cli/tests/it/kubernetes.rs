@@ -1,7 +1,9 @@
-//! The manifests of `deploy/kubernetes`, given to Kubernetes itself, whose machines are network namespaces of this one: pods are started and ended
-//! as the manifests say, with their commands, variables, probes and hooks, while clients write.
+//! Applies the manifests of `deploy/kubernetes` to a real Kubernetes control plane whose machines are local
+//! network namespaces. Pods start and stop with the commands, variables, probes and hooks of the manifests
+//! while clients write.
 //!
-//! Needs root, and Kubernetes' programs in the directory that `MNEMON_KUBERNETES` names; without them it says that it is skipped.
+//! The tests need root, and the Kubernetes binaries in the directory named by `MNEMON_KUBERNETES`. Otherwise
+//! they report that they were skipped.
 
 mod api;
 mod container;
@@ -32,10 +34,10 @@ use crate::process::{binary, finished, wait_until};
 
 const PASSWORD: &str = "s3cret";
 
-/// They take much of a machine.
+/// Serializes the tests, which are resource-intensive.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
-/// A cluster of Kubernetes with the manifests applied.
+/// A Kubernetes cluster with the manifests applied.
 struct Kubernetes {
     machines: Arc<Machines>,
     work: Option<JoinHandle<()>>,
@@ -45,7 +47,8 @@ struct Kubernetes {
 }
 
 impl Kubernetes {
-    /// Starts it, and makes the secret as the manual says; `None` where that cannot be.
+    /// Starts the cluster and creates the secret as the manual describes. Returns `None` if the prerequisites
+    /// are missing.
     #[expect(clippy::print_stdout, reason = "who runs the tests is told what was skipped")]
     fn start(name: &str) -> Option<Self> {
         let programs = std::env::var_os("MNEMON_KUBERNETES").map(PathBuf::from);
@@ -79,7 +82,7 @@ impl Kubernetes {
         self.plane.kubectl(&["apply", "-f", "deploy/kubernetes"]);
     }
 
-    /// The same with another value in the StatefulSet, as somebody changes it who edits the file.
+    /// Applies the manifests with one value of the StatefulSet replaced, as a user would edit it.
     fn apply_with(&self, value: &str, other: &str) {
         let text = include_str!("../../../../deploy/kubernetes/statefulset.yaml");
         assert_eq!(text.matches(value).count(), 1, "{value:?} stands there once");
@@ -96,7 +99,7 @@ impl Kubernetes {
         self.plane.kubectl(&["scale", "statefulset/mnemon", &format!("--replicas={replicas}")]);
     }
 
-    /// Waits until all replicas are there and ready, as the manual says.
+    /// Waits until all replicas are ready, as the manual describes.
     fn settle(&self) {
         let mut waiting = self.plane.command(&["rollout", "status", "statefulset/mnemon", "--timeout=180s"]);
         let said = waiting.output().expect("kubectl can be started");
@@ -115,13 +118,13 @@ impl Kubernetes {
         (pod.host.address, 7070).into()
     }
 
-    /// The machine on which a pod is.
+    /// The machine that runs a pod.
     fn machine_of(&self, number: usize) -> String {
         let pod = self.machines.pod(&format!("mnemon-{number}")).expect("it runs");
         pod.container.spec["nodeName"].as_str().expect("it has one").to_owned()
     }
 
-    /// What a pod's program finds in its environment.
+    /// The value of an environment variable of a pod.
     fn variable(&self, number: usize, name: &str) -> String {
         let pod = self.machines.pod(&format!("mnemon-{number}")).expect("it runs");
         let found = pod.container.environment.iter().find(|(known, _)| known == name);
@@ -150,7 +153,7 @@ impl Kubernetes {
         names
     }
 
-    /// How often programs have ended without being asked to.
+    /// The total number of container restarts.
     fn restarts(&self) -> u64 {
         let restarts = |number| {
             self.machines.pod(&format!("mnemon-{number}")).map(|pod| pod.restarts.load(Ordering::SeqCst))
@@ -159,7 +162,7 @@ impl Kubernetes {
     }
 }
 
-/// How many records a node has of a table, or keys of a database.
+/// The number of records of a table, or keys of a database, on a node.
 fn size(node: SocketAddr, table: &str) -> u64 {
     let mut client = connect(node, 0).expect("it is ready");
     let facts: HashMap<String, Value> = ask(&mut client, &["T.INFO", table]).expect("there is such a table");

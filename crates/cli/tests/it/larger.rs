@@ -1,5 +1,5 @@
-//! A table on disc only that is many times as large as the memory it may take: filled, read at random, scanned, backed up,
-//! transformed, started anew.
+//! A `disc_only` table many times larger than its memory budget is filled, read at random, scanned, backed
+//! up, transformed and reloaded.
 
 use std::fs;
 use std::ops::Range;
@@ -11,20 +11,20 @@ use crate::crash::connect;
 use crate::data::place;
 use crate::process::{Running, binary_on};
 
-/// Of all tables on disc only: blocks and changes.
+/// The memory budget of all `disc_only` tables, for blocks and changes.
 const MEMORY_BYTES: u64 = 16 << 20;
 const BODY_BYTES: usize = 4 << 10;
 const ROWS: u64 = 8 * MEMORY_BYTES / BODY_BYTES as u64;
 const A_PIPELINE: u64 = 64;
-/// What the process may grow by beside, as `docs/limits.md` says: what the allocator keeps back, buffers of flushes, of compactions
-/// and of the log, answers under way.
+/// The additional memory that `docs/limits.md` allows: allocator caches, buffers for flushes, compactions and
+/// the log, and replies in flight.
 const BESIDE_BYTES: u64 = 48 << 20;
-/// What a transformation takes while it runs: pages of both shapes, and their entries of the log.
+/// The memory of a running transformation: pages of both schemas, and their log entries.
 const MOVE_BYTES: u64 = 20 << 20;
-/// What twice as large a table may take more: the peaks of equal runs differ by half of it.
+/// The allowed growth when the table doubles. The peaks of identical runs differ by half of this.
 const GROWTH_BYTES: u64 = 16 << 20;
 
-/// A text that cannot be packed: a piece of a long one without repetitions, another for every record.
+/// An incompressible string: a different slice of a long random string for each record.
 fn body(id: u64) -> &'static str {
     static LETTERS: LazyLock<String> = LazyLock::new(|| {
         let mut state = 1_u64;
@@ -51,7 +51,7 @@ fn resident_bytes(node: &Running, figure: &str) -> u64 {
 
 fn start(data: &std::path::Path) -> (Running, Connection) {
     let mut command = binary_on(data);
-    // What the allocator keeps back for later differs from run to run, and hides what is in use.
+    // Memory cached by the allocator varies between runs and hides the actual use.
     command.env("MIMALLOC_PURGE_DELAY", "0");
     let cache = MEMORY_BYTES.to_string();
     let node = Running::start(command.args(["--disc-cache-bytes", &cache, "--checkpoint-bytes", "8mb"]));
@@ -59,7 +59,7 @@ fn start(data: &std::path::Path) -> (Running, Connection) {
     (node, client)
 }
 
-/// Reads rows all over the table, then all of it in order.
+/// Reads random rows, then scans the whole table.
 fn read(client: &mut Connection, all: u64) {
     let mut state = 7_u64;
     for _ in 0..all / 8 {
@@ -103,10 +103,10 @@ fn a_table_of_eight_times_its_memory_stays_within_it_and_twice_as_large_a_one_as
     let bound = before + MEMORY_BYTES + BESIDE_BYTES;
     write(&mut client, 0..ROWS);
     read(&mut client, ROWS);
-    // Now the blocks are there, and changes come on top.
+    // The block cache is now full, and the changes add to it.
     write(&mut client, 0..ROWS);
     read(&mut client, ROWS);
-    // A backup is read and written piece by piece.
+    // A backup is streamed.
     cmd("T.BACKUP").arg("whole").query::<redis::Value>(&mut client).expect("a backup");
     let eight = resident_bytes(&node, "VmHWM");
     assert!(

@@ -1,4 +1,4 @@
-//! The integration tests of the `mnemon` binary, and of the workspace it stands on top of.
+//! Integration tests of the `mnemon` binary and of the workspace as a whole.
 
 #[cfg(unix)]
 mod alarms;

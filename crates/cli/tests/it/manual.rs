@@ -1,4 +1,4 @@
-//! `docs/operating.md` holds what the program says of itself: every setting and every metric, and no others.
+//! `docs/operating.md` lists exactly the settings and metrics that the program has.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -28,7 +28,7 @@ fn every_setting_is_explained() {
     assert_eq!(names_below(&manual(), "Settings"), known);
 }
 
-/// The ports apart, which may be taken on this machine.
+/// Only the ports are changed, because they may be in use on this machine.
 #[test]
 fn the_sample_configuration_starts_a_node_as_printed() {
     let manual = manual();
@@ -60,7 +60,7 @@ fn every_metric_is_explained() {
     client.ask("SET a 1", "+OK\r\n");
     // A map of four pairs.
     client.ask("T.BACKUP manual", "*8\r\n");
-    // It is looked at once a second whether a checkpoint is due.
+    // The node checks once per second whether a checkpoint is due.
     wait_until(|| crate::operator::get(&node, "/metrics").contains("mnemon_disc_checkpoint_age_seconds"));
     let text = crate::operator::get(&node, "/metrics");
     let known: BTreeSet<String> = text
@@ -77,7 +77,7 @@ fn every_check_is_explained() {
     let node = Running::start(binary_on(&data).args(["--http", "127.0.0.1:0", "--cluster", "127.0.0.1:0"]));
     node.connect().ask("T.WAIT 30000 db0", "+OK\r\n");
     let text = crate::operator::get(&node, "/readyz?verbose");
-    // Before the name stands a mark: `[+]`, `[-]` or `[!]`.
+    // The name follows a marker: `[+]`, `[-]` or `[!]`.
     let checks = text.lines().filter_map(|line| line.strip_prefix('[')?.split_once(']')?.1.split(' ').next());
     let known: BTreeSet<String> = checks.map(str::to_owned).collect();
     let explained = names_below(&manual(), "Health");

@@ -1,7 +1,7 @@
-//! A Mnesia moves in: its backup becomes tables of a running node.
+//! Imports a Mnesia backup into a running node.
 //!
-//! The backups are made by a script that the reader of such files keeps beside its own tests. What it made once is there too, so that
-//! tests without Erlang have a backup.
+//! The backups are created by a script in the tests of `mnemon-mnesia`. One of its outputs is checked in, so
+//! that the tests have a backup without Erlang.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,7 +10,7 @@ use crate::backup::{done, refused, start};
 use crate::data::place;
 use crate::process::{Running, binary, finished};
 
-/// The tables that the script fills whatever it is asked for.
+/// The tables that the script always fills.
 const SMALL: [(&str, &[&str]); 4] = [
     (
         "prices",
@@ -35,7 +35,7 @@ fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../mnesia/tests/fixtures").join(name)
 }
 
-/// A backup with so many users and visits that the installed Erlang has made; `None` where there is none.
+/// Creates a backup with this many users and visits. Returns `None` if Erlang is not installed.
 fn made(directory: &Path, users: usize, visits: usize) -> Option<PathBuf> {
     let file = directory.join("mnesia.backup");
     let mut script = Command::new("escript");
@@ -85,7 +85,7 @@ fn check_numbered(
     assert_eq!(is_there.iter().filter(|is_there| **is_there).count(), count, "records of {table}");
 }
 
-/// Checks all tables of a backup that the script has made.
+/// Checks all tables of a backup created by the script.
 #[track_caller]
 fn check(node: &Running, users: usize, visits: usize) {
     check_numbered(node, "users", users, "id", user);
@@ -115,7 +115,7 @@ fn tables_of_a_mnesia_arrive_whole() {
     let file = fixture("tables.backup");
     let node = start(&data);
 
-    // What is unsupported is listed, and nothing is changed.
+    // Unsupported content is listed, and nothing is changed.
     let words = import(&file, &[]);
     for message in [
         "sessions: 2 records have a pid in process, the first is record 7",
@@ -149,7 +149,7 @@ fn tables_of_a_mnesia_arrive_whole() {
         assert!(has("kind", kind) && has("storage", storage), "{facts}");
     }
 
-    // Tables that are there stay, unless they are to be replaced.
+    // Existing tables are kept unless `--replace` is given.
     refused(
         &node,
         &import(&file, &["--tables", "users,lost"]),
@@ -159,21 +159,21 @@ fn tables_of_a_mnesia_arrive_whole() {
     done(&node, &import(&file, &["--skip-unsupported", "--replace"]));
     check(&node, 20, 30);
 
-    // One table by another name, and with what Rust calls None.
+    // Import one table under another name, and with `undefined` as null.
     done(&node, &import(&file, &["--tables", "users", "--rename", "users=people"]));
     check_numbered(&node, "people", 20, "id", user);
     done(&node, &import(&file, &["--tables", "prices", "--rename", "prices=costs", "--undefined-as-null"]));
     let costs = done(&node, &["ctl", "export", "costs", "-"]);
     assert!(costs.contains("[97,98]]},\"price\":null}") && costs.contains("2.5}"), "{costs}");
 
-    // The same data in a program.
+    // Read the same data through the library.
     drop(client);
     node.signal("TERM");
     assert_eq!(node.end().0.code(), Some(0));
     read_in_a_program(&data);
 }
 
-/// Reads what was imported as values of Rust types.
+/// Reads the imported records as Rust types.
 #[tokio::main(flavor = "current_thread")]
 async fn read_in_a_program(data: &Path) {
     use mnemon::{Node, Term};
@@ -263,7 +263,7 @@ fn what_cannot_be_imported_is_refused_before_anything_is_changed() {
 fn a_backup_that_was_just_made_arrives_whole() {
     let data = place("mnesia-made");
     let node = start(&data);
-    // More than are sent at once.
+    // More records than fit in one batch.
     let Some(file) = made(&data, 5_000, 9_000) else {
         println!("skipped: there is no Erlang");
         return;
@@ -272,7 +272,7 @@ fn a_backup_that_was_just_made_arrives_whole() {
     check(&node, 5_000, 9_000);
 }
 
-/// A million records, in the memory of a few.
+/// Imports a million records with bounded memory.
 #[cfg(target_os = "linux")]
 #[test]
 #[ignore = "takes minutes; `just all` runs it"]
@@ -307,7 +307,7 @@ fn a_million_records_arrive_whole() {
     check(&node, USERS, VISITS);
 }
 
-/// The most memory that a process has had; `None` when it has ended.
+/// The peak memory use of a process, or `None` if it has exited.
 #[cfg(target_os = "linux")]
 fn highest_bytes(status: &str) -> Option<u64> {
     let text = std::fs::read_to_string(status).ok()?;

@@ -1,4 +1,4 @@
-//! A running Mnesia moves in: its tables are copied and followed while programs write to them.
+//! Imports a running Mnesia: its tables are copied and followed while programs write to them.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -12,7 +12,7 @@ use crate::process::{DEADLINE, Running, binary, finished, wait_until};
 
 const TABLES: [&str; 6] = ["users", "ranks", "visits", "prices", "orders", "marks"];
 
-/// A program that ends with the test.
+/// A child process that is killed when the test ends.
 struct Beside(Child);
 
 impl Drop for Beside {
@@ -22,7 +22,7 @@ impl Drop for Beside {
     }
 }
 
-/// An EPMD of the test's own, and the cookie of its nodes.
+/// A private EPMD for the test, and the cookie of its nodes.
 struct Erlang {
     port: u16,
     place: PathBuf,
@@ -103,7 +103,7 @@ fn words(words: &[String]) -> Vec<&str> {
     words.iter().map(String::as_str).collect()
 }
 
-/// The records of a table here, as the script prints those of Mnesia's.
+/// The records of a Mnemon table, in the form in which the script prints Mnesia's.
 fn rows(node: &Running, table: &str) -> String {
     let text = done(node, &["ctl", "export", table, "-"]);
     let number = |text: &str| text.parse::<i64>().expect("a number");
@@ -132,7 +132,7 @@ fn check_equal(theirs: &mut Node, ours: &Running) {
     }
 }
 
-/// Whether each table has as many records here as there, by what an import prints at its end.
+/// Checks that the import's final report shows equal counts for every table.
 #[track_caller]
 fn check_counts(printed: &str) {
     let (_, counts) = printed.rsplit_once("RECORDS HERE").expect("the counts are printed");
@@ -148,7 +148,7 @@ fn client_of(node: &Running) -> redis::Connection {
     client.get_connection().expect("it listens")
 }
 
-/// Whether the table of marks is there and has this one.
+/// Whether the table `marks` exists and has this record.
 fn has_mark(client: &mut redis::Connection, id: i64) -> bool {
     let found = redis::cmd("T.READ").arg("marks").arg(id).query::<Vec<String>>(client);
     found.is_ok_and(|found| !found.is_empty())
@@ -166,7 +166,7 @@ fn a_running_mnesia_is_copied_and_followed_while_it_is_written_to() {
     let connect = ["--skip-unsupported", "--connect", &ours.http()];
     let follower = Running::spawn(binary().args(erlang.import("shop@127.0.0.1", &connect)));
     wait_until(|| has_mark(&mut client, 0));
-    // From here on it comes as a change, as the copy had been made.
+    // The initial copy is done, so this write arrives as a change.
     theirs.does("mnesia:dirty_write({marks, 1, 1})");
     wait_until(|| has_mark(&mut client, 1));
     theirs.does("stop()");
@@ -180,13 +180,13 @@ fn a_running_mnesia_is_copied_and_followed_while_it_is_written_to() {
     assert!(log.contains("in step with shop@127.0.0.1"), "{log}");
     check_equal(&mut theirs, &ours);
 
-    // What is there already is replaced only if that is wanted; then all is there at the end.
+    // Existing tables are replaced only with `--replace`, and are then complete.
     let once = erlang.import("shop@127.0.0.1", &["--skip-unsupported", "--once"]);
     refused(&ours, &words(&once), "--replace");
     redis::cmd("T.CLEAR").arg("users").exec(&mut client).expect("it is there");
     check_counts(&done(&ours, &[words(&once), vec!["--replace"]].concat()));
     check_equal(&mut theirs, &ours);
-    // Neither a checkpoint nor a file stays behind.
+    // No checkpoint or file is left behind.
     assert_eq!(theirs.evaluate("mnesia:system_info(checkpoints)"), "[]");
     let left = std::fs::read_dir(erlang.place.join("shop")).expect("Mnesia's directory is there");
     let names = left.map(|entry| entry.expect("it can be read").file_name().to_string_lossy().into_owned());
@@ -218,7 +218,7 @@ fn a_mnesia_that_cannot_be_copied_whole_is_refused_before_anything_is_changed() 
     let tables = done(&ours, &["ctl", "tables"]);
     assert!(!tables.contains("users") && !tables.contains("marks"), "{tables}");
 
-    // No node is asked for a list.
+    // A dry run does not contact a Mnemon node.
     let dry =
         import("shop@127.0.0.1", &["--tables", "users", "--dry-run", "--connect", "http://127.0.0.1:1"]);
     let output = finished(binary().args(&dry));
@@ -239,7 +239,7 @@ fn a_copy_that_cannot_go_on_says_so() {
     let ours = start(&erlang.place.join("data"));
     let mut client = client_of(&ours);
     let http = ours.http();
-    // Once the mark is here, what changes is followed.
+    // Once the mark has arrived, the import is following changes.
     let mut follow = |more: &[&str]| {
         if has_mark(&mut client, 0) {
             redis::cmd("T.DROP").arg("marks").exec(&mut client).expect("it is there");
@@ -249,7 +249,7 @@ fn a_copy_that_cannot_go_on_says_so() {
         wait_until(|| has_mark(&mut client, 0));
         follower
     };
-    // A record without a counterpart takes the place of one that had one.
+    // An unsupported record replaces a supported one.
     let follower = follow(&[]);
     theirs.does("mnesia:dirty_write({marks, 0, self()})");
     wait_until(|| !has_mark(&mut client_of(&ours), 0));

@@ -1,9 +1,9 @@
-//! Three nodes under load, to which things happen at random: they are killed, frozen and cut off from each other, and their clocks and
-//! discs fail them. Each read sees what was acknowledged before it began, what was refused is seen by nobody, and in the end all nodes
-//! have the same.
+//! Random faults on three nodes under load: kills, freezes, network partitions, and clock and disk faults.
+//! Every read must see the writes acknowledged before it began, rejected writes must never be seen, and all
+//! nodes must converge.
 //!
-//! `MNEMON_NEMESIS_ROUNDS` says how often something happens (10 unless told otherwise; `just nemesis N`), `MNEMON_NEMESIS_SEED` repeats a run's
-//! choices.
+//! `MNEMON_NEMESIS_ROUNDS` sets the number of faults (10 by default; `just nemesis N`), and
+//! `MNEMON_NEMESIS_SEED` repeats a run's choices.
 
 pub(crate) mod faults;
 mod register;
@@ -27,26 +27,26 @@ const NODES: usize = 3;
 const WRITERS: usize = 6;
 const READERS: usize = 3;
 const SMALL_DISC: usize = 1;
-/// A table that all nodes have in RAM only.
+/// A table in RAM that is replicated on all nodes.
 const IN_RAM: &str = "register:4";
 const ONLY_MEMBER: &str = "redis.call('DEL', KEYS[1]) return redis.call('SADD', KEYS[1], ARGV[1])";
 
 struct World {
     registers: [Register; WRITERS],
-    /// Where clients connect, also while a node is away.
+    /// The client addresses, which stay the same while a node is down.
     addresses: Vec<std::net::SocketAddr>,
     is_over: AtomicBool,
 }
 
 impl World {
-    /// Runs `work` with a connection to one node after the other, as long as the storm lasts.
+    /// Runs `work` against each node in turn until the test is over.
     fn visit(&self, first: usize, mut work: impl FnMut(&mut Connection) -> RedisResult<()>) {
         let mut at = first;
         while !self.is_over.load(Ordering::SeqCst) {
             at += 1;
             let Ok(mut client) = connect(self.addresses[at % NODES]) else { continue };
             for _ in 0..200 {
-                // A refusal or a lost connection: then another node is asked.
+                // After an error or a lost connection, switch to another node.
                 if work(&mut client).is_err() || self.is_over.load(Ordering::SeqCst) {
                     break;
                 }
@@ -90,7 +90,8 @@ impl World {
         });
     }
 
-    /// Reads a register of each database in one pipeline: that a node is up to date with one says nothing of the other.
+    /// Reads a register of each database in one pipeline, because a node can be up to date with one and not
+    /// the other.
     fn check_both(&self, client: &mut Connection) -> RedisResult<()> {
         let acknowledged = [0, 1].map(|writer| self.registers[writer].acknowledged());
         let mut pipeline = redis::pipe();
@@ -106,7 +107,7 @@ impl World {
         Ok(())
     }
 
-    /// What all nodes say of a register, and the node that this client asks of its database.
+    /// Describes a register on all nodes, and its database on this client's node.
     fn describe(&self, client: &mut Connection, writer: usize) -> String {
         let info = ask::<Value>(client, &["T.INFO", &format!("db{}", writer % 2)]);
         let value = |address: &std::net::SocketAddr| -> RedisResult<u64> {
@@ -118,7 +119,7 @@ impl World {
         format!("asked: {info:?}; all nodes now: {values:?}")
     }
 
-    /// Reads a register, and holds it against what its writer knows.
+    /// Reads a register and checks it against its writer's history.
     fn check(&self, client: &mut Connection, writer: usize) -> RedisResult<u64> {
         let register = &self.registers[writer];
         select(client, writer)?;
@@ -131,7 +132,7 @@ impl World {
     }
 }
 
-/// The command that reads what a writer has written last.
+/// The command that reads a writer's latest value.
 fn read_of(writer: usize) -> Cmd {
     let (name, options): (&str, &[&str]) = match writer {
         0 => ("GET", &[]),
@@ -146,7 +147,7 @@ fn read_of(writer: usize) -> Cmd {
     read
 }
 
-/// The last number of an answer; 0: there is none.
+/// The last number in a reply, or 0 if there is none.
 fn last_of(answer: &Value) -> u64 {
     match answer {
         Value::Array(values) => values.last().map_or(0, last_of),
@@ -158,7 +159,7 @@ fn last_of(answer: &Value) -> u64 {
     }
 }
 
-/// The registers are in two databases: all nodes have the first, and two of them the second.
+/// The registers are in two databases. The first is on all nodes, and the second on two of them.
 fn select(client: &mut Connection, writer: usize) -> RedisResult<()> {
     ask(client, &["SELECT", &(writer % 2).to_string()])
 }
@@ -167,13 +168,13 @@ fn select(client: &mut Connection, writer: usize) -> RedisResult<()> {
 enum Act {
     Kill,
     Freeze,
-    /// From both others.
+    /// Cut the node off from both others.
     CutOff,
-    /// From one of them, so that each of the three still reaches somebody.
+    /// Cut the node off from one other, so that every node still has a peer.
     CutOne,
-    /// It hears none of the others, and they hear it.
+    /// The node receives nothing, but its own messages arrive.
     Deafen,
-    /// Two other nodes get the second database.
+    /// Move the second database to the other two nodes.
     Move,
     ClockAhead(i64),
     SlowDisc(i64),
@@ -181,7 +182,7 @@ enum Act {
 }
 
 impl Act {
-    /// Each once in a random order, and so on.
+    /// Returns every fault once in random order, then starts over.
     fn roll(rng: &mut RandomSource, left: &mut Vec<Self>) -> Self {
         if left.is_empty() {
             left.extend([
@@ -204,7 +205,7 @@ impl Act {
     }
 }
 
-/// From 1 ms to 90 s, long ones being rare; a short run has none above 3 s.
+/// A duration from 1 ms to 90 s, rarely a long one. Short runs are capped at 3 s.
 fn roll_duration(rng: &mut RandomSource, rounds: u64) -> u64 {
     let longest = if rounds < 20 { 3_000 } else { 90_000 };
     let scale = 10_u64.pow(rng.below(5) as u32 + 1);
@@ -214,7 +215,7 @@ fn roll_duration(rng: &mut RandomSource, rounds: u64) -> u64 {
 struct Storm {
     cluster: Cluster,
     machines: [Machine; NODES],
-    /// The disc of the second node, which is small enough to be filled.
+    /// The second node's disk, which is small enough to fill.
     small_disc: Option<Mounted>,
 }
 
@@ -225,7 +226,7 @@ impl Storm {
         faults::build(&place);
         let data = |at: usize| place.join(format!("n{}", at + 1));
         let machines = std::array::from_fn(|at| Machine::new(&data(at)));
-        // Room for the logs of a long run.
+        // Enough for the logs of a long run.
         let small_disc = Mounted::at(data(SMALL_DISC), 400);
         let flags = ["--default-copies", "all", "--lab"];
         let mut cluster = Cluster::found_in(place, &flags, faults::environment);
@@ -238,7 +239,7 @@ impl Storm {
         Self { cluster, machines, small_disc: small_disc.ok() }
     }
 
-    /// Lets it happen to the node `at`, for so long.
+    /// Injects a fault on the node `at` for `lasts_ms`.
     fn act(&mut self, act: Act, at: usize, lasts_ms: u64) {
         let others = [(at + 1) % NODES, (at + 2) % NODES];
         let cluster = &mut self.cluster;
@@ -264,12 +265,12 @@ impl Storm {
                 pause(cluster);
                 (0..NODES).for_each(|node| cluster.cut(node, &[], false));
             }
-            // It may be refused when somebody has just been away.
+            // The move may be rejected if a node was recently down.
             Act::Move => {
                 let nodes = others.map(|other| format!("n{}", other + 1)).join(",");
                 drop(ask::<()>(&mut cluster.client(at), &["T.PLACE", "db1", "COPIES", &nodes]));
             }
-            // It stays wrong until it jumps again.
+            // The clock stays wrong until its next jump.
             Act::ClockAhead(seconds) => self.machines[at].set_clock_ahead(seconds),
             Act::SlowDisc(sync_lasts_ms) => {
                 self.machines[at].set_slow_disc(sync_lasts_ms);

@@ -21,7 +21,7 @@ pub(crate) fn get(node: &Running, path: &str) -> String {
     text.split_once("\r\n\r\n").map(|(_, body)| body.to_owned()).unwrap_or_default()
 }
 
-/// The whole answer to a request that calls the node by this host.
+/// The whole response to a request with this `Host` header.
 pub(crate) fn get_as(node: &Running, host: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(node.http().replace("http://", "")).expect("it listens");
     stream.set_read_timeout(Some(Duration::from_secs(30))).expect("a deadline can be set");
@@ -32,7 +32,7 @@ pub(crate) fn get_as(node: &Running, host: &str, path: &str) -> String {
     text
 }
 
-/// The whole answer to a body of JSON.
+/// The whole response to a POST with a JSON body.
 #[cfg(unix)]
 pub(crate) fn post(node: &Running, path: &str, body: &str) -> String {
     let address = node.http().replace("http://", "");
@@ -103,7 +103,7 @@ fn what_cannot_be_answered_is_one_line_and_a_status() {
     assert_eq!((output.status.code(), text(&output).as_str()), (Some(1), ""));
     let log = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(log.contains("NOTABLE") && log.contains("nosuch") && log.lines().count() == 1, "{log}");
-    // It speaks RESP, not HTTP.
+    // This address speaks RESP, not HTTP.
     let resp = node.address().to_string();
     for words in [&["ctl", "status", "--connect", &resp][..], &["check", "ready", "--connect", &resp]] {
         let output = finished(binary().args(words));
@@ -135,7 +135,7 @@ fn a_password_keeps_strangers_out_and_the_tools_bring_it() {
     let log = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert_eq!((refused.status.code(), log.lines().count()), (Some(1), 1), "{log}");
     assert!(log.contains("NOAUTH") && log.contains("MNEMON_PASSWORD"), "{log}");
-    // A probe is nobody's secret.
+    // The readiness probe needs no password.
     assert!(ask(&node, &["check", "ready"]).status.success());
     let resp = node.address().to_string();
     for (password, status) in [("s3cret", 0), ("wrong", 1)] {

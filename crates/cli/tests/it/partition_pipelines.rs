@@ -1,4 +1,5 @@
-//! Pipelines on partitions: commands on one key keep their order, while others run beside them and partitions move.
+//! Pipelines on partitions: commands on one key keep their order, while other commands run concurrently and
+//! partitions move.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use redis::{Connection, Value};
 use crate::cluster::{Cluster, ask};
 use crate::process::{binary, finished, wait_until};
 
-/// Counts in keys and records at random, and reads them, in one pipeline. Each answer has to be the count so far.
+/// Increments and reads random keys and records in one pipeline. Each reply must equal the count so far.
 fn count(client: &mut Connection, counts: &mut BTreeMap<(bool, u64), i64>, random: &mut Random) {
     let (mut pipeline, mut asked) = (redis::pipe(), Vec::new());
     for _ in 0..300 {
@@ -24,7 +25,7 @@ fn count(client: &mut Connection, counts: &mut BTreeMap<(bool, u64), i64>, rando
     let answers: Vec<Value> = pipeline.ignore_errors().query(client).expect("the node answers");
     assert_eq!(answers.len(), asked.len());
     for ((key, by), answer) in asked.into_iter().zip(answers) {
-        // A write that another one of its key has followed into a partition that moves is refused.
+        // A write to a moving partition is rejected if a later write to its key has already been sent there.
         if matches!(&answer, Value::ServerError(error) if error.code() == "TRYAGAIN") {
             continue;
         }

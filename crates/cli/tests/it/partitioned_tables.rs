@@ -1,4 +1,4 @@
-//! Tables that are divided among the nodes of a cluster: used from all, while nodes come and go.
+//! Partitioned tables, used from every node while nodes join and fail.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -72,14 +72,14 @@ fn a_divided_table_is_one_table_from_every_node_and_outlives_one() {
         assert_eq!(ids(client, &["T.INDEXREAD", "carts", "user", "u3"]).len(), ROWS / 10);
         ask::<usize>(client, &["T.COUNTER", "carts", "7", "seen", "2"]).unwrap();
         assert_eq!(ask::<Vec<String>>(client, &["T.LIST"]).unwrap().last().unwrap(), "carts");
-        // What cannot be done says so, and shows nothing.
+        // Unsupported operations return an error and have no visible effect.
         for words in [&["T.ADDINDEX", "carts", "seen"][..], &["T.COPY", "ADD", "carts", "n1"]] {
             assert!(refusal(client, words).contains("partitioned"), "{words:?}");
         }
         ask::<()>(client, &["MULTI"]).unwrap();
         assert!(refusal(client, &["T.MATCH", "carts", "{}"]).contains("partitioned"));
         ask::<()>(client, &["DISCARD"]).unwrap();
-        // A transaction is on one partition, wherever that is.
+        // A transaction runs on one partition, on whichever node that is.
         ask::<()>(client, &["MULTI"]).unwrap();
         ask::<()>(client, &["T.COUNTER", "carts", "8", "seen", "1"]).unwrap();
         ask::<()>(client, &["T.READ", "carts", "8"]).unwrap();
@@ -95,7 +95,7 @@ fn a_divided_table_is_one_table_from_every_node_and_outlives_one() {
     let equal = r#"{"id": 4, "user": "u4", "seen": 0}"#;
     assert_eq!(ask::<usize>(&mut clients[2], &["T.DELETEOBJECT", "carts", equal, equal]).unwrap(), 1);
 
-    // Whichever partition a record goes to, every node tells of it.
+    // Every node delivers the event, whichever partition the record is in.
     for at in 0..3 {
         let mut follower = cluster.client(at);
         ask::<Value>(&mut follower, &["T.SUBSCRIBE", "carts"]).unwrap();
@@ -106,7 +106,7 @@ fn a_divided_table_is_one_table_from_every_node_and_outlives_one() {
         }
     }
 
-    // A node that is killed takes nothing along, and others get its copies.
+    // Killing a node loses no data, and its replicas are recreated on other nodes.
     cluster.kill(1);
     clients.remove(1);
     clients.iter_mut().for_each(|client| wait_until(|| size(client, "carts") == Some(ROWS - 4)));
@@ -115,7 +115,7 @@ fn a_divided_table_is_one_table_from_every_node_and_outlives_one() {
     assert_eq!(ask::<usize>(&mut clients[0], &["T.CLEAR", "carts"]).unwrap(), ROWS - 3);
     assert_eq!(size(&mut clients[1], "carts"), Some(0));
 
-    // Its name is free afterwards, and nothing is left under it, also while a node is away.
+    // A drop frees the name and removes all rows, even while a node is down.
     write(&mut clients[0], "carts", 1);
     ask::<()>(&mut clients[1], &["T.DROP", "carts"]).unwrap();
     assert!(refusal(&mut clients[0], &["T.READ", "carts", "1"]).contains("NOTABLE"));
@@ -180,7 +180,7 @@ fn a_partition_is_read_by_its_name_and_changed_only_through_its_table() {
     ask::<()>(&mut cluster.client(0), &create).unwrap();
     (0..40).for_each(|id| write(&mut cluster.client(0), "carts", id));
     let record = r#"{"id": 1000, "user": "u", "seen": 0}"#;
-    // Of two nodes one has the partition, and the other one sends on what is asked of it.
+    // One of the two nodes has the partition, and the other forwards requests.
     for at in 0..2 {
         let mut client = cluster.client(at);
         for words in [
@@ -202,7 +202,7 @@ fn a_partition_is_read_by_its_name_and_changed_only_through_its_table() {
         ask::<()>(&mut client, &["MULTI"]).unwrap();
         assert!(refusal(&mut client, &["T.WRITE", "carts~3", record]).contains("it is a partition"));
         assert!(refusal(&mut client, &["EXEC"]).contains("discarded"));
-        // Also behind a write that is under way.
+        // This also holds after a write that is in flight.
         let mut both = redis::pipe();
         for table in ["carts", "carts~3"] {
             both.cmd("T.WRITE").arg(table).arg(r#"{"id": 1, "user": "u1", "seen": 0}"#);
@@ -213,7 +213,7 @@ fn a_partition_is_read_by_its_name_and_changed_only_through_its_table() {
         assert_eq!(parts.sum::<usize>(), 40);
         assert_eq!(size(&mut client, "carts"), Some(40));
     }
-    // What is more than a client may be sent is refused, as of a table that is whole.
+    // A reply above the client's output limit is rejected, as for an unpartitioned table.
     let mut client = cluster.client(0);
     ask::<()>(&mut client, &["CONFIG", "SET", "client-output-buffer-limit", "normal 1000 0 0"]).unwrap();
     assert!(refusal(&mut client, &["T.MATCH", "carts", "{}"]).contains("TOOLARGE"));

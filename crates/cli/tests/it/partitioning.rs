@@ -1,4 +1,4 @@
-//! Tables that have records and are partitioned then, while clients of all nodes use them.
+//! Partitioning tables that already have records, while clients of all nodes use them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -9,14 +9,14 @@ use crate::partitioned_tables::{ids, loads, size};
 use crate::process::wait_until;
 
 const ROWS: usize = 2_000;
-/// What a client writes at most while it waits for the table.
+/// The maximum number of writes of a client while it waits for the table.
 const MOST: usize = 20_000;
 
 fn record(id: usize) -> String {
     format!(r#"{{"id":{id},"user":"u{}","seen":0}}"#, id % 10)
 }
 
-/// Makes a table with records.
+/// Creates a table with records.
 fn table(cluster: &Cluster, name: &str, options: &[&str]) {
     let mut client = cluster.client(0);
     let create = ["T.CREATE", name, "ATTRS", "id:int,user:string,seen:int", "INDEX", "user"];
@@ -30,7 +30,7 @@ fn table(cluster: &Cluster, name: &str, options: &[&str]) {
     }
 }
 
-/// Writes, reads and deletes records of its own, none of which may fail. Gives how many are left.
+/// Writes, reads and deletes its own records, and no operation may fail. Returns the number of remaining records.
 fn use_table(client: &mut Connection, name: &str, first: usize, end: &AtomicBool) -> usize {
     let (mut left, mut more) = (0, 30);
     for id in first..first + MOST {
@@ -56,7 +56,7 @@ fn use_table(client: &mut Connection, name: &str, first: usize, end: &AtomicBool
             );
             left -= 1;
         }
-        // Writes behind each other.
+        // Pipelined writes.
         let mut pipeline = redis::pipe();
         for _ in 0..3 {
             pipeline.cmd("T.COUNTER").arg(name).arg(id % 1_000).arg("seen").arg(0).ignore();
@@ -97,7 +97,7 @@ fn a_table_with_records_is_partitioned_while_clients_of_all_nodes_use_it() {
                 .contains("partitioned already")
         );
     }
-    // All of it is there after a restart.
+    // All records survive a restart.
     let before = size(&mut cluster.client(0), "own");
     (0..3).for_each(|at| cluster.kill(at));
     cluster.restart_all(&[0, 1, 2]);
@@ -115,7 +115,7 @@ fn what_a_killed_node_has_begun_to_partition_is_partitioned_by_another_or_droppe
         std::thread::scope(|scope| {
             let mut client = cluster.client(2);
             scope.spawn(move || {
-                // It ends with its node.
+                // The command fails when its node is killed.
                 drop(ask::<()>(&mut client, &["T.PLACE", name, "PARTITIONS", "64", "COPIES", "1"]));
             });
             wait_until(|| !loads(&cluster, 0, name).is_empty());

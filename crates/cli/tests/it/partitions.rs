@@ -1,4 +1,4 @@
-//! Databases that are divided among the nodes of a cluster: used from all, while nodes come and go.
+//! Partitioned databases, used from every node while nodes join and fail.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::process::{binary, finished, wait_until};
 
 const KEYS: usize = 600;
 
-/// A client whose selected database is the divided one.
+/// A client that has selected the partitioned database.
 fn client(cluster: &Cluster, at: usize) -> Connection {
     let mut client = cluster.client(at);
     ask::<()>(&mut client, &["SELECT", "1"]).expect("it is there");
@@ -59,7 +59,7 @@ fn a_divided_database_is_used_from_all_nodes_and_goes_with_them() {
     assert!(refusal(&mut cluster.client(1), &place).contains("partitioned"));
     assert_eq!(loads(&cluster, 2), [8, 8, 8, 0, 0]);
 
-    // Whichever node is asked, it is one database.
+    // Every node presents the same database.
     let mut clients: Vec<Connection> = (0..3).map(|at| client(&cluster, at)).collect();
     for key in 0..KEYS {
         ask::<()>(&mut clients[key % 3], &["SET", &format!("k{key}"), &key.to_string()]).unwrap();
@@ -79,7 +79,7 @@ fn a_divided_database_is_used_from_all_nodes_and_goes_with_them() {
         assert!(refusal(client, &["MSET", "a", "1", "b", "2"]).contains("different partitions"));
         assert_eq!(ask::<usize>(client, &["DEL", "{u}a", "{u}b", "{u}h", "none"]).unwrap(), 3);
     }
-    // One behind the other, as pipelines have it.
+    // Pipelined commands keep their order.
     let mut pipeline = redis::pipe();
     for number in 0..100 {
         pipeline.cmd("SET").arg("last").arg(number).ignore();
@@ -100,10 +100,10 @@ fn a_divided_database_is_used_from_all_nodes_and_goes_with_them() {
     });
     clients.push(client(&cluster, fourth));
     assert_eq!(ask::<usize>(&mut clients[3], &["DBSIZE"]).unwrap(), KEYS + 2);
-    // A partition that another node takes over meanwhile may be left out in part.
+    // A scan may miss keys of a partition that moves in the meantime.
     wait_until(|| scanned(&mut clients[3]).len() == KEYS + 2);
 
-    // One that is killed takes nothing along, and others get its copies.
+    // Killing a node loses no data, and its replicas are recreated on other nodes.
     cluster.kill(1);
     clients.remove(1);
     for client in &mut clients {
@@ -114,7 +114,7 @@ fn a_divided_database_is_used_from_all_nodes_and_goes_with_them() {
         assert_eq!(ask::<usize>(client, &["DBSIZE"]).unwrap(), KEYS + 2);
     }
     ask::<()>(&mut clients[0], &["FLUSHALL"]).unwrap();
-    // Also on a node that has not heard yet of the last move of a partition.
+    // This also holds on a node that has not yet seen a partition's latest move.
     for client in &mut clients {
         assert_eq!(ask::<usize>(client, &["DBSIZE"]).unwrap(), 0);
         assert_eq!(ask::<Value>(client, &["RANDOMKEY"]).unwrap(), Value::Nil);
@@ -177,7 +177,7 @@ fn a_rolling_restart_under_load_empties_no_cache_with_one_copy() {
                 cluster.restart(at);
             });
             while !restart.is_finished() {
-                // A write whose outcome is not known is made again.
+                // A write with an unknown outcome is retried.
                 written += usize::from(ask::<()>(&mut writer, &["SET", &written.to_string(), "v"]).is_ok());
             }
         });
@@ -245,7 +245,7 @@ fn a_partitioned_database_cannot_be_dropped() {
     }
 }
 
-/// Runs `mnemon ctl` against a node. Gives what it prints.
+/// Runs `mnemon ctl` against a node and returns its output.
 pub(crate) fn ctl(cluster: &Cluster, at: usize, words: &[&str]) -> String {
     let target = cluster.node(at).http();
     let done = finished(binary().arg("ctl").args(words).args(["--connect", &target]));
@@ -284,7 +284,7 @@ fn backups_and_exports_of_any_node_have_all_partitions() {
         assert_eq!((ask::<usize>(&mut keys, &["DBSIZE"]).unwrap(), size(&mut keys)), (101, 100));
         assert_eq!(ask::<Vec<String>>(&mut keys, &["LRANGE", "list", "0", "-1"]).unwrap(), ["a", "b"]);
     }
-    // What was exported is read back into the partitions.
+    // Import the export back into the partitions.
     let file = cluster.data(0).join("carts.jsonl");
     let file = file.to_str().expect("it is text");
     ctl(&cluster, 1, &["export", "carts", file]);
@@ -304,7 +304,7 @@ fn partitions_on_disc_are_there_after_a_restart_of_all_nodes_and_leave_with_a_no
     let mut first = client(&cluster, 0);
     (0..KEYS).for_each(|key| ask::<()>(&mut first, &["SET", &format!("k{key}"), "v"]).unwrap());
 
-    // What a node alone has is away while that is.
+    // Partitions with a single replica are unavailable while their node is down.
     cluster.kill(2);
     let cause = refusal(&mut first, &["DBSIZE"]);
     assert!(cause.contains("n3"), "{cause}");

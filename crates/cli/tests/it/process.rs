@@ -1,4 +1,4 @@
-//! A run of the binary: its start, its output, its end. Every wait has a deadline.
+//! Runs the binary and observes its start, output and exit. Every wait has a deadline.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -8,18 +8,17 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{JoinHandle, spawn};
 use std::time::Duration;
 
-/// Longer than any wait that ends as it should.
+/// Longer than any successful wait.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Longer than any run of a node. It is killed then, which ends the waits of clients without deadlines.
+/// Longer than any run of a node. The node is then killed, which unblocks clients without a timeout.
 fn lifetime() -> Duration {
     let is_long =
         ["MNEMON_NEMESIS_ROUNDS", "MNEMON_CRASH_ROUNDS"].iter().any(|name| std::env::var_os(name).is_some());
     Duration::from_secs(if is_long { 24 * 3_600 } else { 10 * 60 })
 }
 
-/// The binary under test: the one that `MNEMON_BINARY` names, else the one cargo built for the tests, in an environment
-/// without settings of its own.
+/// The binary under test (`MNEMON_BINARY`, or otherwise the one that cargo built), without inherited settings.
 pub(crate) fn binary() -> Command {
     let path =
         std::env::var_os("MNEMON_BINARY").map_or_else(|| env!("CARGO_BIN_EXE_mnemon").into(), PathBuf::from);
@@ -41,13 +40,13 @@ pub(crate) fn binary_on(data: &Path) -> Command {
     command
 }
 
-/// Asks again and again, until it is so.
+/// Polls until the condition holds.
 pub(crate) fn wait_until(mut is_so: impl FnMut() -> bool) {
     let (_keep, never) = channel::<()>();
     let found = (0..DEADLINE.as_millis() / 20).any(|_| {
         let so = is_so();
         if !so {
-            // Nothing ever comes: it is the pause between two looks.
+            // Nothing is ever sent, so this is the pause between polls.
             let _ = never.recv_timeout(Duration::from_millis(20));
         }
         so
@@ -55,7 +54,7 @@ pub(crate) fn wait_until(mut is_so: impl FnMut() -> bool) {
     assert!(found, "it did not become so within {DEADLINE:?}");
 }
 
-/// The output of a run that ends by itself.
+/// Runs a command to completion and returns its output.
 pub(crate) fn finished(command: &mut Command) -> Output {
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let running = Running::spawn(command);
@@ -85,12 +84,12 @@ pub(crate) struct Running {
     stderr: Option<JoinHandle<String>>,
     banner: String,
     address: SocketAddr,
-    /// Gone with it, which ends the watch.
+    /// Dropping this stops the watchdog.
     _watched: Sender<()>,
 }
 
 impl Running {
-    /// Starts the binary and waits until it says that it is ready.
+    /// Starts the binary and waits for its start banner.
     pub(crate) fn start(command: &mut Command) -> Self {
         let mut started = None;
         wait_until(|| {
@@ -100,7 +99,7 @@ impl Running {
         started.expect("it has started")
     }
 
-    /// `None`: the port that a node had before is that of somebody's connection for a moment.
+    /// Returns `None` if the node's previous port is temporarily used by another connection.
     fn start_unless_port_is_taken(command: &mut Command) -> Option<Self> {
         let mut running = Self::spawn(command);
         while !running.banner.contains("stop ") {
@@ -145,13 +144,13 @@ impl Running {
         Self { child, stdout, stderr, banner: String::new(), address, _watched }
     }
 
-    /// Lets so much time pass, unless the run ends or its banner goes on: for tests whose random variable is a moment.
+    /// Waits this long, unless the process exits or prints more. For tests that act at a random time.
     #[cfg(unix)]
     pub(crate) fn hears_nothing_for(&self, wait_ms: u64) {
         drop(self.stdout.recv_timeout(Duration::from_millis(wait_ms)));
     }
 
-    /// The number of its process.
+    /// The process ID.
     #[cfg(target_os = "linux")]
     pub(crate) fn id(&self) -> u32 {
         self.child.id()
@@ -172,7 +171,7 @@ impl Running {
         url.strip_suffix("/healthz").expect("it names the health page").to_owned()
     }
 
-    /// A client of it, over the loopback interface.
+    /// Connects a client over the loopback interface.
     pub(crate) fn connect(&self) -> Client {
         let address = SocketAddr::from(([127, 0, 0, 1], self.address.port()));
         let stream = TcpStream::connect(address).expect("it listens");
@@ -186,11 +185,11 @@ impl Running {
         assert!(kill(name, self.child.id()), "SIG{name}");
     }
 
-    /// All that is still written to stdout. Waits for the end of the run.
+    /// Waits for the process to exit and returns the rest of its stdout.
     fn rest_of_stdout(&self) -> String {
         let mut text = String::new();
         loop {
-            // Partitions may take their time to move on a busy machine.
+            // Moving partitions can be slow on a busy machine.
             match self.stdout.recv_timeout(4 * DEADLINE) {
                 Ok(line) => text += &(line + "\n"),
                 Err(RecvTimeoutError::Disconnected) => return text,
@@ -199,15 +198,15 @@ impl Running {
         }
     }
 
-    /// Kills the run; gives what it has logged.
+    /// Kills the process and returns its log.
     pub(crate) fn stop(mut self) -> String {
         drop(self.child.kill());
         self.end().1
     }
 
-    /// Waits for the end of the run; gives its status and what it logged.
+    /// Waits for the process to exit. Returns its status and its log.
     pub(crate) fn end(mut self) -> (ExitStatus, String) {
-        // Its stdout ends with it.
+        // Stdout closes when the process exits.
         self.rest_of_stdout();
         let status = self.child.wait().expect("it can be waited for");
         let log = self.stderr.take().map(|reader| reader.join().expect("the reader ends"));
@@ -217,19 +216,19 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // Both fail only when it has ended already.
+        // Both calls fail only if the process has already exited.
         drop(self.child.kill());
         drop(self.child.wait());
     }
 }
 
-/// Sends a signal to a process; says whether it was there.
+/// Sends a signal to a process. Returns whether the process existed.
 fn kill(name: &str, process: u32) -> bool {
     let sent = Command::new("sh").args(["-c", &format!("kill -{name} {process}")]).status();
     sent.expect("sh runs").success()
 }
 
-/// Kills a process that outlives its time, unless the sender has gone before.
+/// Starts a watchdog that kills the process after its lifetime, unless the sender is dropped first.
 fn watch(process: u32) -> Sender<()> {
     let (watched, gone) = channel();
     spawn(move || {
@@ -240,11 +239,11 @@ fn watch(process: u32) -> Sender<()> {
     watched
 }
 
-/// A client that speaks commands as text.
+/// A client that sends inline commands.
 pub(crate) struct Client(TcpStream);
 
 impl Client {
-    /// Sends a command and checks its answer.
+    /// Sends a command and checks its reply.
     pub(crate) fn ask(&mut self, command: &str, answer: &str) {
         self.send(&format!("{command}\r\n"));
         self.expect(answer);
@@ -255,7 +254,7 @@ impl Client {
         self.0.write_all(text.as_bytes()).expect("it can be written to");
     }
 
-    /// Checks the next bytes that come.
+    /// Checks the next bytes received.
     pub(crate) fn expect(&mut self, answer: &str) {
         let mut found = vec![0; answer.len()];
         self.0.read_exact(&mut found).unwrap_or_else(|cause| panic!("{answer}: {cause}"));
@@ -265,7 +264,7 @@ impl Client {
     /// Whether the other side has closed the connection.
     #[cfg(unix)]
     pub(crate) fn is_closed(&mut self) -> bool {
-        // Unlike `read`, it goes on when the process is paused meanwhile. After a reset, a write fails.
+        // Unlike `read`, this continues if the process is paused. After a reset, a write fails.
         matches!(self.0.read_to_end(&mut Vec::new()), Ok(0)) || self.0.write_all(b"PING\r\n").is_err()
     }
 }

@@ -1,4 +1,4 @@
-//! Clients that speak to clusters of Redis, while nodes come and go.
+//! Redis Cluster clients, while nodes join and fail.
 
 use std::io::Read as _;
 use std::net::{Ipv4Addr, TcpListener};
@@ -11,18 +11,18 @@ use redis::{AsyncCommands as _, Connection};
 use crate::cluster::{Cluster, ask, refusal};
 use crate::process::wait_until;
 
-/// A port that nobody has.
+/// A free port.
 fn free_port() -> u16 {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
     listener.local_addr().expect("it listens").port()
 }
 
-/// Whether the command does what it is to.
+/// Whether the command succeeds.
 fn succeeds(command: &mut Command) -> bool {
     command.output().is_ok_and(|output| output.status.success())
 }
 
-/// The clients that there are, each to be given a port. With `MNEMON_REQUIRE_CLIENTS=1` all have to be there.
+/// The installed clients, each of which takes a port argument. `MNEMON_REQUIRE_CLIENTS=1` requires all of them.
 fn clients() -> Vec<Command> {
     let python = || {
         let has_library =
@@ -54,12 +54,13 @@ fn start(mut client: Command, port: u16) -> Child {
     let client =
         client.arg(port.to_string()).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut client = client.spawn().expect("the client starts");
-    // It says when its first checks are done, which need all nodes. Why it has not is told when it is finished.
+    // The client signals when its initial checks, which need all nodes, are done. A failure is reported when
+    // it finishes.
     drop(client.stdout.as_mut().expect("it is piped").read(&mut [0]));
     client
 }
 
-/// Ends the writes of a client, and waits until it has read everything.
+/// Stops a client's writes, and waits until it has read everything back.
 fn finish(mut client: Child) {
     drop(client.stdin.take());
     let output = client.wait_with_output().expect("it ends");
@@ -108,7 +109,7 @@ fn clients_of_redis_cluster_go_on_through_a_kill_and_a_join() {
     let mut rust = runtime.block_on(rust.get_async_connection()).unwrap();
     let (mut size, mut written) = (0, 0);
     let mut grows = |cluster: &Cluster| {
-        // All of them write, and go on.
+        // All clients keep writing.
         for key in written..written + 50 {
             wait_until(|| runtime.block_on(rust.set::<_, _, ()>(format!("rust:{key}"), key)).is_ok());
         }

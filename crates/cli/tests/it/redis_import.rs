@@ -1,4 +1,4 @@
-//! Moving from Redis: from a file that it has saved, and from the server while programs write to it.
+//! Imports from Redis: from an RDB file, and from a running server while programs write to it.
 
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
@@ -9,7 +9,7 @@ use crate::backup::{done, refused, start};
 use crate::data::place;
 use crate::process::{Running, binary, wait_until};
 
-/// A Redis server that keeps nothing. Killed when it is dropped.
+/// A Redis server without persistence. It is killed when dropped.
 struct Redis {
     child: Child,
     port: u16,
@@ -59,7 +59,7 @@ impl Redis {
 
 impl Drop for Redis {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // It may have exited already.
         drop(self.child.kill());
         drop(self.child.wait());
     }
@@ -87,7 +87,7 @@ fn a_file_of_redis_is_read_into_the_databases() {
     client.set::<_, _, ()>("number", "another").unwrap();
     done(&node, &["ctl", "import", file, "--replace"]);
     assert_eq!(client.get::<_, i64>("number").unwrap(), -70_000);
-    // Stored data outlive the node.
+    // The imported data survives a restart.
     drop(client);
     node.stop();
     let node = start(&data);
@@ -110,7 +110,7 @@ fn a_running_redis_server_is_copied_and_followed() {
     let follower =
         Running::spawn(binary().args(["ctl", "import", "--connect", &node.http(), "--from", &redis.url()]));
     wait_until(|| ours.exists("499").unwrap());
-    // Whatever changes from here on comes as commands: of clients, of transactions and of scripts.
+    // From here on, changes arrive as commands from clients, transactions and scripts.
     for key in 0..500 {
         theirs.incr::<_, _, ()>(number(key), 1_000).unwrap();
     }

@@ -1,4 +1,4 @@
-//! `mnemon completions` and `mnemon man`: they name the commands and flags that there are, and no others.
+//! `mnemon completions` and `mnemon man` list exactly the existing commands and flags.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -18,7 +18,7 @@ fn flags(text: &str) -> BTreeSet<String> {
     words.filter(|word| word.starts_with("--") && word.len() > 2).map(str::to_owned).collect()
 }
 
-/// The commands of the manual page with what it says of each.
+/// The commands of the manual page, each with its section.
 fn commands(page: &str) -> Vec<(String, String)> {
     let sections = page.split("\n.SH ").filter_map(|section| {
         let (heading, text) = section.split_once('\n')?;
@@ -52,7 +52,7 @@ fn every_shell_is_told_every_command_and_flag() {
         let script = printed(&["completions", shell]);
         for (command, text) in commands(&page) {
             let words: Vec<&str> = command.split(' ').collect();
-            // Fish's script ends at the second command, and has flags without their dashes.
+            // The fish script covers two levels of subcommands, and lists flags without their dashes.
             let is_fish = shell == "fish";
             let words = if is_fish { &words[..words.len().min(2)] } else { &words };
             assert!(words.iter().all(|word| script.contains(word)), "{shell}: {command}");
@@ -66,7 +66,7 @@ fn every_shell_is_told_every_command_and_flag() {
     }
 }
 
-/// What bash offers for the last of these words.
+/// Bash's completions for the last of these words.
 fn offered(words: &[&str]) -> Vec<String> {
     let script = printed(&["completions", "bash"]);
     let ask = "eval \"$0\"; COMP_WORDS=(\"$@\"); COMP_CWORD=$(($# - 1))\n\

@@ -24,7 +24,7 @@ fn damage(data: &Path) -> String {
     });
     let name = name.expect("the first user's table has a checkpoint");
     let mut bytes = fs::read(data.join(&name)).expect("it can be read");
-    // In its block of rows, before the index of 12 bytes and the 48 of the end.
+    // A byte in the block of rows, before the 12-byte index and the 48-byte footer.
     let place = bytes.len() - 65;
     bytes[place] ^= 1;
     fs::write(data.join(&name), bytes).expect("it can be written");

@@ -1,4 +1,4 @@
-//! Ten times the usual size. The node's processor time is measured, which other load on the machine changes little.
+//! Ten times the usual size. The tests measure the node's CPU time, which other load on the machine barely affects.
 
 use redis::{Connection, cmd};
 
@@ -11,7 +11,7 @@ fn start() -> (Running, Connection) {
     (node, client)
 }
 
-/// The milliseconds that the node's threads run while something is done.
+/// The node's CPU time during `work`, in milliseconds.
 fn processor_ms(node: &Running, work: impl FnOnce()) -> u64 {
     let so_far = || -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/stat", node.id())).expect("the process runs");

@@ -1,11 +1,12 @@
-//! A node that speaks TLS at all its listeners, and the tools that speak to it.
+//! A node with TLS on all its listeners, and the tools that connect to it.
 
 use std::path::PathBuf;
 use std::process::Output;
 
 use crate::process::{Running, binary, finished};
 
-/// A certificate for `localhost` and 127.0.0.1 in a directory of its own; gives the paths of certificate and key.
+/// Creates a certificate for `localhost` and 127.0.0.1 in its own directory. Returns the paths of the
+/// certificate and key.
 fn identity(name: &str) -> [String; 2] {
     let directory = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("tls-{name}"));
     std::fs::create_dir_all(&directory).expect("the tests' directory can be written");
@@ -33,7 +34,7 @@ fn run(words: &[&str]) -> Output {
     finished(binary().args(words).env("MNEMON_PASSWORD", "s3cret"))
 }
 
-/// What was said on stdout, and on stderr.
+/// The text of stdout and stderr.
 fn told(output: &Output) -> [String; 2] {
     [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes).into_owned())
 }
@@ -86,7 +87,7 @@ fn whom_the_tools_do_not_trust_they_tell_nothing() {
         assert_eq!((output.status.code(), log.lines().count()), (Some(2), 1), "{words:?}: {log}");
         assert!(log.contains("certificate"), "{words:?}: {log}");
     }
-    // Who asks plainly is told what is spoken there.
+    // A plain HTTP client gets an error that points to HTTPS.
     let plain = http.replace("https://", "http://");
     let [_, log] = told(&run(&["ctl", "status", "--connect", &plain]));
     assert!(log.contains("TLSREQUIRED") && log.contains("https://"), "{log}");

@@ -1,4 +1,4 @@
-//! The real binary: what it says, whom it serves, how it ends.
+//! The real binary: its output, its listeners and its shutdown.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -214,7 +214,7 @@ fn limits_and_users_that_cannot_be_are_refused() {
 fn a_second_signal_ends_it_at_once() {
     let node = Running::start(binary().args(["--resp", "127.0.0.1:0"]));
     let mut client = node.connect();
-    // Answers that this client never reads hold an orderly end up.
+    // Replies that this client never reads delay a graceful shutdown.
     let size = 16 << 20;
     client.ask(&format!("SETRANGE big {} x", size - 1), &format!(":{size}\r\n"));
     client.ask("GET big", &format!("${size}\r\n"));
@@ -234,7 +234,7 @@ fn a_stop_answers_what_has_arrived() {
     client.send(&"INCR n\r\n".repeat(1_000));
     client.expect(":1\r\n");
     node.signal("TERM");
-    // They arrived in one piece, so the first answer says that all of them were read.
+    // The commands arrived together, so the first reply shows that all were read.
     (2..=1_000).for_each(|number| client.expect(&format!(":{number}\r\n")));
     assert_eq!(node.end().0.code(), Some(0));
     assert!(client.is_closed());
@@ -272,7 +272,7 @@ fn the_level_of_the_log_is_a_setting() {
     assert!(start("error, mnemon_node=info ", "error").contains("node started"));
     assert!(!start("error", "info").contains("node started"));
     refused(binary().args(["--resp", "127.0.0.1:0", "--log", "=loud=="]), &["log", "mnemon_resp=debug"]);
-    // Not a module of that name, with all others silent.
+    // The typo must not be parsed as a module name, which would silence all other modules.
     refused(binary().args(["--resp", "127.0.0.1:0", "--log", "inof"]), &["'inof' is no level", "info"]);
 }
 

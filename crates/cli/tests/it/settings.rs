@@ -19,7 +19,7 @@ fn refusal(output: &Output) -> String {
     text
 }
 
-/// The settings in force by name: their values and sources.
+/// The effective settings: name, value and source.
 fn effective(command: &mut Command) -> Vec<(String, String, String)> {
     let output = finished(command.args(["-o", "json"]));
     let text = String::from_utf8_lossy(&output.stdout);
@@ -91,7 +91,7 @@ fn a_file_that_cannot_be_is_refused_with_the_line() {
         for cause in causes {
             assert!(said.contains(cause), "{cause:?} is not in {said}");
         }
-        // What beats a value does not make it right.
+        // An invalid value is rejected even if it is overridden.
         if text.contains("nonsense") {
             refusal(&finished(
                 binary().args(["config", "check", "--resp", "127.0.0.1:1", "--config"]).arg(&path),
@@ -120,7 +120,7 @@ fn a_bad_variable_of_the_environment_is_named_and_a_bad_flag_too() {
     assert!(said.contains("--max-clients") && !said.contains("environment"), "{said}");
 }
 
-/// As containers and units of systemd write them.
+/// Containers and systemd units set variables this way.
 #[test]
 fn an_empty_variable_says_nothing_and_a_switch_may_be_a_number() {
     let mut command = binary();
@@ -199,7 +199,7 @@ fn settings_that_can_be_are_told_so() {
     assert!(found, "{table}");
 }
 
-/// As Prometheus asks, which is given the name of a machine.
+/// Prometheus, for example, is configured with the machine's name.
 #[test]
 fn http_may_be_asked_by_the_names_that_are_set() {
     let path = file("hosts.toml", "http_host = [\"shop1.internal\", \"shop1\"]\n");

@@ -111,7 +111,7 @@ fn messages_are_printed_as_they_come() {
     child.wait().expect("it ends");
 }
 
-/// A shell on a terminal of its own, which `script` makes.
+/// A shell on a pseudo-terminal created by `script`.
 #[cfg(target_os = "linux")]
 mod terminal {
     use std::io::{Read as _, Write as _};
@@ -159,7 +159,7 @@ mod terminal {
             self.keys.write_all(keys.as_bytes()).and_then(|()| self.keys.flush()).expect("it reads");
         }
 
-        /// Waits until this is shown.
+        /// Waits until this text appears.
         fn sees(&mut self, text: &str) {
             loop {
                 if let Some(at) = self.unread.find(text) {
@@ -203,7 +203,7 @@ mod terminal {
             shell.sees("(listening; Ctrl-C ends it)");
             shell.sees(answer);
             shell.press(CTRL_C);
-            // The connection is the same: the database is still the one that was chosen.
+            // The connection is the same, so the selected database is unchanged.
             shell.sees("> ");
             shell.press("CLIENT INFO\r");
             shell.sees("db=3");
@@ -223,7 +223,7 @@ mod terminal {
         let mut shell = Terminal::shell(&node);
         shell.sees("> ");
         shell.press("SET half");
-        // A hint stands behind the first letters and goes when it does not fit any more.
+        // A hint appears after the first letters and disappears when it no longer matches.
         shell.sees("alf");
         shell.press(CTRL_C);
         shell.sees("> ");
@@ -242,7 +242,7 @@ fn piped_help_shows_the_full_syntax_of_every_command_on_tables() {
     let all = out(&fed(shell(&node), "help T.\n"));
     assert!(all.lines().count() > 25 && !all.contains(" arg ") && !all.contains('…'), "{all}");
     node.connect().ask("T.CREATE t ATTRS id,name KIND ordered_set", "+OK\r\n");
-    // The server lists the options when it meets one that it does not know.
+    // The server lists the valid options when it gets an unknown one.
     for start in ["T.CREATE u", "T.PLACE t", "T.TRANSFORM t", "T.RANGE t", "T.STORAGE t ram"] {
         let output = fed(shell(&node), &format!("help {start}\n{start} what else\n"));
         let (help, refusal) = (out(&output), err(&output));

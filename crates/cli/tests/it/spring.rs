@@ -1,10 +1,11 @@
-//! What Spring sends for objects and sessions that expire. It takes a whole node, which finds by itself what has expired.
+//! The commands that Spring sends for expiring objects and sessions. This needs a full node, which expires
+//! keys in the background.
 
 use std::process::Command;
 
 use crate::process::{Running, binary};
 
-/// Python with the packages that stand in a directory of their own.
+/// Python with the packages from a separate directory.
 fn python(script: &str) -> Command {
     let mut python = Command::new("python3");
     if let Some(packages) = std::env::var_os("MNEMON_PYTHON_PACKAGES") {

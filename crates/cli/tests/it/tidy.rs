@@ -1,7 +1,7 @@
-//! Holds the workspace's sources against the rules on files and layers that `CONTRIBUTING.md` states.
+//! Checks the workspace's sources against the file and layering rules in `CONTRIBUTING.md`.
 //!
-//! The rules are pure functions from a path and a text to violations, so that each is itself tested on a text that breaks
-//! it. What rustfmt and clippy already enforce is left to them.
+//! Each rule is a pure function from a path and a text to violations, so it can be tested on a text that
+//! breaks it. Rules that rustfmt and clippy enforce are not repeated.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -72,27 +72,27 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("bench", &["allocator", "http-cache", "mnemon", "node", "otp", "resp", "table", "store", "term"]),
 ];
 
-/// What only tests depend on, beside what is below the crate under test.
+/// Crates that any tests may depend on, in addition to the layers below the crate under test.
 const FOR_TESTS: &[&str] = &["sim", "bench"];
 
 /// Dev-dependencies that point sideways, and why.
 const SIDEWAYS_IN_TESTS: &[(&str, &str)] = &[
-    // The checkers are tried on what the command layer really commits.
+    // The checkers are tested on real commits of the command layer.
     ("sim", "resp"),
-    // Groups are tried as their users have them: through a catalog.
+    // Groups are tested through a catalog, as their users access them.
     ("replica", "table"),
     // Replies are compared with those of Redis on a whole cluster, too.
     ("resp", "node"),
 ];
 
-/// Crates that ask the catalog and its tables for all they want to know of rows.
+/// Crates that must access rows only through the catalog and its tables.
 const ABOVE_TABLES: &[&str] = &["backup", "cli", "erlang", "http", "line", "mnemon", "resp"];
 
-/// What is behind the tables: names of the crate `store`, and calls that lead there.
+/// The internals below the tables: types of the `store` crate, and calls that return them.
 const BEHIND_TABLES: (&[&str], &[&str]) =
     (&["Store", "TableReplica", "Replica"], &[".local_store(", ".store()", ".copy()"]);
 
-/// The files of `node` that may use the store of its own tables: the data directory is theirs.
+/// The files of `node` that may use the local store, because they manage the data directory.
 const LOCAL_STORE: &[&str] = &["crates/node/src/disc.rs", "crates/node/src/disc/rows.rs"];
 
 const BANNED_NAMES: &[&str] = &["mod", "utils", "util", "common", "misc", "helper", "helpers", "manager"];
@@ -105,7 +105,7 @@ const LONG_FILES: &[(&str, &str)] = &[];
 /// The call that makes a test slow and flaky; written in two parts so that this file does not contain it.
 const BLIND_WAIT: &str = concat!("sle", "ep(");
 
-/// Whether a line has that call, and not one of another function whose name ends alike.
+/// Whether a line contains that call, as opposed to a function whose name has the same suffix.
 fn waits_blindly(code: &str) -> bool {
     let is_name = |before: char| before.is_alphanumeric() || before == '_';
     code.match_indices(BLIND_WAIT).any(|(at, _)| !code[..at].ends_with(is_name))
@@ -205,7 +205,7 @@ fn allowed(crate_name: &str) -> Option<&'static [&'static str]> {
     LAYERS.iter().find(|(name, _)| *name == crate_name).map(|(_, below)| *below)
 }
 
-/// Whether `other` can be reached downwards from `crate_name`. The table has no cycle, or the depth would be its length.
+/// Whether `crate_name` transitively depends on `other`. The depth limit guards against a cycle in the table.
 fn is_below(crate_name: &str, other: &str, depth: usize) -> bool {
     depth <= LAYERS.len()
         && allowed(crate_name)

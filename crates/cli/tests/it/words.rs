@@ -1,13 +1,14 @@
-//! Keeps private words out of the names in the sources: a reader searches for the term that the field has.
+//! Keeps project-specific jargon out of identifiers, because readers search for the standard terms.
 //!
-//! Only identifiers count. Comments and texts may use any word but a few archaic ones, and so may names that the crates export for old programs.
+//! Only identifiers are checked. Comments and strings may use any word except a few archaic ones, and so may
+//! deprecated exported names.
 
 use std::fs;
 use std::path::PathBuf;
 
 use crate::tidy::{rust_files, workspace};
 
-/// Words that say nothing to somebody new, each with the term to use.
+/// Words that mean nothing to a newcomer, each with the term to use.
 const PRIVATE_WORDS: &[(&str, &str)] = &[
     ("aloud", "with replies: `CLIENT REPLY` is a reply mode"),
     ("beneath", "below"),
@@ -36,13 +37,13 @@ const PRIVATE_WORDS: &[(&str, &str)] = &[
     ("voice", "reply mode"),
 ];
 
-/// Archaic English, which no comment and no page has.
+/// Archaic English, which must not appear in comments or pages.
 const OLD_PHRASES: [&str; 4] = ["whoever", "in vain", "for ever", "beneath"];
 
-/// Files for programs that were written with the old names.
+/// Files that contain deprecated names.
 const FOR_OLD_PROGRAMS: &str = "old_names.rs";
 
-/// The identifiers of a Rust source, without those in comments and texts.
+/// The identifiers of a Rust source, excluding comments and strings.
 fn identifiers(source: &str) -> Vec<&str> {
     let is_word = |char: char| char.is_alphanumeric() || char == '_';
     let mut found = Vec::new();
@@ -70,7 +71,7 @@ fn identifiers(source: &str) -> Vec<&str> {
     found
 }
 
-/// How long the raw text is with which `source` begins, if it does.
+/// The length of the raw string at the start of `source`, if there is one.
 fn raw_text(source: &str) -> Option<usize> {
     let opened = ["r", "br", "cr"].iter().find_map(|prefix| source.strip_prefix(prefix))?;
     let hashes = opened.len() - opened.trim_start_matches('#').len();
@@ -80,7 +81,7 @@ fn raw_text(source: &str) -> Option<usize> {
     Some(source.len() - content.len() + length)
 }
 
-/// How long the text in quotes is with which `source` begins.
+/// The length of the string literal at the start of `source`.
 fn text(source: &str) -> usize {
     let mut escaped = false;
     for (at, char) in source.char_indices().skip(1) {
@@ -93,7 +94,7 @@ fn text(source: &str) -> usize {
     source.len()
 }
 
-/// How long the character is with which `source` begins; 1 if it is the quote of a lifetime.
+/// The length of the character literal at the start of `source`, or 1 if the quote starts a lifetime.
 fn character(source: &str) -> usize {
     let mut chars = source.char_indices().skip(1);
     match chars.next() {
@@ -105,7 +106,7 @@ fn character(source: &str) -> usize {
     }
 }
 
-/// The words of which a name is made, in lower case: `LogState` and `log_state` have the same.
+/// Splits a name into lower-case words, so that `LogState` and `log_state` are equal.
 fn words(name: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     let mut before = '_';
@@ -121,7 +122,7 @@ fn words(name: &str) -> Vec<String> {
     words
 }
 
-/// What a source calls by a private word.
+/// The identifiers of a source that contain a jargon word.
 fn privately_named(path: &str, source: &str) -> Vec<String> {
     let mut found = Vec::new();
     for name in identifiers(source) {

@@ -1,7 +1,7 @@
-//! Changes of one table on their way to the node, in batches and in their order.
+//! Sends the changes of one table to the node in ordered batches.
 //!
-//! The deletions of a batch are applied before its records: those of keys, then those of single records. So a deletion ends the batch if a
-//! record with its key is in it already.
+//! A batch applies key deletions first, then record deletions, then writes. A deletion therefore ends the
+//! current batch if the batch already has a record with the same key.
 
 use std::collections::HashSet;
 
@@ -17,9 +17,9 @@ use crate::ctl::escaped;
 use crate::error::CliError;
 use crate::operator::Target;
 
-/// Records, and keys to delete, that are sent at once.
+/// Maximum records, and maximum deletions, per batch.
 const BATCH_COUNT: usize = 4_000;
-/// Bytes that are sent at once, one record at least.
+/// Maximum bytes per batch. A batch always has at least one record.
 const BATCH_BYTES: usize = 1 << 20;
 
 /// Changes that were not sent yet.
@@ -29,9 +29,9 @@ pub(super) struct Batch<'a> {
     undefined_as_null: bool,
     lines: Vec<u8>,
     count: usize,
-    /// Keys without their records.
+    /// Keys whose records are all deleted.
     deletions: Vec<String>,
-    /// Records that are deleted, and others of their key not.
+    /// Individual records to delete. Other records with the same key remain.
     objects: Vec<String>,
     deletion_bytes: usize,
     /// The keys of the records in the batch; `None` until the table has its first deletion.
@@ -58,12 +58,12 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// What the node has taken.
+    /// The counts that the node has acknowledged.
     pub(super) fn done(&self) -> Imported {
         self.done
     }
 
-    /// Adds a change; sends what came before it if it has to. Records that are unsupported are left out.
+    /// Adds a change, first sending the current batch if necessary. Unsupported records are skipped.
     ///
     /// # Errors
     /// `Unreachable`, `Refused`.
@@ -86,7 +86,7 @@ impl<'a> Batch<'a> {
         if self.undefined_as_null { without_undefined(record) } else { Ok(record) }
     }
 
-    /// The record as a line; `None` for one that no table takes.
+    /// Encodes the record as a JSON line. Returns `None` if it exceeds a limit.
     fn put_line(&mut self, record: RecordRef<'_>) -> Result<Option<()>, CliError> {
         if exceeded_limit(self.schema, record, &mut self.line).is_some() {
             return Ok(None);
@@ -134,7 +134,7 @@ impl<'a> Batch<'a> {
         Ok(())
     }
 
-    /// Sends the batch if a deletion under this key, of so many bytes, cannot be a part of it.
+    /// Sends the batch if a deletion of `bytes` bytes for this key cannot be added to it.
     fn make_room(&mut self, key: &[u8], bytes: usize) -> Result<(), CliError> {
         let is_in_batch = match &self.keys {
             Some(keys) => keys.contains(key),
@@ -194,7 +194,7 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// The record with `nil` where an attribute is `undefined`; the key stays.
+/// Replaces `undefined` with `nil` in every attribute except the key.
 fn without_undefined(record: Record) -> Result<Record, CliError> {
     let is_undefined = |term: TermRef<'_>| term.as_atom() == Some("undefined");
     if !record.as_ref().iter().skip(1).any(is_undefined) {

@@ -10,13 +10,13 @@ use super::plan::{Plan, TablePlan};
 use super::reading::{self, Source};
 use crate::error::CliError;
 
-/// No term is more than this many times as long in JSON as in a record.
+/// An upper bound on the ratio of a term's JSON size to its encoded size.
 const TEXT_FACTOR: usize = 16;
 
 /// Reads the whole backup and adds the counts to the plan.
 ///
 /// # Errors
-/// `Refused` with what is wrong with the file.
+/// `Refused` if the file is invalid.
 pub(super) fn check(source: &dyn Source, plan: &mut Plan) -> Result<(), CliError> {
     let (destinations, tables) = (&plan.destinations, &mut plan.tables);
     let mut text = Vec::new();
@@ -40,7 +40,7 @@ fn count_unsupported(table: &mut TablePlan, number: u64, cause: String) {
     }
 }
 
-/// Why a record cannot be taken over; `None`: it can.
+/// The reason why a record cannot be imported, or `None` if it can.
 pub(super) fn unsupported(schema: &Schema, change: &Change, text: &mut Vec<u8>) -> Option<String> {
     match change {
         Change::Write(record) => exceeded_limit(schema, record.as_ref(), text).map(str::to_owned),

@@ -45,13 +45,13 @@ pub(super) fn report(header: &[&str; 3], counts: &[Count<'_>]) -> Result<(), Cli
     )))
 }
 
-/// How many records a table has here.
+/// The number of records in the table on the Mnemon node.
 pub(super) fn records_of(target: &Target, planned: &TablePlan) -> Result<u64, CliError> {
     let path = format!("/api/v1/tables/{}", escaped(planned.schema.name()));
     if planned.schema.kind() != Kind::Bag {
         return Ok(target.read::<Table>(&path)?.summary.rows);
     }
-    // The size of a bag is that of its keys.
+    // A bag's size counts keys, not records.
     let mut lines = Lines(0);
     target.download(&format!("{path}/export?format=jsonl"), &mut lines)?;
     Ok(lines.0)

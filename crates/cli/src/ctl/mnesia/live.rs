@@ -1,4 +1,5 @@
-//! Copying a running Mnesia: a backup that its node makes for that, then all that changes, until the programs that write have moved over.
+//! Copies a running Mnesia: first a backup taken for the purpose, then all changes until the writers have
+//! switched over.
 
 mod backup;
 mod changes;
@@ -26,10 +27,12 @@ use crate::progress::tell;
 
 const RECOUNT_AFTER: Duration = Duration::from_millis(500);
 
-/// Copies the tables of a node into `target` and goes on with each change until a signal, or, `once`, until all is there that was in them.
+/// Copies the tables of an Erlang node into `target` and applies changes until a signal arrives or, with
+/// `once`, until the copy has caught up.
 ///
 /// # Errors
-/// `ErlangNode`, `Usage`, `Unreachable`; `Refused` with the table, with what was left out, or when the final counts differ.
+/// `ErlangNode`, `Usage`, `Unreachable`; `Refused` for a table that cannot be copied, for skipped changes, or
+/// if the final counts differ.
 pub(super) fn copy(
     wanted: &MnesiaImport,
     target: &Target,
@@ -47,7 +50,7 @@ pub(super) fn copy(
     }
     check_places(&node, &tables)?;
     if !wanted.dry_run {
-        // Before the backup begins, so that no change is missed.
+        // Subscribe before the backup begins, so that no change is missed.
         ["schema"].iter().chain(&tables).try_for_each(|table| node.subscribe(table))?;
     }
     let bar = ProgressBar::new_spinner();
@@ -63,7 +66,7 @@ pub(super) fn copy(
     }
     create(target, &plan, &existing)?;
     let done = loader::load(target, &plan, &backup, wanted.undefined_as_null)?;
-    // The file takes room there.
+    // Release the file's disk space on the Erlang node.
     drop(backup);
     let records: u64 = done.iter().map(|done| done.records).sum();
     if !once {
@@ -86,14 +89,14 @@ pub(super) fn copy(
     }
 }
 
-/// The tables of Mnesia that are copied, by their names, and the place of the table that gets their records.
+/// The names of the copied Mnesia tables, each with the index of its destination table.
 fn sources(plan: &Plan) -> impl Iterator<Item = (&str, usize)> {
     let definitions = plan.definitions.iter().zip(&plan.destinations);
     definitions.filter_map(|(definition, destination)| Some((definition.name.as_str(), (*destination)?)))
 }
 
 /// # Errors
-/// `Refused` with the nodes that have the tables, if this one has not all of them.
+/// `Refused` if the node does not store all of the tables. The message names the nodes that do.
 fn check_places(node: &ErlangNode, tables: &[&str]) -> Result<(), CliError> {
     let mut elsewhere = Vec::new();
     for table in tables {

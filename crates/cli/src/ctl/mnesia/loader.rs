@@ -11,7 +11,7 @@ use crate::operator::Target;
 /// Sends the records of a backup to the tables of its plan. Returns the counts of each table.
 ///
 /// # Errors
-/// `Refused`: tables then have a part of their records.
+/// `Refused`; the tables may then be partially loaded.
 pub(super) fn load(
     target: &Target,
     plan: &Plan,
@@ -29,7 +29,7 @@ pub(super) fn load(
         if place != current
             && let Some(before) = batches.get_mut(std::mem::replace(&mut current, place))
         {
-            // Its memory goes with it.
+            // Sending the batch frees its memory.
             before.send()?;
         }
         batches.get_mut(place).map_or(Ok(()), |batch| batch.add(item.change))

@@ -1,4 +1,4 @@
-//! What an import creates: a table of Mnemon for each table of the backup, fragments excepted.
+//! The tables that an import creates: one for each table of the backup, with fragments merged.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,17 +10,17 @@ use mnemon_table::schema::{Attribute, AttributeType, Schema};
 use crate::error::CliError;
 use crate::output::{printable, table};
 
-/// What an import makes of a backup.
+/// The import plan for a backup.
 #[derive(Debug)]
 pub(super) struct Plan {
     /// All tables of the backup.
     pub(super) definitions: Vec<Definition>,
-    /// For each of them the place in `tables` of the one that gets its records. Fragments share one.
+    /// For each definition, the index of its destination in `tables`. Fragments share a destination.
     pub(super) destinations: Vec<Option<usize>>,
     pub(super) tables: Vec<TablePlan>,
 }
 
-/// A table that is to be made.
+/// A table to create.
 #[derive(Debug)]
 pub(super) struct TablePlan {
     /// Its name in Mnesia.
@@ -51,10 +51,10 @@ fn refused<T>(cause: String) -> Result<T, CliError> {
 }
 
 impl Plan {
-    /// The plan for all tables of a backup or some, and with other names for some.
+    /// Plans the import of all tables or the `chosen` ones, applying `renamed`.
     ///
     /// # Errors
-    /// `Refused` for a name that the backup does not have, and for one that no table can have here.
+    /// `Refused` if a name is not in the backup or is not a valid table name in Mnemon.
     pub(super) fn new(
         definitions: Vec<Definition>,
         chosen: Option<&[String]>,
@@ -66,7 +66,7 @@ impl Plan {
             let names: Vec<&str> = definitions.iter().map(|definition| definition.name.as_str()).collect();
             return refused(format!("Mnesia has no table {absent:?}; it has {}", names.join(", ")));
         }
-        // A fragment whose table is in the backup is a part of that.
+        // A fragment is merged into its base table if that is in the backup.
         let whole_of = |place: usize, definition: &Definition| {
             definition.base.as_deref().and_then(place_of).unwrap_or(place)
         };
@@ -140,7 +140,7 @@ impl TablePlan {
         })
     }
 
-    /// The command that makes it.
+    /// The command that creates the table.
     pub(super) fn creation(&self) -> Vec<String> {
         let (schema, attributes) = (&self.schema, self.schema.attribute_names().join(","));
         let indexes = self.indexes();
@@ -161,7 +161,7 @@ impl TablePlan {
 }
 
 impl fmt::Display for Plan {
-    /// The tables, and below them what is unsupported.
+    /// Lists the tables, followed by their unsupported content.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let header = ["in mnesia", "table", "kind", "storage", "attributes", "indexes", "records"];
         let rows = self.tables.iter().map(|planned| {

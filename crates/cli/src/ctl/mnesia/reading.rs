@@ -1,4 +1,4 @@
-//! A backup of Mnesia's from its beginning to its end, with a bar on a terminal that says how far it is.
+//! Reads a Mnesia backup sequentially, with a progress bar on a terminal.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
@@ -10,25 +10,25 @@ use crate::error::CliError;
 use crate::progress::bar;
 
 const READ_BYTES: usize = 256 << 10;
-/// The bar moves after so many records.
+/// Records between updates of the progress bar.
 const STEP: u64 = 1_000;
 
-/// Where a backup is, which is read more than once.
+/// A backup that can be read more than once.
 pub(super) trait Source {
-    /// What messages call it.
+    /// The name used in messages.
     fn name(&self) -> String;
 
-    /// How many bytes it has; 0 if that is unknown.
+    /// The size in bytes, or 0 if unknown.
     fn length(&self) -> u64;
 
-    /// Begins to read it.
+    /// Opens the backup at its beginning.
     ///
     /// # Errors
-    /// What the operating system says.
+    /// I/O errors.
     fn open(&self) -> io::Result<Box<dyn Read + '_>>;
 }
 
-/// A file of this machine's.
+/// A local file.
 pub(super) struct BackupFile<'a>(pub(super) &'a Path);
 
 impl Source for BackupFile<'_> {
@@ -57,15 +57,15 @@ fn told(source: &dyn Source) -> impl Fn(MnesiaError) -> CliError {
 /// The tables that a backup defines.
 ///
 /// # Errors
-/// `Refused` with what is wrong with the file.
+/// `Refused` if the file is invalid.
 pub(super) fn tables(source: &dyn Source) -> Result<Vec<Definition>, CliError> {
     open(source).map(|backup| backup.tables().to_vec())
 }
 
-/// Visits all records and deletions of a backup that has these tables.
+/// Visits all records and deletions of a backup that defines `tables`.
 ///
 /// # Errors
-/// `Refused` with what is wrong with the file, also when it is another one by now; those of `visit`.
+/// `Refused` if the file is invalid or has been replaced; any error from `visit`.
 pub(super) fn each(
     source: &dyn Source,
     tables: &[Definition],

@@ -1,4 +1,4 @@
-//! Copying a running server: its snapshot, then all that changes, until the programs that write have moved over.
+//! Copies a running Redis server: first its snapshot, then all changes until the writers have switched over.
 
 use std::io;
 use std::time::Duration;
@@ -19,15 +19,16 @@ use crate::operator::Target;
 use crate::progress::{tell, tell_in_step};
 use crate::stop::Stop;
 
-/// How long a lost connection is tried again.
+/// How long to retry after the connection is lost.
 const TRY_FOR: Duration = Duration::from_secs(60);
 const TRY_EVERY: Duration = Duration::from_secs(1);
-/// How much later than at the source keys expire on the node, until the copy is in step. Changes may be delayed for this long.
+/// How much later than at the source keys expire on the node, until the copy has caught up. Changes may be
+/// delayed for this long.
 const CATCH_UP_GRACE_MS: u64 = 24 * 3_600_000;
-/// The same afterwards. It is long enough to detect a lost connection and to reconnect.
+/// The grace period after the copy has caught up. It is long enough to detect a lost connection and reconnect.
 const IN_STEP_GRACE_MS: u64 = 3 * 60_000;
 
-/// The server that a URL names: `redis://[[user]:password@]host[:port]`, `rediss://` for TLS.
+/// Parses `redis://[[user]:password@]host[:port]`, or `rediss://` for TLS.
 fn server_of(url: &str) -> Result<Server, CliError> {
     let wrong =
         |what: &str| CliError::Usage(format!("--from: {what}; write redis://[[USER]:PASSWORD@]HOST[:PORT]"));
@@ -56,7 +57,7 @@ fn server_of(url: &str) -> Result<Server, CliError> {
     Ok(server)
 }
 
-/// A second connection to the server, which tells how far it is.
+/// A second connection to the server, used to read its replication offset.
 struct Watch {
     server: Server,
     client: Client,
@@ -96,10 +97,12 @@ fn lost(url: &str, cause: &io::Error) -> CliError {
     CliError::Source { url: url.to_owned(), cause: cause.to_string() }
 }
 
-/// Copies a server into a node and goes on with each change until a signal, or, `once`, until all is there that was at the snapshot's end.
+/// Copies a server into a node and applies changes until a signal arrives or, with `once`, until the copy
+/// reaches the offset that the server had at the end of the snapshot.
 ///
 /// # Errors
-/// `Source`, `Unreachable`; `Refused` for a node of a Redis Cluster unless `one_shard` is set, with what was left out, or when the final counts differ.
+/// `Source`, `Unreachable`; `Refused` for a Redis Cluster node unless `one_shard` is set, if anything was
+/// skipped, or if the final counts differ.
 pub(in super::super) fn follow(
     target: &Target,
     url: &str,
@@ -149,7 +152,7 @@ fn copy(
         source.end_snapshot(*length).map_err(|cause| lost(&url, &cause))?;
         tell(bar, &format!("{} keys are there; now what changes", sink.keys()));
     }
-    // Until here a signal ends all at once.
+    // Before this point, a signal terminates the process immediately.
     let stop = Stop::on_signals()?;
     bar.set_style(indicatif::ProgressStyle::default_spinner());
     let mut goal = None;
@@ -163,7 +166,7 @@ fn copy(
         }
         match step(&mut source, sink, goal.as_ref().map_or(u64::MAX, |(offset, _)| *offset)) {
             Ok(Step::Idle) => {
-                // A server that is away for a moment is noticed by what reads the changes.
+                // The reader of the replication stream handles brief outages.
                 let Ok((offset, _)) = watch.state() else { continue };
                 let behind = offset.saturating_sub(source.place().offset);
                 bar.set_message(format!("{behind} bytes behind; Ctrl-C ends it"));
@@ -184,7 +187,7 @@ fn copy(
 }
 
 enum Step {
-    /// There is nothing new.
+    /// No new commands arrived.
     Idle,
     Applied,
 }
@@ -210,8 +213,8 @@ fn step(source: &mut Source, sink: &mut Sink, goal: u64) -> Result<Step, Failed>
 fn apply(command: &[u8], words: &[Reply], sink: &mut Sink) -> Result<(), CliError> {
     let Some(Reply::Bulk(name)) = words.first() else { return Ok(()) };
     match (name.to_ascii_uppercase().as_slice(), words.get(1)) {
-        // Signs of life, and questions that the source answers. Commands of a transaction run one by one, so that one that has no counterpart
-        // does not take the others along.
+        // Skip heartbeats and replication control, which `Source` handles. Commands of a transaction run
+        // individually, so that an unsupported one does not abort the rest.
         (b"PING" | b"REPLCONF" | b"MULTI" | b"EXEC", _) => Ok(()),
         // Its keys may be in several partitions here.
         (b"MSET", _) => words.get(1..).unwrap_or_default().chunks(2).try_for_each(|pair| sink.set(pair)),
@@ -223,13 +226,13 @@ fn apply(command: &[u8], words: &[Reply], sink: &mut Sink) -> Result<(), CliErro
     }
 }
 
-/// Connects again where the connection was lost.
+/// Reconnects and resumes at the offset where the connection was lost.
 fn again(server: &Server, lost: &Source) -> Result<Source, CliError> {
     let until = Instant::now() + TRY_FOR;
     loop {
         match Source::open(server, Some(lost.place())) {
             Ok((source, _)) => return Ok(source),
-            // It has just started, or has lost its own master.
+            // The server has just restarted, or has lost its own master.
             Err(CliError::Refused(text))
                 if text.starts_with("LOADING") || text.starts_with("NOMASTERLINK") =>
             {
@@ -237,7 +240,7 @@ fn again(server: &Server, lost: &Source) -> Result<Source, CliError> {
             }
             Err(refused @ CliError::Refused(_)) => return Err(refused),
             Err(cause) if Instant::now() >= until => return Err(cause),
-            // Nobody wakes this thread.
+            // Nothing unparks this thread, so this is a sleep.
             Err(_) => std::thread::park_timeout(TRY_EVERY),
         }
     }

@@ -1,4 +1,5 @@
-//! The node that takes the keys: commands go out in batches, and answers are looked at while the next batch is filled.
+//! Writes imported keys to the node. Commands are pipelined in batches, and replies are checked while the
+//! next batch fills.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,26 +17,26 @@ use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::{note, printable};
 
-/// Commands and bytes that are sent at once.
+/// Maximum commands and bytes per batch.
 const BATCH_COMMANDS: usize = 512;
 const BATCH_BYTES: usize = 256 << 10;
-/// A longer value is no argument of a command.
+/// The maximum size of a command argument.
 const VALUE_MAX: usize = 512 << 20;
 /// The maximum error of the importer's estimate of the node's time.
 const CLOCK_ERROR_MS: u64 = 1_000;
-/// As much of a name is shown.
+/// Names in messages are truncated to this length.
 const NAME_MAX: usize = 80;
 
-/// A connection that commands are sent through.
+/// The connection to the destination node.
 pub(super) struct Sink {
     client: Client,
     batch: Vec<u8>,
-    /// What the commands are about whose answers are awaited, the last ones of them not sent yet.
+    /// A description of each command that awaits a reply. The last `unsent` have not been sent yet.
     awaited: VecDeque<String>,
     unsent: usize,
     keys: u64,
     left_out: LeftOut,
-    /// What commands are about.
+    /// The selected database.
     database: u64,
     deadlines: Deadlines,
     /// The node's time in milliseconds, and when it was read.
@@ -45,10 +46,11 @@ pub(super) struct Sink {
 }
 
 impl Sink {
-    /// Connects to a node. Keys expire there `grace_ms` later than at the source, until [`Sink::set_grace`] changes that.
+    /// Connects to a node. Keys expire there `grace_ms` later than at the source, until [`Sink::set_grace`]
+    /// changes that.
     ///
     /// # Errors
-    /// `Unreachable`; `Refused` when it has keys and must not.
+    /// `Unreachable`; `Refused` if the node has keys and `present` forbids that.
     pub(super) fn open(target: &Target, present: Present, grace_ms: u64) -> Result<Self, CliError> {
         let mut client = Client::connect(&target.for_redis_clients()?)?;
         let clock = (time_ms(&mut client)?, Instant::now());
@@ -140,7 +142,7 @@ impl Sink {
         self.sent(format!("SELECT {number}"))
     }
 
-    /// Makes a key.
+    /// Creates a key with `RESTORE`.
     pub(super) fn restore(
         &mut self,
         key: &[u8],
@@ -173,7 +175,7 @@ impl Sink {
         self.sent(words.iter().take(2).map(|word| shown(word)).collect::<Vec<_>>().join(" "))
     }
 
-    /// Sets a string: a key and its value.
+    /// Sets a string from a key-value pair.
     pub(super) fn set(&mut self, pair: &[Reply]) -> Result<(), CliError> {
         let [Reply::Bulk(key), Reply::Bulk(value)] = pair else { return Ok(()) };
         encode(&[&b"SET"[..], key, value], &mut self.batch);
@@ -186,7 +188,7 @@ impl Sink {
         if self.unsent >= BATCH_COMMANDS || self.batch.len() >= BATCH_BYTES { self.flush() } else { Ok(()) }
     }
 
-    /// Sends what waits, and looks at the answers to what was sent before.
+    /// Sends the current batch and checks the replies to earlier batches.
     fn flush(&mut self) -> Result<(), CliError> {
         self.client.send_encoded(&self.batch).map_err(|cause| lost(&self.client, cause))?;
         self.batch.clear();
@@ -194,7 +196,7 @@ impl Sink {
         self.hear(sent_now)
     }
 
-    /// Looks at answers until only so many are awaited.
+    /// Checks replies until only `left` are outstanding.
     fn hear(&mut self, left: usize) -> Result<(), CliError> {
         while self.awaited.len() > left {
             let reply = self.client.receive().map_err(|cause| lost(&self.client, cause))?;
@@ -206,7 +208,7 @@ impl Sink {
         Ok(())
     }
 
-    /// Sends everything and waits for all answers.
+    /// Sends all pending commands and waits for their replies.
     pub(super) fn settle(&mut self) -> Result<(), CliError> {
         self.flush()?;
         self.hear(0)
@@ -216,7 +218,7 @@ impl Sink {
         match reply {
             Reply::Array(replies) => replies.iter().try_for_each(|reply| self.judge(reply, about)),
             Reply::Error(text) => {
-                // What concerns one key or command does not keep others out; what concerns the node does.
+                // An error about one key or command is skipped. An error about the node aborts the import.
                 let is_passing = ["ERR ", "WRONGTYPE ", "EXECABORT ", "BUSYGROUP ", "NOGROUP ", "CROSSSLOT "];
                 if !is_passing.iter().any(|code| text.starts_with(code)) {
                     return Err(CliError::Refused(format!(
@@ -232,7 +234,7 @@ impl Sink {
         }
     }
 
-    /// Notes that something has no counterpart here.
+    /// Records an item that Mnemon does not support.
     pub(super) fn leave_out(&mut self, reason: &str, about: &str) {
         self.left_out.add(reason.to_owned(), Some(about));
     }
@@ -261,10 +263,10 @@ impl Sink {
         self.deadlines.overdue(database, self.now_ms() + CLOCK_ERROR_MS)
     }
 
-    /// Reports what was left out.
+    /// Reports the skipped items.
     ///
     /// # Errors
-    /// `Refused` when there is any.
+    /// `Refused` if there are any.
     pub(super) fn check_left_out(&self) -> Result<(), CliError> {
         if self.left_out.is_empty() {
             return Ok(());
@@ -273,7 +275,7 @@ impl Sink {
     }
 }
 
-/// A name as far as it can be shown.
+/// A name, truncated and made printable.
 fn shown(name: &[u8]) -> String {
     let name = String::from_utf8_lossy(name);
     printable(name.get(..name.floor_char_boundary(NAME_MAX)).unwrap_or(&name))
@@ -283,7 +285,7 @@ fn lost(client: &Client, cause: io::Error) -> CliError {
     CliError::Lost { url: client.address().to_owned(), cause }
 }
 
-/// The text of an answer that is one.
+/// Extracts the text of a string reply.
 pub(super) fn text_of(reply: Reply) -> Result<String, CliError> {
     match reply {
         Reply::Bulk(text) => Ok(String::from_utf8_lossy(&text).into_owned()),

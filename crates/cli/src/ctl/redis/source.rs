@@ -1,4 +1,5 @@
-//! The Redis server that is copied: to it this is a replica, which gets a snapshot and then each command that changes something.
+//! The connection to the source Redis server. It acts as a replica, receiving a snapshot and then every write
+//! command.
 
 use std::io::{self, Read, Write as _};
 use std::time::Duration;
@@ -9,36 +10,36 @@ use tokio::time::Instant;
 use crate::client::{Link, Server, encode};
 use crate::error::CliError;
 
-/// How often the server hears of this side; it gives up on replicas that are silent for a minute.
+/// The heartbeat interval. The server drops replicas that are silent for a minute.
 const SAY_EVERY: Duration = Duration::from_secs(1);
 /// How long the server may be silent.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// Bytes read at once.
+/// The size of one read, in bytes.
 const PIECE: usize = 256 << 10;
-/// What stands behind a snapshot whose length was not known.
+/// The length of the marker that follows a snapshot of unknown length.
 const DELIMITER: usize = 40;
 
-/// Where a copy is in the history of a server.
+/// A position in a server's replication stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Place {
-    /// Which history it is.
+    /// The replication ID.
     pub(super) history: String,
-    /// How many bytes of it were read.
+    /// The replication offset: the number of bytes read.
     pub(super) offset: u64,
 }
 
-/// What comes after the handshake.
+/// The data that follows the handshake.
 pub(super) enum Begun {
-    /// A snapshot, of so many bytes if that is known.
+    /// A snapshot, with its length in bytes if known.
     Snapshot(Option<u64>),
-    /// What has changed since the place that was asked for.
+    /// The changes since the requested position.
     Changes,
 }
 
-/// What is read of the server.
+/// The phase of the replication protocol.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// Its answers. It begins a snapshot only when nobody has said anything for some seconds.
+    /// The handshake. The server starts a snapshot only after several seconds of silence.
     Greeting,
     Snapshot,
     Changes,
@@ -53,16 +54,16 @@ pub(super) struct Source {
     said: Instant,
     heard: Instant,
     unread: Vec<u8>,
-    /// How much of that was read.
+    /// The number of bytes of `unread` that have been consumed.
     taken: usize,
     decoder: Decoder,
 }
 
 impl Source {
-    /// Connects to a server as a replica. `from`: where an earlier connection has ended.
+    /// Connects to a server as a replica. `from` is the position at which an earlier connection ended.
     ///
     /// # Errors
-    /// `Source`; `Refused` with what the server says.
+    /// `Source`; `Refused` with the server's error message.
     pub(super) fn open(server: &Server, from: Option<&Place>) -> Result<(Self, Begun), CliError> {
         let link = Link::open(server).map_err(of_source)?;
         let failed =
@@ -84,7 +85,7 @@ impl Source {
         Ok((source, begun.map_err(CliError::Refused)?))
     }
 
-    /// The handshake. The inner error is what the server says.
+    /// Performs the handshake. The inner error is the server's error message.
     fn greet(&mut self, server: &Server, goes_on: bool) -> io::Result<Result<Begun, String>> {
         if let Some(password) = &server.password {
             let user = (server.user != "default").then_some(server.user.as_str());
@@ -136,7 +137,7 @@ impl Source {
         self.line()
     }
 
-    /// A line that is not empty: empty ones say that the server is busy with the snapshot.
+    /// Reads the next non-empty line. The server sends empty lines while it prepares the snapshot.
     fn line(&mut self) -> io::Result<String> {
         let mut line = Vec::new();
         loop {
@@ -151,7 +152,7 @@ impl Source {
         }
     }
 
-    /// The snapshot was read; what follows are changes.
+    /// Switches from the snapshot to the stream of changes.
     pub(super) fn end_snapshot(&mut self, length: Option<u64>) -> io::Result<()> {
         if length.is_none() {
             self.read_exact(&mut [0; DELIMITER])?;
@@ -168,7 +169,7 @@ impl Source {
         &self.url
     }
 
-    /// Tells the server that this side is there, and up to where it has read.
+    /// Sends a heartbeat. After the snapshot, it acknowledges the current offset.
     pub(super) fn say(&mut self) -> io::Result<()> {
         let mut out = Vec::new();
         match self.stage {
@@ -181,7 +182,7 @@ impl Source {
         self.link.flush()
     }
 
-    /// Waits a second for more; whether there is any.
+    /// Waits up to a second for more data. Returns whether any arrived.
     pub(super) fn fill(&mut self) -> io::Result<bool> {
         if self.said.elapsed() >= SAY_EVERY {
             self.say()?;
@@ -209,7 +210,7 @@ impl Source {
         }
     }
 
-    /// Calls `each` with the next command that has come whole, as it came and as words; whether there was one.
+    /// Calls `each` with the next complete command, both encoded and as words. Returns `None` if there is none.
     pub(super) fn next_command<E>(
         &mut self,
         each: impl FnOnce(&[u8], &[Reply]) -> Result<(), E>,
@@ -248,7 +249,7 @@ impl Read for Source {
     }
 }
 
-/// An error of a connection that is none with a node.
+/// Attributes a connection error to the Redis server instead of a Mnemon node.
 pub(super) fn of_source(cause: CliError) -> CliError {
     match cause {
         CliError::UnreachableResp { url, cause } => CliError::Source { url, cause },

@@ -1,4 +1,4 @@
-//! Names the records of an export that are too long for an import, while the text passes through unchanged.
+//! Warns about exported records that are too long to import. The text passes through unchanged.
 
 use std::io::{self, Read as _, Write};
 
@@ -13,7 +13,7 @@ use crate::output::{human_bytes, note, printable};
 
 /// An import sends JSON, where a byte of CSV becomes six at most. A shorter row always fits.
 const FITTING_BYTES: usize = BODY_BYTES_MAX / 8;
-/// CSV doubles quotes. A longer row never fits, and no more of it is kept.
+/// CSV doubles quotes. A longer row never fits, so no more than this is buffered.
 const KEPT_BYTES: usize = 2 * BODY_BYTES_MAX;
 /// How much of a record is shown. It begins with its key.
 const SHOWN_BYTES: usize = 60;
@@ -24,7 +24,7 @@ pub(super) struct SizeCheck<'t, W> {
     export: &'t Transfer,
     is_csv: bool,
     heading: Vec<u8>,
-    /// Asked for at the first long row of CSV.
+    /// Fetched when the first long CSV row is seen.
     schema: Option<Schema>,
     /// The current record, and the line where it begins.
     record: Vec<u8>,
@@ -65,7 +65,7 @@ impl<'t, W> SizeCheck<'t, W> {
         self.line = self.lines_ended + 1;
     }
 
-    /// The length of a row of CSV as JSON, where its own length does not decide.
+    /// The JSON size of a CSV row, if its CSV size does not determine whether it fits.
     fn converted_bytes(&mut self) -> Option<usize> {
         if !self.is_csv || !(FITTING_BYTES..KEPT_BYTES).contains(&self.record.len()) {
             return None;

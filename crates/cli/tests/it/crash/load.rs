@@ -1,4 +1,4 @@
-//! Writers that go on until the node is killed, and know what was acknowledged to them.
+//! Writers that run until the node is killed and track which writes were acknowledged.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,25 +12,25 @@ use super::world::{World, commands};
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// A client that waits for answers as long as the node runs: a deadline of the socket ends a read whenever the process is paused,
-/// and this client takes that for an error.
+/// A client without a timeout. A socket timeout would interrupt a read whenever the process is paused, which
+/// this client treats as an error.
 pub(crate) fn connect(address: SocketAddr) -> redis::RedisResult<redis::Connection> {
     redis::Client::open(format!("redis://127.0.0.1:{}/", address.port()))?.get_connection()
 }
 
-/// What a writer knows of its world when the node is gone.
+/// A writer's expected state after the node has stopped.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Known {
     /// Steps that were acknowledged.
     pub(crate) acknowledged: u64,
     /// Steps that were sent.
     pub(crate) sent: u64,
-    /// After the acknowledged ones.
+    /// The state after the acknowledged steps.
     pub(crate) world: World,
 }
 
 impl Known {
-    /// What may be there: the acknowledged steps, and any number of those on the way, in order.
+    /// The possible states: the acknowledged steps, plus any prefix of the steps in flight.
     pub(crate) fn possible(&self) -> Vec<(u64, World)> {
         let mut all = vec![(self.acknowledged, self.world.clone())];
         for n in self.acknowledged..self.sent {
@@ -46,7 +46,7 @@ impl Known {
     }
 }
 
-/// Writers under way.
+/// The running writers.
 pub(crate) struct Load {
     writers: Vec<JoinHandle<Known>>,
     late: JoinHandle<(u64, u64)>,
@@ -54,25 +54,25 @@ pub(crate) struct Load {
     acknowledged: Receiver<()>,
 }
 
-/// Where the table `rows` may be, which moves while it is written.
+/// The possible storage of the table `rows`, which changes while it is being written.
 #[derive(Default)]
 pub(crate) struct Moves {
-    /// Perhaps in RAM alone: a crash takes all its rows, or none.
+    /// The table may be in RAM only, so a crash loses either all its rows or none.
     pub(crate) may_be_in_ram: AtomicBool,
     /// Moves that were acknowledged.
     pub(crate) done: AtomicU64,
 }
 
 impl Load {
-    /// Starts a writer for each of these worlds, one that writes records in order to a table that is synced later, and one who
-    /// moves a table to and fro.
+    /// Starts a writer for each of these worlds, one that writes sequential records to a table with delayed
+    /// syncs, and one that moves a table between storage types.
     pub(crate) fn start(
         address: SocketAddr,
         known: Vec<Known>,
         moves: &Arc<Moves>,
         rng: RandomSource,
     ) -> Self {
-        // Full is full: the caller that counts needs no more of them.
+        // Notifications may be dropped when the channel is full, because the caller needs no more.
         let (tell, acknowledged) = sync_channel(1 << 16);
         let write = |(writer, known): (usize, Known)| {
             let tell = tell.clone();
@@ -84,14 +84,15 @@ impl Load {
         Self { writers, late: spawn(move || write_late(address)), mover, acknowledged }
     }
 
-    /// Waits until so many steps were acknowledged.
+    /// Waits until this many steps have been acknowledged.
     pub(crate) fn wait_for(&self, steps: usize) {
         for step in 0..steps {
             self.acknowledged.recv_timeout(DEADLINE).unwrap_or_else(|cause| panic!("step {step}: {cause}"));
         }
     }
 
-    /// What all writers know; of the late one, the records that were acknowledged and sent. The node must be gone.
+    /// Returns the writers' expected states, and the acknowledged and sent counts of the table with delayed
+    /// syncs. The node must have stopped.
     pub(crate) fn end(self) -> (Vec<Known>, (u64, u64)) {
         let known = self.writers.into_iter().map(|writer| writer.join().expect("a writer ends")).collect();
         self.mover.join().expect("the mover ends");
@@ -107,13 +108,13 @@ fn write(address: SocketAddr, writer: u64, mut known: Known, tell: &SyncSender<(
         match commands(writer, n).run(&mut client) {
             Ok(()) => {}
             Err(error) if error.is_io_error() || error.is_connection_dropped() => return known,
-            // Its table is on the way: nothing was applied.
+            // The table is moving, so nothing was applied.
             Err(error) if is_moving(&error) => continue,
             Err(error) => panic!("writer {writer}, step {n}: {error}"),
         }
         known.acknowledged = n + 1;
         known.world.advance(n);
-        // A full channel has enough.
+        // A full channel already holds enough notifications.
         let _ = tell.try_send(());
     }
 }
@@ -138,9 +139,9 @@ fn is_moving(error: &redis::RedisError) -> bool {
     matches!(error.code(), Some("NOTABLE" | "TRYAGAIN"))
 }
 
-/// Moves a table between RAM, RAM and disc, and disc only.
+/// Moves a table between `ram`, `disc` and `disc_only`.
 fn move_rows(address: SocketAddr, moves: &Moves, mut rng: RandomSource) {
-    /// Other commands between two moves, so that writers get on.
+    /// Commands between two moves, so that the writers make progress.
     const BETWEEN: u64 = 60;
     let Ok(mut client) = connect(address) else { return };
     loop {

@@ -1,4 +1,4 @@
-//! What one writer does, step by step, and what must be there after so many steps. No two writers share a key.
+//! The steps of one writer, and the expected state after each. No two writers share a key.
 
 use redis::{Cmd, Pipeline, Value, cmd, pipe};
 
@@ -7,25 +7,26 @@ pub(crate) const ROWS: u64 = 7;
 /// Different values of the indexed attribute.
 pub(crate) const TAGS: u64 = 5;
 const STEPS: u64 = 11;
-/// Elements that stay when the older ones are removed.
+/// The number of elements kept when older ones are removed.
 const ELEMENTS: usize = 3;
-/// Steps after which the text begins anew.
+/// Steps after which the growing string is reset.
 const TEXT_STEPS: u64 = STEPS * 20;
 
-/// What a writer has made.
+/// The state that a writer has produced.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct World {
     /// A string that is overwritten.
     pub(crate) string: Option<u64>,
-    /// A counter: shows what is applied twice.
+    /// A counter, which reveals steps that are applied twice.
     pub(crate) counter: Option<u64>,
-    /// A string that grows: shows order, too.
+    /// A growing string, which also reveals reordering.
     pub(crate) text: Option<String>,
     /// Written by transactions only, in two databases and a table with an index, always together.
     pub(crate) trio: [Option<u64>; 3],
     /// Records of a table with an index.
     pub(crate) rows: [Option<u64>; ROWS as usize],
-    /// What a list, a set, a sorted set, a stream and a consumer of its group have, always together.
+    /// The elements of a list, a set, a sorted set, a stream and a consumer of its group, which always change
+    /// together.
     pub(crate) elements: Vec<u64>,
 }
 
@@ -42,7 +43,7 @@ impl World {
             8 => self.text.get_or_insert_default().push_str(&format!("{n};")),
             9 => self.elements.push(n),
             10 => drop(self.elements.drain(..self.elements.len().saturating_sub(ELEMENTS))),
-            // Expires at once, or is refused.
+            // The key expires immediately, or the command is rejected.
             _ => {}
         }
     }
@@ -57,7 +58,7 @@ pub(crate) fn row_id(writer: u64, place: u64) -> u64 {
     writer * 100 + place
 }
 
-/// Step `n` of a writer as commands; those of a transaction stand in one pipeline.
+/// The commands of a writer's step `n`. A transaction is one pipeline.
 pub(crate) fn commands(writer: u64, n: u64) -> Step {
     let key = |name: &str| format!("{name}:{writer}");
     let one = |command: &str, words: &[&str]| {
@@ -85,7 +86,7 @@ pub(crate) fn commands(writer: u64, n: u64) -> Step {
             all.cmd("HDEL").arg(key("trio-hash")).arg("n");
             Step::Together(all)
         }
-        // A string is no hash: refused, and must leave no trace.
+        // The key holds a string, so this must fail without any effect.
         6 => Step::Refused({
             let mut made = cmd("HSET");
             made.arg(key("string")).arg("field").arg(n);
@@ -109,7 +110,7 @@ fn add_element(key: impl Fn(&str) -> String, n: u64) -> Pipeline {
 }
 
 fn remove_elements(key: impl Fn(&str) -> String, n: u64) -> Pipeline {
-    // The one that is too many since the step before; none is called 0.
+    // The element that the previous step made surplus. No element is numbered 0.
     let oldest = (n - 1).saturating_sub(STEPS * ELEMENTS as u64);
     let mut all = pipe();
     all.atomic().cmd("LTRIM").arg(key("list")).arg(-(ELEMENTS as i64)).arg(-1);
@@ -120,16 +121,16 @@ fn remove_elements(key: impl Fn(&str) -> String, n: u64) -> Pipeline {
     all
 }
 
-/// What a step sends.
+/// The commands of a step.
 pub(crate) enum Step {
     One(Cmd),
     Together(Pipeline),
-    /// The answer must be an error, unless the string is not there yet.
+    /// The reply must be an error, unless the string does not exist yet.
     Refused(Cmd),
 }
 
 impl Step {
-    /// Sends it and waits for the answer.
+    /// Sends the step and waits for the reply.
     pub(crate) fn run(&self, client: &mut redis::Connection) -> redis::RedisResult<()> {
         match self {
             Self::One(command) => command.query::<Value>(client).map(drop),

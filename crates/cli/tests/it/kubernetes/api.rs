@@ -1,4 +1,4 @@
-//! Questions to Kubernetes, as its own parts ask them.
+//! A minimal client for the Kubernetes API.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -9,13 +9,13 @@ use tokio_rustls::rustls::crypto::ring;
 use ureq::Agent;
 use ureq::tls::TlsConfig;
 
-/// Who may do everything.
+/// The administrator's token.
 pub(super) const TOKEN: &str = "operator";
 
-/// The namespace in which everything is that the tests make.
+/// The namespace of everything that the tests create.
 pub(super) const NAMESPACE: &str = "shop";
 
-/// Where Kubernetes answers.
+/// A connection to the API server.
 #[derive(Clone)]
 pub(super) struct Api {
     agent: Agent,
@@ -25,7 +25,7 @@ pub(super) struct Api {
 impl Api {
     pub(super) fn at(address: Ipv4Addr, port: u16) -> Self {
         let provider = Arc::new(ring::default_provider());
-        // Whether its certificate is right is for the nodes to find out.
+        // Certificate verification is tested through the nodes, not here.
         let tls =
             TlsConfig::builder().unversioned_rustls_crypto_provider(provider).disable_verification(true);
         let config = Agent::config_builder()
@@ -36,7 +36,7 @@ impl Api {
         Self { agent: config.build().into(), url: format!("https://{address}:{port}") }
     }
 
-    /// Sends a request; `None`: it was refused, or there is no such thing.
+    /// Sends a request. Returns `None` if it is rejected or the resource does not exist.
     fn send(&self, method: &str, path: &str, body: Option<&Value>) -> Option<Value> {
         let kind = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
         let request = ureq::http::Request::builder()
@@ -52,7 +52,8 @@ impl Api {
         serde_json::from_str(&answer.body_mut().read_to_string().ok()?).ok()
     }
 
-    /// Something of the tests' namespace, as `pods/mnemon-0`; of its newer kinds with their group, as `apps/v1/statefulsets`.
+    /// The path of a resource in the test namespace, such as `pods/mnemon-0`, or with its API group, such as
+    /// `apps/v1/statefulsets`.
     fn path(of: &str) -> String {
         match of.split('/').collect::<Vec<_>>()[..] {
             [group, version @ ("v1" | "v1beta1"), kind, ref rest @ ..] => {
@@ -67,7 +68,7 @@ impl Api {
         self.send("GET", &Self::path(of), None)
     }
 
-    /// What a list has; nothing while it cannot be asked for.
+    /// The items of a list, or none if the request fails.
     pub(super) fn list(&self, of: &str) -> Vec<Value> {
         match self.get(of) {
             Some(mut list) => list["items"].as_array_mut().map(std::mem::take).unwrap_or_default(),
@@ -83,19 +84,19 @@ impl Api {
         self.send("PATCH", &Self::path(of), Some(body))
     }
 
-    /// Removes a pod whose processes have ended.
+    /// Removes a pod whose processes have exited.
     pub(super) fn remove_pod(&self, name: &str) {
         self.send("DELETE", &Self::path(&format!("pods/{name}?gracePeriodSeconds=0")), None);
     }
 
-    /// Makes a machine on which pods can be.
+    /// Registers a machine that can run pods.
     pub(super) fn create_machine(&self, name: &str, zone: &str) -> bool {
         let labels = serde_json::json!({ "topology.kubernetes.io/zone": zone });
         let machine = serde_json::json!({ "metadata": { "name": name, "labels": labels } });
         self.send("POST", "/api/v1/nodes", Some(&machine)).is_some()
     }
 
-    /// The machines that take new pods.
+    /// The machines that accept new pods.
     pub(super) fn open_machines(&self) -> Vec<String> {
         let all = self.send("GET", "/api/v1/nodes", None).unwrap_or_default();
         let open = all["items"].as_array().into_iter().flatten();

@@ -1,5 +1,5 @@
-//! One container as a machine runs it: the image's program, as the user of the manifest and without rights, in the pod's network, on a file
-//! system of its own that can be written only where a volume is.
+//! Runs one container: the image's program, as the manifest's unprivileged user, in the pod's network, on a
+//! private file system that is writable only on volumes.
 
 use std::fs::{File, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -10,7 +10,8 @@ use serde_json::Value;
 use super::network::Host;
 use crate::process::binary;
 
-/// Makes the file system `$1` of this machine's libraries, the program `$2` and the volume `$3`, which is mounted at `$4`, and runs the rest in it.
+/// Builds the root file system `$1` from this machine's libraries, the program `$2` and the volume `$3`
+/// mounted at `$4`, then runs the remaining arguments in it.
 const SET_UP: &str = r#"
 root=$1 program=$2 volume=$3 at=$4; shift 4
 mount --bind "$root" "$root"
@@ -23,14 +24,14 @@ mount -o remount,bind,ro "$root"
 exec chroot "$root" "$@"
 "#;
 
-/// What the image says that its containers run, and with which variables.
+/// The entry point and environment of the image.
 pub(super) struct Image {
     program: String,
     environment: Vec<(String, String)>,
 }
 
 impl Image {
-    /// That of `deploy/Containerfile`.
+    /// Reads the image of `deploy/Containerfile`.
     pub(super) fn read() -> Self {
         let file = include_str!("../../../../../deploy/Containerfile");
         let line = |word: &'static str| file.lines().filter_map(move |line| line.strip_prefix(word));
@@ -42,23 +43,23 @@ impl Image {
     }
 }
 
-/// What a container is made of.
+/// The description of a container.
 pub(super) struct Container {
-    /// Where its file system begins.
+    /// The root of its file system.
     pub(super) root: PathBuf,
     pub(super) volume: PathBuf,
-    /// That of the pod.
+    /// The pod's spec.
     pub(super) spec: Value,
     pub(super) environment: Vec<(String, String)>,
 }
 
 impl Container {
-    /// That of the pod which the manifests describe: it has one.
+    /// The spec of the pod's only container.
     pub(super) fn part(&self) -> &Value {
         &self.spec["containers"][0]
     }
 
-    /// The words that have a command run as the container's user.
+    /// The command prefix that switches to the container's user.
     fn as_user(&self) -> Vec<String> {
         let context = |name: &str| {
             let own = &self.part()["securityContext"][name];
@@ -75,7 +76,7 @@ impl Container {
         words.into_iter().chain(rights.map(str::to_owned)).collect()
     }
 
-    /// Makes the directories that things are mounted on, and the files that every container has.
+    /// Creates the mount points and the files that every container has.
     pub(super) fn prepare(&self, account: Option<(&str, [(&str, &str); 3])>) -> std::io::Result<()> {
         for directory in ["usr", "lib", "lib64", "proc", "dev", "etc", "tmp"] {
             std::fs::create_dir_all(self.root.join(directory))?;
@@ -97,7 +98,7 @@ impl Container {
         self.root.join(path.trim_start_matches('/'))
     }
 
-    /// Where the volume is that outlives the pod.
+    /// The mount path of the persistent volume.
     fn mounted_at(&self) -> &str {
         let mut volumes = self.spec["volumes"].as_array().into_iter().flatten();
         let claimed = volumes.find(|volume| !volume["persistentVolumeClaim"].is_null());
@@ -107,7 +108,7 @@ impl Container {
         mount["mountPath"].as_str().expect("a path")
     }
 
-    /// The file of names that the pod knows.
+    /// The pod's hosts file.
     pub(super) fn hosts(&self) -> PathBuf {
         self.root.join("etc/hosts")
     }
@@ -128,7 +129,7 @@ impl Container {
             .expect("ip and nsenter are here")
     }
 
-    /// Starts what the manifest and the image say. The process is the program's.
+    /// Starts the command given by the manifest and the image. The child process is the program itself.
     pub(super) fn start(&self, image: &Image, host: &Host) -> Child {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &host.name, "sh", "-e", "-c", SET_UP, "sh"]);
@@ -142,7 +143,7 @@ impl Container {
         self.run(command)
     }
 
-    /// Runs a command beside the program, until both or one of them have ended.
+    /// Runs a command in the running container.
     pub(super) fn execute(&self, process: u32, command: &Value) -> Child {
         let mut entering = Command::new("nsenter");
         entering.args(["--target", &process.to_string(), "--mount", "--net", "--root", "--wd", "--"]);
@@ -160,7 +161,8 @@ fn words(list: &Value) -> Vec<&str> {
 }
 
 impl Image {
-    /// The variables of a container: those of the image, then those of the manifest, which may name earlier ones as `$(NAME)`.
+    /// The container's environment: the image's variables, then the manifest's, which may refer to earlier
+    /// ones as `$(NAME)`.
     pub(super) fn environment(
         &self,
         part: &Value,
@@ -183,7 +185,7 @@ impl Image {
     }
 }
 
-/// The end of a process, if it has ended.
+/// The exit status of a process, if it has exited.
 pub(super) fn ended(process: &mut Child) -> Option<ExitStatus> {
     process.try_wait().expect("it can be waited for")
 }

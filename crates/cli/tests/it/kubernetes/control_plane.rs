@@ -1,6 +1,7 @@
-//! Kubernetes itself, without machines: its own server, with the controllers that make pods, count disruptions and know who serves whom.
+//! A Kubernetes control plane without machines: the API server, and the controllers for pods, disruption
+//! budgets and endpoints.
 //!
-//! The programs are in the directory that `MNEMON_KUBERNETES` names.
+//! The binaries are in the directory named by `MNEMON_KUBERNETES`.
 
 use std::fs::File;
 use std::net::TcpListener;
@@ -16,10 +17,10 @@ use crate::process::wait_until;
 const CONTROLLERS: &str = "statefulset-controller,disruption-controller,endpointslice-controller,serviceaccount-controller,\
                            root-ca-certificate-publisher-controller,persistentvolumeclaim-protection-controller";
 
-/// Ended when it is dropped.
+/// The control plane, which is stopped when dropped.
 pub(super) struct ControlPlane {
     programs: PathBuf,
-    /// For its data, keys and logs.
+    /// The directory for its data, keys and logs.
     place: PathBuf,
     pub(super) api: Api,
     parts: Vec<Child>,
@@ -65,7 +66,7 @@ impl ControlPlane {
                 "--token-auth-file=tokens.csv",
                 "--authorization-mode=RBAC",
                 "--service-cluster-ip-range=10.96.0.0/16",
-                // As newer versions do without being told.
+                // Newer versions enable this by default.
                 "--feature-gates=PodTopologyLabelsAdmission=true",
             ],
         );
@@ -81,7 +82,7 @@ impl ControlPlane {
             ],
         );
         plane.kubectl(&["create", "namespace", NAMESPACE]);
-        // Where that is set, Kubernetes takes no pod that asks for more rights than it needs.
+        // With this label, Kubernetes rejects pods that request unnecessary privileges.
         plane.kubectl(&["label", "namespace", NAMESPACE, "pod-security.kubernetes.io/enforce=restricted"]);
         wait_until(|| plane.api.get("serviceaccounts/default").is_some());
         plane
@@ -106,12 +107,12 @@ impl ControlPlane {
         write("config.json", &config.to_string());
     }
 
-    /// What nodes are to trust when they ask it.
+    /// The API server's certificate, for the nodes to trust.
     pub(super) fn certificate(&self) -> String {
         std::fs::read_to_string(self.place.join("apiserver.crt")).expect("it has made one")
     }
 
-    /// Starts one of its programs, which ends with this process.
+    /// Starts a component, which exits with this process.
     fn run(&mut self, program: &str, words: &[&str]) {
         let log = File::create(self.place.join(format!("{program}.log"))).expect("the log can be written");
         let mut command = Command::new("setpriv");
@@ -120,7 +121,7 @@ impl ControlPlane {
         self.parts.push(command.spawn().expect("setpriv is part of util-linux"));
     }
 
-    /// A command of an operator, in the directory of the manifests.
+    /// A `kubectl` command in the directory of the manifests.
     pub(super) fn command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(self.programs.join("kubectl"));
         command.env("KUBECONFIG", self.place.join("config.json")).args(words);
@@ -128,7 +129,7 @@ impl ControlPlane {
         command
     }
 
-    /// Runs a command of an operator; what it says.
+    /// Runs `kubectl` and returns its output.
     pub(super) fn kubectl(&self, words: &[&str]) -> String {
         let output = self.command(words).output().expect("kubectl can be started");
         assert!(output.status.success(), "kubectl {words:?}: {}", String::from_utf8_lossy(&output.stderr));
@@ -139,7 +140,7 @@ impl ControlPlane {
 impl Drop for ControlPlane {
     fn drop(&mut self) {
         for part in self.parts.iter_mut().rev() {
-            // Both fail only when it has ended already.
+            // Both calls fail only if the process has already exited.
             drop(part.kill());
             drop(part.wait());
         }

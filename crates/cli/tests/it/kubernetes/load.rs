@@ -1,4 +1,4 @@
-//! Clients that write through the service as long as a test lasts, and then look whether all is there that was acknowledged.
+//! Clients that write through the service for the whole test, then check that every acknowledged write exists.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,15 +23,15 @@ pub(super) fn connect(address: SocketAddr, database: u8) -> RedisResult<Connecti
     Ok(client)
 }
 
-/// What clients have met so far.
+/// The clients' counters.
 #[derive(Default)]
 pub(super) struct Met {
     pub(super) acknowledged: AtomicU64,
-    /// Connections that the node did not take to which the service had sent them.
+    /// Connections that the service routed to a node that did not accept them.
     pub(super) unanswered: AtomicU64,
-    /// Writes that were answered with an error.
+    /// Writes that returned an error.
     pub(super) refused: AtomicU64,
-    /// The longest time in which one client got nothing written, in milliseconds.
+    /// The longest time that a client went without a successful write, in milliseconds.
     pub(super) longest_ms: AtomicU64,
     is_over: AtomicBool,
 }
@@ -60,7 +60,7 @@ impl Load {
         wait_until(|| self.met.acknowledged.load(Ordering::SeqCst) > before + 20);
     }
 
-    /// Ends the writers, and looks for all that they were told was written, at each of these nodes.
+    /// Stops the writers, and checks that each of these nodes has every acknowledged write.
     #[expect(clippy::print_stdout, reason = "the figures of a trial")]
     pub(super) fn check(self, nodes: &[SocketAddr], database: u8) -> Arc<Met> {
         self.goes_on();
@@ -96,7 +96,7 @@ fn key(writer: u64, number: u64) -> String {
     format!("w{writer}:{number}")
 }
 
-/// Writes one number after the other; those that were acknowledged.
+/// Writes consecutive numbers, and returns the acknowledged ones.
 fn write(met: &Met, machines: &Machines, database: u8, writer: u64) -> Vec<u64> {
     let (mut number, mut turn, mut written, mut last) = (0, writer as usize, Vec::new(), Instant::now());
     while !met.is_over.load(Ordering::SeqCst) {
@@ -113,7 +113,7 @@ fn write(met: &Met, machines: &Machines, database: u8, writer: u64) -> Vec<u64> 
         let mut put = |number: u64| -> RedisResult<()> {
             cmd("SET").arg(key(writer, number)).arg(number).query(&mut client)
         };
-        // Connections of a pool do not last forever.
+        // Reconnect periodically, as a connection pool does.
         for _ in 0..100 {
             number += 1;
             if put(number).is_err() {

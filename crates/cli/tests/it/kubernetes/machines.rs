@@ -1,7 +1,8 @@
-//! The machines of a Kubernetes cluster: they take the pods that Kubernetes wants, tell them each other's names, and send clients to those that
-//! are ready.
+//! Simulates the machines of a Kubernetes cluster: they run the requested pods, resolve their names, and
+//! route clients to ready pods.
 //!
-//! Names and clients follow a change after three seconds, as in a real cluster, whose parts hear of it one after the other.
+//! Name resolution and routing lag three seconds behind a change, as in a real cluster, where changes
+//! propagate gradually.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
@@ -21,19 +22,19 @@ use super::network::Network;
 use super::pod::Pod;
 
 const ROUND: Duration = Duration::from_millis(100);
-/// After so long a change is known everywhere.
+/// The propagation delay of a change.
 const LATE: Duration = Duration::from_secs(3);
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
-/// What the pods and the names are by now.
+/// The current name resolution and routing.
 #[derive(Clone, Default)]
 struct Names {
     hosts: String,
-    /// Where clients of the service are sent.
+    /// The endpoints of the service.
     ready: Vec<SocketAddr>,
 }
 
-/// Pods by their numbers in Kubernetes, each with the thread that leads it.
+/// Pods by their Kubernetes UID, each with the thread that manages it.
 type Pods = HashMap<String, (Arc<Pod>, JoinHandle<()>)>;
 
 pub(super) struct Machines {
@@ -49,7 +50,7 @@ pub(super) struct Machines {
 }
 
 impl Machines {
-    /// Starts them, six in all.
+    /// Starts six machines.
     pub(super) fn start(api: &Api, network: Network, certificate: String, place: PathBuf) -> Arc<Self> {
         for number in 1..=6 {
             assert!(api.create_machine(&format!("machine-{number}"), &format!("zone-{}", number % 3)));
@@ -66,7 +67,7 @@ impl Machines {
         })
     }
 
-    /// Works until [`Machines::stop`].
+    /// Runs until [`Machines::stop`].
     pub(super) fn run(&self) {
         let mut recent = VecDeque::new();
         while !self.is_over.load(Ordering::SeqCst) {
@@ -84,7 +85,7 @@ impl Machines {
         }
     }
 
-    /// Ends all pods at once.
+    /// Kills all pods.
     pub(super) fn stop(&self) {
         self.is_over.store(true, Ordering::SeqCst);
         let pods: Vec<_> = self.pods.lock().expect("no thread panics").drain().map(|(_, pod)| pod).collect();
@@ -97,7 +98,7 @@ impl Machines {
         self.network.remove();
     }
 
-    /// Starts, ends and gives machines to pods, as Kubernetes wants.
+    /// Starts, stops and schedules pods to match the desired state.
     fn follow(&self, wanted: &[Value]) {
         let mut pods = self.pods.lock().expect("no thread panics");
         pods.retain(|_, (_, life)| !life.is_finished());
@@ -110,7 +111,7 @@ impl Machines {
         let without_machine = |pod: &&Value| {
             pod["spec"]["nodeName"].is_null() && pod["metadata"]["deletionTimestamp"].is_null()
         };
-        // One a round, as the next one goes where it is not.
+        // Schedule one pod per round, so that the next one sees where it went.
         if let Some(next) = wanted.iter().find(without_machine) {
             self.schedule(next, wanted);
         }
@@ -131,7 +132,7 @@ impl Machines {
         }
     }
 
-    /// Gives a pod the machine with the fewest.
+    /// Assigns a pod to the machine with the fewest pods.
     fn schedule(&self, pod: &Value, all: &[Value]) {
         let name = &pod["metadata"]["name"];
         let on =
@@ -143,7 +144,7 @@ impl Machines {
         }
     }
 
-    /// A pod that can be started; `None` while something of it is missing.
+    /// Prepares a pod for starting. Returns `None` while a dependency is missing.
     fn make(&self, name: &str, wanted: &Value) -> Option<Pod> {
         let spec = &wanted["spec"];
         let volumes = spec["volumes"].as_array()?;
@@ -176,7 +177,7 @@ impl Machines {
         Some(Pod::new(name, self.api.clone(), self.image.clone(), container, host))
     }
 
-    /// What proves to Kubernetes which account a pod has.
+    /// The token of the pod's service account.
     fn token(&self, spec: &Value) -> Option<String> {
         let account = spec["serviceAccountName"].as_str()?;
         let asked = json!({ "apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {} });
@@ -184,7 +185,7 @@ impl Machines {
         Some(token["status"]["token"].as_str()?.to_owned())
     }
 
-    /// The value of a variable that comes from elsewhere.
+    /// Resolves a variable that refers to another source.
     fn look_up(&self, from: &Value, pod: &Value) -> Option<String> {
         if let Some(path) = from["fieldRef"]["fieldPath"].as_str() {
             if let Some(label) =
@@ -200,7 +201,7 @@ impl Machines {
         String::from_utf8(value).ok()
     }
 
-    /// What the name server and the load balancer are told by Kubernetes.
+    /// The DNS records and service endpoints that Kubernetes publishes.
     fn names(&self) -> Names {
         let mut names = Names { hosts: "127.0.0.1 localhost\n".to_owned(), ready: Vec::new() };
         for slice in self.api.list("discovery.k8s.io/v1/endpointslices") {
@@ -244,7 +245,7 @@ impl Machines {
         self.pods.lock().expect("no thread panics").values().all(|(_, life)| life.is_finished())
     }
 
-    /// The pod of this name, if its program runs.
+    /// The pod with this name, if its program is running.
     pub(super) fn pod(&self, name: &str) -> Option<Arc<Pod>> {
         let pods = self.pods.lock().expect("no thread panics");
         let found = pods.values().find(|(pod, _)| pod.name == name && !pod.is_deleted.load(Ordering::SeqCst));

@@ -1,7 +1,7 @@
-//! The network of a Kubernetes cluster on this machine: a bridge, and for each pod a network namespace with an address of its own.
+//! The network of a local Kubernetes cluster: a bridge, and a network namespace with its own address for each pod.
 //!
-//! Addresses are from 198.18.0.0/15, which is set aside for trials. All that is made here is gone with it, and what a killed run has left with the
-//! next one.
+//! Addresses are from 198.18.0.0/15, which is reserved for testing. Everything is removed on drop, and the
+//! next run removes the leftovers of a killed one.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -15,10 +15,10 @@ fn ip(words: &[&str]) -> Result<(), String> {
     if output.status.success() { Ok(()) } else { Err(format!("ip {}: {}", words.join(" "), told.trim())) }
 }
 
-/// What the names of interfaces and namespaces begin with; the number of the process that made them follows.
+/// The name prefix of interfaces and namespaces. It is followed by the ID of the creating process.
 const PREFIX: &str = "mnk";
 
-/// Removes what processes have left that are no more.
+/// Removes the leftovers of processes that no longer exist.
 fn sweep() {
     for (directory, kind) in [("/run/netns", "netns"), ("/sys/class/net", "link")] {
         for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
@@ -26,7 +26,7 @@ fn sweep() {
             let Some(rest) = name.strip_prefix(PREFIX) else { continue };
             let process: String = rest.chars().take_while(char::is_ascii_digit).collect();
             if !process.is_empty() && !Path::new("/proc").join(process).exists() {
-                // An interface goes with the one that it is tied to.
+                // Deleting one end of an interface pair also deletes the other.
                 drop(ip(&[kind, "delete", &name]));
             }
         }
@@ -35,17 +35,17 @@ fn sweep() {
 
 /// A bridge on which this machine has the first address.
 pub(super) struct Network {
-    /// Of its interfaces, whose names have 15 letters at most.
+    /// The prefix of its interface names, which are limited to 15 characters.
     prefix: String,
     number: u8,
     last: AtomicU8,
 }
 
 impl Network {
-    /// Makes one.
+    /// Creates the network.
     ///
     /// # Errors
-    /// Why that is not allowed here.
+    /// A message if that is not permitted here.
     pub(super) fn make() -> Result<Self, String> {
         sweep();
         let process = std::process::id();
@@ -55,7 +55,7 @@ impl Network {
         ip(&["link", "add", &bridge, "type", "bridge"])?;
         ip(&["address", "add", &address, "dev", &bridge])?;
         ip(&["link", "set", &bridge, "up"])?;
-        // Whether namespaces can be made is to be known now.
+        // Find out now whether namespaces can be created.
         drop(network.join()?);
         Ok(network)
     }
@@ -69,12 +69,12 @@ impl Network {
         Ipv4Addr::new(198, 18, self.number, 1)
     }
 
-    /// Removes it, also while somebody still holds it.
+    /// Removes the network, even if it is still referenced.
     pub(super) fn remove(&self) {
         drop(ip(&["link", "delete", &self.bridge()]));
     }
 
-    /// A new host, with an address that none had before.
+    /// Adds a host with a previously unused address.
     pub(super) fn join(&self) -> Result<Host, String> {
         let last = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let name = format!("{}n{last}", self.prefix);

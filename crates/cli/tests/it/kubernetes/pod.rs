@@ -1,4 +1,4 @@
-//! The life of one pod, as a machine leads it: started, probed, started again when its program ends, and ended in good order.
+//! The lifecycle of one pod: it is started, probed, restarted when its program exits, and terminated gracefully.
 
 use std::process::{Child, Command};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::container::{Container, Image, ended};
 use super::network::Host;
 use super::probe::Probe;
 
-/// What is waited for by looking again.
+/// The polling interval.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(30);
 
 pub(super) struct Pod {
@@ -22,9 +22,9 @@ pub(super) struct Pod {
     pub(super) image: Arc<Image>,
     pub(super) container: Container,
     pub(super) host: Host,
-    /// Kubernetes wants it to end.
+    /// Kubernetes has requested its termination.
     pub(super) is_deleted: AtomicBool,
-    /// Kubernetes knows it no more, so nobody waits for it.
+    /// Kubernetes has removed the pod, so there is no grace period.
     pub(super) is_gone: AtomicBool,
     pub(super) restarts: AtomicU64,
     process: AtomicU32,
@@ -45,7 +45,7 @@ impl Pod {
         }
     }
 
-    /// Leads it until it is deleted and has ended.
+    /// Manages the pod until it is deleted and has exited.
     pub(super) fn live(&self) {
         let mut start = Instant::now();
         loop {
@@ -72,7 +72,7 @@ impl Pod {
         }
     }
 
-    /// Probes it until it is deleted, which is `true`, or its program has ended.
+    /// Probes the pod until it is deleted (returns `true`) or its program exits.
     fn watch(&self, process: &mut Child) -> bool {
         let probe = |name| Probe::of(self.container.part(), name, self.host.address);
         let (mut startup, mut liveness, mut readiness) =
@@ -101,7 +101,7 @@ impl Pod {
         true
     }
 
-    /// Ends it as the manifest says: what is to be run before, the signal, the time it has for both.
+    /// Terminates the pod as the manifest specifies: the preStop hook, then the signal, both within the grace period.
     fn end(&self, mut process: Child) {
         let spec = &self.container.spec;
         let grace = spec["terminationGracePeriodSeconds"].as_u64().expect("a number");
@@ -112,7 +112,7 @@ impl Pod {
         while ended(&mut hook).is_none() && ended(&mut process).is_none() && !is_late() {
             std::thread::park_timeout(LOOK_EVERY);
         }
-        // Both fail only when it has ended already.
+        // Both calls fail only if the process has already exited.
         drop(hook.kill());
         drop(hook.wait());
         self.signal("TERM");
@@ -126,11 +126,11 @@ impl Pod {
     /// Sends a signal to its program.
     pub(super) fn signal(&self, name: &str) {
         let process = self.process.load(Ordering::SeqCst).to_string();
-        // It may have ended.
+        // The process may have exited.
         drop(Command::new("sh").args(["-c", &format!("kill -{name} {process} 2>/dev/null")]).status());
     }
 
-    /// Tells Kubernetes how it is; whether it was heard.
+    /// Reports the pod's readiness to Kubernetes. Returns whether that succeeded.
     fn report(&self, is_ready: bool) -> bool {
         let state = if is_ready { "True" } else { "False" };
         let condition = |kind: &str| json!({ "type": kind, "status": state });

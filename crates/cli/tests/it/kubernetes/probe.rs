@@ -1,4 +1,4 @@
-//! A probe of a pod, as the manifest has it: when it is due, and when it has failed often enough.
+//! A pod's probe as the manifest defines it, with its period and failure threshold.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    /// The probe of this name of a container whose pod has this address.
+    /// The named probe of a container whose pod has this address.
     pub(super) fn of(container: &Value, name: &str, address: Ipv4Addr) -> Self {
         let (probe, ports) = (&container[name], container["ports"].as_array().expect("a list"));
         let seconds = |field: &str| Duration::from_secs(probe[field].as_u64().expect("a number"));
@@ -35,7 +35,8 @@ impl Probe {
         }
     }
 
-    /// Looks, if it is time to: `Some(true)` if all is well, `Some(false)` once it has failed often enough.
+    /// Runs the probe if it is due. Returns `Some(true)` on success, and `Some(false)` once the failure
+    /// threshold is reached.
     pub(super) fn look(&mut self) -> Option<bool> {
         if Instant::now() < self.due {
             return None;

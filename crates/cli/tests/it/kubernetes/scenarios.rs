@@ -1,4 +1,4 @@
-//! What operators and machines do to the pods, and what clients see meanwhile.
+//! Operator actions and machine failures, and their effects on clients.
 
 use std::collections::BTreeSet;
 use std::process::Stdio;
@@ -36,7 +36,7 @@ fn an_update_under_load_loses_no_write_and_empties_no_cache() {
     assert_eq!(kubernetes.restarts(), 0);
 }
 
-/// Tables of some nodes: how many copies, and where they are kept.
+/// The replica count and storage of each table that is placed on a subset of the nodes.
 const TABLES: [(&str, &str); 4] = [("2", "ram"), ("3", "disc"), ("4", "ram"), ("5", "disc")];
 
 #[test]
@@ -51,7 +51,7 @@ fn nodes_come_with_their_copies_and_hand_over_before_they_go() {
     assert_eq!(kubernetes.members().len(), 6);
     load.check(&kubernetes.addresses(), 0);
 
-    // Some of them are on nodes that are to go, and on no others.
+    // Some tables are stored only on the nodes that will be removed.
     let mut client = connect(kubernetes.address(0), 0).unwrap();
     for (copies, storage) in TABLES {
         let name = format!("copies{copies}");
@@ -71,13 +71,13 @@ fn nodes_come_with_their_copies_and_hand_over_before_they_go() {
         assert_eq!(found.len(), 100, "the table with {copies} copies");
     }
 
-    // Their volumes are still there, and no hindrance.
+    // Their old volumes still exist and must not prevent them from joining.
     kubernetes.scale(5);
     kubernetes.settle();
     assert_eq!(kubernetes.members().len(), 5);
     assert_eq!(kubernetes.restarts(), 0);
 
-    // All at once, and each at another address.
+    // Restart all pods at once, each with a new address.
     let written = size(kubernetes.address(0), "db0");
     kubernetes.scale(0);
     wait_until(|| kubernetes.machines.are_empty());

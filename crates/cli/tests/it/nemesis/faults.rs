@@ -1,4 +1,4 @@
-//! Faults of a node's machine: a system clock that is wrong, a disc that is slow or full.
+//! Machine faults for a node: a wrong system clock, and a slow or full disk.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
@@ -8,10 +8,10 @@ use std::process::Command;
 
 const LIBRARY: &str = "faults.so";
 
-/// What is wrong with the machine of one node. The node reads it from memory that it shares with the test.
+/// The faults of one node's machine. The node reads them from memory shared with the test.
 pub(crate) struct Machine(File);
 
-/// Builds in `place` what the nodes there are to preload, with the compiler that links Rust programs as well.
+/// Builds the preload library in `place`, using the C compiler that links Rust programs.
 pub(crate) fn build(place: &Path) {
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/nemesis/faults.c");
     let mut compiler = Command::new("cc");
@@ -19,7 +19,7 @@ pub(crate) fn build(place: &Path) {
     assert!(compiler.status().expect("there is a C compiler").success());
 }
 
-/// Tells the node with this data directory of its machine.
+/// The environment that enables fault injection for the node with this data directory.
 pub(crate) fn environment(data: &Path) -> Vec<(&'static str, PathBuf)> {
     vec![("LD_PRELOAD", data.with_file_name(LIBRARY)), ("NEMESIS_FAULTS", numbers(data))]
 }
@@ -29,7 +29,7 @@ fn numbers(data: &Path) -> PathBuf {
 }
 
 impl Machine {
-    /// That of the node with this data directory, which has not started yet.
+    /// Creates the machine for the node with this data directory, before the node starts.
     pub(crate) fn new(data: &Path) -> Self {
         let numbers = File::create(numbers(data)).expect("the tests' directory can be written");
         numbers.set_len(24).expect("the tests' directory can be written");
@@ -40,7 +40,7 @@ impl Machine {
         self.0.write_all_at(&seconds.to_ne_bytes(), 0).expect("the tests' directory can be written");
     }
 
-    /// Lets each sync of a file last so much longer.
+    /// Adds this delay to every file sync.
     pub(crate) fn set_slow_disc(&self, sync_lasts_ms: i64) {
         self.0.write_all_at(&sync_lasts_ms.to_ne_bytes(), 8).expect("the tests' directory can be written");
     }
@@ -51,7 +51,7 @@ impl Machine {
     }
 }
 
-/// Takes all room that is left on the file system of `ballast`.
+/// Fills the file system that contains `ballast`.
 pub(crate) fn fill_disc(ballast: &Path) {
     let mut file = File::create(ballast).expect("a full disc takes an empty file");
     let refused = (0..10_000).find_map(|_| file.write_all(&[1; 64 << 10]).err());

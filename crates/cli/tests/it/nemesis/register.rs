@@ -1,4 +1,4 @@
-//! A key that one writer sets to 1, 2, 3, …, and which values a linearizable read of it may give.
+//! A key that one writer sets to 1, 2, 3, …, and the values that a linearizable read of it may return.
 //!
 //! A write whose outcome is unknown takes effect once or never, and maybe after later writes were acknowledged.
 
@@ -6,17 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
-/// What the writer knows of its key.
+/// The writer's history of its key.
 #[derive(Default)]
 pub(super) struct Register {
     sent: AtomicU64,
     /// The last value that was acknowledged, or read.
     acknowledged: AtomicU64,
-    /// Values of which the writer was told that they were not written.
+    /// Values whose writes were rejected.
     refused: Mutex<BTreeSet<u64>>,
     /// Values whose outcome is unknown.
     unknown: Mutex<BTreeSet<u64>>,
-    /// Values that a read has given, each with the last value that was sent by then.
+    /// Values returned by reads, each with the last value that had been sent by then.
     seen: Mutex<BTreeMap<u64, u64>>,
 }
 
@@ -37,12 +37,12 @@ impl Register {
         self.refused.lock().expect("no client panics with it").insert(value);
     }
 
-    /// The outcome of this write is unknown.
+    /// Records that the outcome of this write is unknown.
     pub(super) fn give_up(&self, value: u64) {
         self.unknown.lock().expect("no client panics with it").insert(value);
     }
 
-    /// Whether a read may give `value` that began when `acknowledged` was the last acknowledged write.
+    /// Checks that a read may return `value`, if `acknowledged` was the last acknowledged write when it began.
     pub(super) fn check(&self, value: u64, acknowledged: u64) -> Result<(), String> {
         let sent = self.sent.load(SeqCst);
         if value > sent {
@@ -52,7 +52,7 @@ impl Register {
             return Err(format!("{value} was read, which was refused"));
         }
         let seen_at = *self.seen.lock().expect("no client panics with it").entry(value).or_insert(sent);
-        // Once such a one was seen, every write that is sent later replaces it.
+        // Once a write with an unknown outcome has been read, every write sent later replaces it.
         let is_unknown = self.unknown.lock().expect("no client panics with it").contains(&value);
         let replaced_after = if is_unknown { seen_at } else { value };
         if acknowledged > replaced_after {

@@ -1,7 +1,7 @@
-//! The backup that an Erlang node makes of its tables for the copy.
+//! The backup that an Erlang node takes of its tables for a live import.
 //!
-//! Nothing has to be installed there: Mnesia's functions are called by an expression that the node evaluates. It takes the checkpoint back
-//! and deletes the file, whatever becomes of this program.
+//! Nothing has to be installed on that node: it evaluates an expression that calls Mnesia. The expression
+//! deactivates the checkpoint and deletes the file even if this program dies.
 
 use std::io::{self, Read};
 use std::time::Duration;
@@ -13,12 +13,12 @@ use super::node::{ErlangNode, is_ok};
 use crate::ctl::mnesia::reading::Source;
 use crate::error::CliError;
 
-/// A backup takes as long as it takes; a connection that is lost ends the wait.
+/// Effectively no timeout. A lost connection ends the wait.
 const BACKUP_WITHIN: Duration = Duration::from_secs(30 * 24 * 3_600);
-/// Bytes that are fetched at once.
+/// Bytes fetched per request.
 const PIECE: u64 = 4 << 20;
 
-/// Makes a backup of `Tables` in a file called `Name`, which is deleted when `Importer` ends.
+/// Backs up `Tables` to a file called `Name`, which is deleted when `Importer` exits.
 const BACKUP: &str = r#"
     Own = mnesia:system_info(directory),
     Directory = case filelib:is_dir(Own) of
@@ -38,12 +38,12 @@ const BACKUP: &str = r#"
         Refused -> {Refused, File}
     end."#;
 
-/// A file name, or other text of Erlang's.
+/// Encodes text, such as a file name, as an Erlang string.
 fn characters(text: &str) -> Encoded {
     Encoded::from(Term::list(text.chars().map(|character| Term::from(i64::from(u32::from(character))))))
 }
 
-/// The second element of an answer, behind `ok` or `value`.
+/// The second element of a reply, after `ok` or `value`.
 fn second(node: &ErlangNode, question: &str, answer: &Encoded) -> Result<Encoded, CliError> {
     match answer.elements().as_deref() {
         Some([label, value, ..]) if !label.is_atom("error") => Ok(value.clone()),
@@ -57,26 +57,26 @@ fn text_of(characters: &Encoded) -> String {
     characters.iter().filter_map(character).collect()
 }
 
-/// A backup that lies on the node.
+/// A backup file on the Erlang node.
 pub(super) struct RemoteBackup<'a> {
     node: &'a ErlangNode,
-    /// The process there that reads the file. It ends with the connection.
+    /// The remote process that reads the file. It exits when the connection closes.
     file: Encoded,
     name: String,
     length: u64,
 }
 
 impl<'a> RemoteBackup<'a> {
-    /// Has the node write these tables to a file, as they are at one moment.
+    /// Makes the node write a consistent snapshot of these tables to a file.
     ///
     /// # Errors
-    /// `Refused`, for example when there is no room for the file.
+    /// `Refused`, for example if its disk is full.
     pub(super) fn make(node: &'a ErlangNode, tables: &[&str]) -> Result<Self, CliError> {
         let tokens = second(node, "erl_scan", &node.call("erl_scan", "string", [characters(BACKUP)])?)?;
         let expressions = second(node, "erl_parse", &node.call("erl_parse", "parse_exprs", [tokens])?)?;
         let name = characters(&format!("{}.backup", node.label()));
         let tables = Encoded::list(tables.iter().map(|name| Encoded::atom(name)));
-        // In the order of their names, as Erlang expects them.
+        // Erlang expects the bindings sorted by name.
         let variables = [("Importer", node.process().clone()), ("Name", name), ("Tables", tables)];
         let variables = variables.map(|(name, value)| Encoded::tuple([Encoded::atom(name), value]));
         let made =
@@ -97,13 +97,13 @@ impl<'a> RemoteBackup<'a> {
         let length = length.term().and_then(|length| u64::try_from(length.as_int()?).ok()).unwrap_or(0);
         let modes = Encoded::list(["read", "binary"].map(Encoded::atom));
         let request = Encoded::tuple([Encoded::atom("open"), path.clone(), modes]);
-        // Asked by this program's process, the file belongs to it and not to one that ends with the call.
+        // Open the file from this program's process, so that it is not owned by one that exits after the call.
         let opened = node.ask("file_server_2", request)?;
         let file = match opened.elements().as_deref() {
             Some([label, file]) if label.is_atom("ok") => file.clone(),
             _ => return Err(node.unexpected(&name, &opened)),
         };
-        // Most systems keep an open file without a name; on others it is deleted later.
+        // Most systems keep an unlinked file readable while it is open. On others it is deleted later.
         node.call("file", "delete", [path])?;
         Ok(Self { node, file, name, length })
     }
@@ -127,7 +127,7 @@ impl<'a> RemoteBackup<'a> {
 
 impl Drop for RemoteBackup<'_> {
     fn drop(&mut self) {
-        // It is closed with the connection at the latest.
+        // If this fails, the file is closed when the connection closes.
         drop(self.node.call("file", "close", [self.file.clone()]));
     }
 }

@@ -1,4 +1,5 @@
-//! Changes of one followed table that wait to be sent: of each record only the last one, so that many become a few requests.
+//! Coalesces the pending changes of one followed table. Only the last change of each record is kept, which
+//! reduces the number of requests.
 
 use std::collections::HashMap;
 
@@ -10,11 +11,11 @@ use crate::ctl::mnesia::batch::Batch;
 use crate::error::CliError;
 use crate::operator::Target;
 
-/// What is to become of a table.
+/// The pending changes of a table.
 pub(super) struct Changes<'a> {
     schema: &'a Schema,
     batch: Batch<'a>,
-    /// The changes of each key that still count. A deletion of all its records is the first one.
+    /// The changes of each key that are not superseded. A deletion of the whole key comes first.
     last: HashMap<Vec<u8>, Vec<Change>>,
 }
 
@@ -45,7 +46,7 @@ impl<'a> Changes<'a> {
         self.batch.clear()
     }
 
-    /// Sends what waits.
+    /// Sends the pending changes.
     ///
     /// # Errors
     /// `Unreachable`, `Refused`.
@@ -59,7 +60,7 @@ impl<'a> Changes<'a> {
     }
 }
 
-/// Adds a change of a key to those before it, and drops what does not count any more.
+/// Adds a change to the earlier changes of its key, and drops those that it supersedes.
 fn merge(before: &mut Vec<Change>, change: Change, is_bag: bool) {
     let change = match (change, before.last()) {
         (change @ Change::Delete(_), _) => {
@@ -72,13 +73,13 @@ fn merge(before: &mut Vec<Change>, change: Change, is_bag: bool) {
         }
         (Change::DeleteObject(gone), Some(Change::Write(there))) if gone == *there => {
             before.clear();
-            // The record that was there before has gone as well.
+            // The write had replaced any earlier record, so delete the whole key.
             match gone.as_ref().key().map(|key| key.to_term()) {
                 Some(Ok(key)) => Change::Delete(key),
                 _ => Change::DeleteObject(gone),
             }
         }
-        // Another record is there, or none.
+        // The key has a different record or none, so the deletion has no effect.
         (Change::DeleteObject(_), Some(Change::Write(_) | Change::Delete(_))) => return,
         (change @ Change::Write(_), _) => {
             before.clear();
@@ -102,7 +103,7 @@ mod tests {
 
     use super::*;
 
-    /// What is left of changes: `+` writes a value, `-` deletes the record that has it, `x` the key.
+    /// Merges changes: `+` writes a value, `-` deletes the record with that value, and `x` deletes the key.
     fn merged(changes: &str, is_bag: bool) -> String {
         let record =
             |value: char| Record::new([&Term::from(1), &Term::from(i64::from(u32::from(value)))]).unwrap();

@@ -1,7 +1,7 @@
-//! Applies what changes in the Erlang node's tables after they were copied.
+//! Applies the changes made to the Erlang node's tables after they were copied.
 //!
-//! The node has told of all changes since before its backup began, so some of them come a second time. That does no harm: all changes of a
-//! key come in their order, and the last ones make its records what they are there.
+//! The subscription starts before the backup, so some changes are applied twice. This is harmless: the
+//! changes of a key arrive in order, and the last ones bring its records to the source's state.
 
 use std::time::Duration;
 
@@ -21,11 +21,11 @@ use crate::operator::Target;
 use crate::progress::tell_in_step;
 use crate::stop::Stop;
 
-/// How long it waits for a change before it looks whether it is to end.
+/// How long to wait for a change before checking for a stop request.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Changes between two looks at the bar.
+/// Changes between updates of the progress bar.
 const SHOW_EVERY: u64 = 1_024;
-/// Changes, and bytes of them, that are sent at the latest.
+/// Pending changes are sent when they reach this count or size.
 const SEND_COUNT: u64 = 10_000;
 const SEND_BYTES: usize = 8 << 20;
 
@@ -37,7 +37,7 @@ pub(super) struct Applied {
     pub(super) left_out: u64,
 }
 
-/// Brings tables in step with those of an Erlang node.
+/// Keeps tables in sync with those of an Erlang node.
 pub(super) struct Following<'a> {
     node: &'a ErlangNode,
     spool: &'a Spool,
@@ -47,7 +47,7 @@ pub(super) struct Following<'a> {
     applied: Vec<Applied>,
     unsent_count: u64,
     unsent_bytes: usize,
-    /// By the table and the cause.
+    /// Skipped changes, by table and cause.
     left_out: LeftOut,
 }
 
@@ -75,10 +75,10 @@ impl<'a> Following<'a> {
         }
     }
 
-    /// Applies changes until a signal, or, `once`, until all is there that was in the tables when it began.
+    /// Applies changes until a signal arrives or, with `once`, until the changes made before this call are applied.
     ///
     /// # Errors
-    /// `Unreachable`; `Refused` when the connection is lost or a table cannot be followed any more.
+    /// `Unreachable`; `Refused` if the connection is lost or a table can no longer be followed.
     pub(super) fn run(&mut self, once: bool, bar: &ProgressBar) -> Result<(), CliError> {
         if once {
             return self.catch_up();
@@ -103,14 +103,14 @@ impl<'a> Following<'a> {
         self.catch_up()
     }
 
-    /// Applies all that has changed until now.
+    /// Applies all changes made so far.
     fn catch_up(&mut self) -> Result<(), CliError> {
-        // What has changed before the node answers was told before the answer.
+        // Changes made before the node replies arrive before the reply.
         self.node.look()?;
         self.apply_until(self.spool.added())
     }
 
-    /// Applies changes until so many were taken.
+    /// Applies changes until `goal` have been taken from the spool.
     pub(super) fn apply_until(&mut self, goal: u64) -> Result<(), CliError> {
         while self.spool.taken() < goal {
             self.apply_next(LOOK_EVERY)?;
@@ -118,7 +118,7 @@ impl<'a> Following<'a> {
         self.send()
     }
 
-    /// Applies the next change; whether there was one in time.
+    /// Applies the next change. Returns whether one arrived within `wait`.
     fn apply_next(&mut self, wait: Duration) -> Result<bool, CliError> {
         let message = match self.spool.next(wait)? {
             Next::Message(message) => message,
@@ -192,19 +192,19 @@ impl<'a> Following<'a> {
             Change::Unsupported { key, .. } => key,
             _ => None,
         };
-        // It has taken the place of another record, which is not there any more.
+        // The unsupported record replaced an earlier one, which must be deleted.
         if let Some(key) = key.filter(|_| schema.kind() != Kind::Bag) {
             table.add(Change::Delete(key));
         }
         self.left_out.add(format!("{}: {cause}", planned.source), None);
     }
 
-    /// The changes so far to the table at this place in the plan.
+    /// The change counts of the table at this index in the plan.
     pub(super) fn applied(&self, place: usize) -> Applied {
         self.applied.get(place).copied().unwrap_or_default()
     }
 
-    /// What was left out of the changes.
+    /// The changes that were skipped.
     pub(super) fn left_out(&self) -> &LeftOut {
         &self.left_out
     }

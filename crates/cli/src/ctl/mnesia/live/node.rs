@@ -1,4 +1,4 @@
-//! The Erlang node whose Mnesia is copied, and what it is asked.
+//! Remote calls to the Erlang node whose Mnesia is copied.
 
 use std::convert::Infallible;
 use std::hash::{BuildHasher as _, RandomState};
@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use super::spool::Filling;
 use crate::error::CliError;
 
-/// How long an answer may take that needs no work.
+/// The timeout of calls that should return immediately.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 /// A connection with the node.
 pub(super) struct ErlangNode {
@@ -21,7 +21,7 @@ pub(super) struct ErlangNode {
     runtime: Handle,
     name: NodeName,
     label: String,
-    /// The thread that serves the connection ends when this is dropped.
+    /// Dropping this stops the thread that serves the connection.
     _serving: oneshot::Sender<Infallible>,
 }
 
@@ -35,7 +35,7 @@ impl ErlangNode {
     /// Connects; messages to this program's process go to `events`.
     ///
     /// # Errors
-    /// `ErlangNode`, `System`; `Refused` when no Mnesia runs there.
+    /// `ErlangNode`, `System`; `Refused` when Mnesia is not running.
     pub(super) fn connect(
         name: &NodeName,
         cookie: Cookie,
@@ -49,7 +49,7 @@ impl ErlangNode {
                 cause => cause.to_string(),
             },
         };
-        // Numbers of processes are not enough: in containers they are often the same.
+        // A process ID is not unique enough, because containers often have the same one.
         let label = format!("mnemon-import-{:016x}", RandomState::new().hash_one(std::process::id()));
         let own: NodeName = format!("{label}@{}", name.host()).parse().map_err(unreachable)?;
         let runtime = Builder::new_current_thread().enable_all().build()?;
@@ -73,12 +73,12 @@ impl ErlangNode {
         &self.name
     }
 
-    /// What this import is called there, and no other one.
+    /// The unique name of this import on the Erlang node.
     pub(super) fn label(&self) -> &str {
         &self.label
     }
 
-    /// Calls a function that answers soon.
+    /// Calls a function with the default timeout.
     ///
     /// # Errors
     /// `Refused`.
@@ -91,7 +91,7 @@ impl ErlangNode {
         self.call_within(module, function, arguments, ANSWER_WITHIN)
     }
 
-    /// Calls a function and waits so long for what it returns.
+    /// Calls a function and waits up to `within` for its result.
     ///
     /// # Errors
     /// `Refused`.
@@ -106,7 +106,7 @@ impl ErlangNode {
         called.map_err(|cause| self.failed(&cause))
     }
 
-    /// Asks a registered process.
+    /// Sends a request to a registered process and waits for the reply.
     ///
     /// # Errors
     /// `Refused`.
@@ -134,7 +134,7 @@ impl ErlangNode {
         ))
     }
 
-    /// What ended the connection.
+    /// The error that closed the connection.
     pub(super) fn end(&self) -> CliError {
         self.lost(&self.client.end().unwrap_or_default())
     }
@@ -143,7 +143,7 @@ impl ErlangNode {
         CliError::Refused(format!("{}: {question}: {answer:?}", self.name))
     }
 
-    /// The tables of the node's Mnesia, also those that other nodes have.
+    /// All Mnesia tables, including those stored only on other nodes.
     ///
     /// # Errors
     /// `Refused`.
@@ -167,7 +167,7 @@ impl ErlangNode {
         self.call("mnesia", "table_info", [Encoded::atom(table), Encoded::atom(item)])
     }
 
-    /// Waits for an answer: all that has changed before this call was told by then.
+    /// Makes a round trip to the node. All earlier changes have been received when this returns.
     ///
     /// # Errors
     /// `Refused`.
@@ -200,7 +200,7 @@ impl ErlangNode {
         Ok(Some(nodes.iter().filter_map(|node| node.view().as_atom()).map(str::to_owned).collect()))
     }
 
-    /// Has the node tell of all changes of a table from here on.
+    /// Subscribes to all future changes of a table.
     ///
     /// # Errors
     /// `Refused`.

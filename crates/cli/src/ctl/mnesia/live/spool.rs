@@ -1,6 +1,6 @@
-//! Messages that wait until they are applied, in the order in which they came: a few in memory, any others in a temporary file.
+//! A FIFO queue of messages waiting to be applied. It spills from memory to a temporary file.
 //!
-//! The side that adds never waits for the one that takes.
+//! The producer never waits for the consumer.
 
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions, remove_file};
@@ -9,28 +9,28 @@ use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Messages go to the file in pieces of at least this length.
+/// Messages are written to the file in chunks of at least this size.
 const PIECE: usize = 4 << 20;
-/// The length of a message stands before it.
+/// The size of a message's length prefix.
 const LENGTH: usize = size_of::<u64>();
 
-/// What there is for who takes messages.
+/// The result of waiting for a message.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next {
     Message(Vec<u8>),
-    /// There is none yet.
+    /// No message is available yet.
     Nothing,
-    /// There is none, and none will come.
+    /// The queue is empty and closed.
     End,
 }
 
 #[derive(Default)]
 struct State {
-    /// The last messages that have come.
+    /// The newest messages.
     added: Vec<u8>,
-    /// Those before them.
+    /// Older messages that were spilled to disk.
     file: Option<Overflow>,
-    /// Those before these, of which some were taken.
+    /// The oldest messages, some of which have been consumed.
     first: Vec<u8>,
     taken: usize,
     added_count: u64,
@@ -39,11 +39,11 @@ struct State {
     failure: Option<io::Error>,
 }
 
-/// The side that takes.
+/// The consumer.
 #[derive(Default)]
 pub(super) struct Spool(Arc<(Mutex<State>, Condvar)>);
 
-/// The side that adds; no more will come when it is dropped.
+/// The producer. Dropping it closes the queue.
 pub(super) struct Filling(Arc<(Mutex<State>, Condvar)>);
 
 fn locked(state: &Mutex<State>) -> MutexGuard<'_, State> {
@@ -55,20 +55,20 @@ impl Spool {
         Filling(self.0.clone())
     }
 
-    /// How many messages have come so far.
+    /// The number of messages added so far.
     pub(super) fn added(&self) -> u64 {
         locked(&self.0.0).added_count
     }
 
-    /// How many of them were taken.
+    /// The number of messages consumed so far.
     pub(super) fn taken(&self) -> u64 {
         locked(&self.0.0).taken_count
     }
 
-    /// Takes the next message; waits so long for one.
+    /// Takes the next message, waiting up to `wait` for one.
     ///
     /// # Errors
-    /// Of the temporary file.
+    /// I/O errors of the temporary file.
     pub(super) fn next(&self, wait: Duration) -> io::Result<Next> {
         let (state, added) = &*self.0;
         let is_waiting = |state: &mut State| state.added_count == state.taken_count && !state.has_ended;
@@ -140,11 +140,11 @@ impl State {
     }
 }
 
-/// A temporary file of pieces.
+/// A temporary file of chunks.
 struct Overflow {
     file: File,
     path: PathBuf,
-    /// The lengths of those that were not read yet.
+    /// The lengths of the unread chunks.
     pieces: VecDeque<usize>,
     read_to: u64,
     written_to: u64,
@@ -162,7 +162,7 @@ impl Overflow {
             let path = place.join(format!("mnemon-import-{}-{number}", std::process::id()));
             match options.open(&path) {
                 Ok(file) => {
-                    // Where an open file can lose its name, nothing is left however the process ends.
+                    // Unlink the open file, so that nothing is left behind however the process exits.
                     #[cfg(unix)]
                     remove_file(&path)?;
                     return Ok(Self { file, path, pieces: VecDeque::new(), read_to: 0, written_to: 0 });
@@ -183,7 +183,7 @@ impl Overflow {
         Ok(())
     }
 
-    /// Reads the next piece; whether there was one.
+    /// Reads the next chunk. Returns whether there was one.
     fn read(&mut self, into: &mut Vec<u8>) -> io::Result<bool> {
         let Some(length) = self.pieces.pop_front() else { return Ok(false) };
         self.file.seek(SeekFrom::Start(self.read_to))?;
@@ -216,7 +216,7 @@ mod tests {
         let filling = spool.filling();
         let message = |number: u64| vec![number as u8; 1 + (number as usize * 7_919) % 100_000];
         let (mut added, mut taken) = (0, 0);
-        // More and more wait, then fewer and fewer.
+        // The backlog grows, then shrinks.
         for (adds, takes) in [(500, 20), (300, 10), (5, 600), (200, 375)] {
             for _ in 0..adds {
                 filling.add(&message(added));
