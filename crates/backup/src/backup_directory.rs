@@ -1,6 +1,6 @@
-//! The directory of backups: names, drafts that become backups at once or not at all, lists.
+//! The backup directory: naming, listing, and atomically turning a draft into a backup.
 //!
-//! What must stay true: a file under its final name is complete and durable; a name that a client gives never leads out of
+//! Invariants: a file under its final name is complete and durable. A name supplied by a client cannot escape
 //! the directory.
 
 use std::io::{self, BufReader, Read, Write};
@@ -13,12 +13,12 @@ use crate::error::BackupError;
 use crate::format::BackupHeader;
 use crate::reader::BackupReader;
 
-/// How the files of backups end.
+/// The file extension of backups.
 pub const SUFFIX: &str = ".backup";
 const DRAFT: &str = ".draft";
 const NAME_MAX: usize = 128;
-/// After how many bytes what was written is synced. Without that, the operating system writes much at once, and the log's
-/// syncs wait for it.
+/// Bytes written between syncs. Without periodic syncs, the operating system writes in large bursts that
+/// delay the log's syncs.
 const SYNC_EVERY: u64 = 4 << 20;
 const READ_BYTES: usize = 256 << 10;
 
@@ -32,16 +32,16 @@ pub struct BackupDirectory {
 /// A backup in the directory.
 #[derive(Clone, Debug)]
 pub struct Listed {
-    /// Its name, without the ending of the file.
+    /// The name, without the file extension.
     pub name: String,
-    /// Its length; 0 where that cannot be told.
+    /// The size in bytes, or 0 if unknown.
     pub bytes: u64,
-    /// What it says of itself, or why that cannot be read. The rest of the file was not looked at.
+    /// The header, or the error from reading it. The rest of the file is not checked.
     pub header: Result<BackupHeader, BackupError>,
 }
 
 impl BackupDirectory {
-    /// A directory of the file system, made if need be.
+    /// Opens a directory of the file system, creating it if necessary.
     ///
     /// # Errors
     /// `Io`.
@@ -52,19 +52,19 @@ impl BackupDirectory {
         Ok(Self { disc: Arc::new(disc), place })
     }
 
-    /// The directory that `disc` is.
+    /// Uses `disc` as the directory.
     #[must_use]
     pub fn on(disc: Arc<dyn Disc>) -> Self {
         Self { disc, place: "the directory of backups".to_owned() }
     }
 
-    /// Where it is.
+    /// The location, for use in messages.
     #[must_use]
     pub fn place(&self) -> &str {
         &self.place
     }
 
-    /// Begins a file that will be the backup `name`.
+    /// Creates a draft that will become the backup `name`.
     ///
     /// # Errors
     /// `BadName`, `Exists`, `Io`.
@@ -96,7 +96,7 @@ impl BackupDirectory {
     /// Opens a backup.
     ///
     /// # Errors
-    /// `BadName`, `Missing`, `Io`, and those of [`BackupReader::open`].
+    /// `BadName`, `Missing`, `Io`, and the errors of [`BackupReader::open`].
     pub fn read(&self, name: &str) -> Result<BackupReader<impl Read + Send + use<>>, BackupError> {
         let file_name = file_name(name)?;
         let file = self.disc.open(&file_name).map_err(|cause| match cause.kind() {
@@ -106,7 +106,7 @@ impl BackupDirectory {
         BackupReader::open(&file_name, BufReader::with_capacity(READ_BYTES, Source::new(file)))
     }
 
-    /// The backups, by name.
+    /// Lists the backups, sorted by name.
     ///
     /// # Errors
     /// `Io`.
@@ -124,7 +124,7 @@ impl BackupDirectory {
         Ok(listed)
     }
 
-    /// The names of the backups, in no order.
+    /// The names of the backups, in arbitrary order.
     ///
     /// # Errors
     /// `Io`.
@@ -146,7 +146,7 @@ impl BackupDirectory {
         })
     }
 
-    /// Removes what crashes have left half written. Only for a directory that no other node uses.
+    /// Removes drafts left behind by crashes. No other node may be using the directory.
     ///
     /// # Errors
     /// `Io`.
@@ -159,7 +159,7 @@ impl BackupDirectory {
     }
 }
 
-/// The file of a backup's name; the ending may be given.
+/// The file name for a backup name, which may already include the extension.
 fn file_name(name: &str) -> Result<String, BackupError> {
     let stem = name.strip_suffix(SUFFIX).unwrap_or(name);
     if is_name(stem) { Ok(format!("{stem}{SUFFIX}")) } else { Err(BackupError::BadName(name.to_owned())) }
@@ -172,7 +172,7 @@ fn is_name(name: &str) -> bool {
         && !name.ends_with(DRAFT)
 }
 
-/// A backup that is being written. Dropped before [`Draft::keep`], it leaves nothing.
+/// A backup that is being written. It is deleted if dropped before [`Draft::keep`].
 #[derive(Debug)]
 pub struct Draft {
     backup_directory: BackupDirectory,
@@ -190,10 +190,11 @@ impl Draft {
         name.clone_into(&mut self.name);
     }
 
-    /// Makes the file durable and gives it its name.
+    /// Syncs the file and renames it to its final name.
     ///
     /// # Errors
-    /// `Exists` when another took the name meanwhile, `Io`; then there is no such backup.
+    /// `Exists` if another backup has taken the name in the meantime; `Io`. In both cases the backup is not
+    /// created.
     pub fn keep(mut self) -> Result<(), BackupError> {
         self.file.sync().map_err(BackupError::io("sync", &self.draft))?;
         let file = file_name(&self.name)?;
@@ -226,13 +227,13 @@ impl Write for Draft {
 impl Drop for Draft {
     fn drop(&mut self) {
         if !self.kept {
-            // What stays because of an error has a name that no backup has.
+            // If the removal fails, the leftover file cannot be mistaken for a backup.
             drop(self.backup_directory.disc.remove(&self.draft));
         }
     }
 }
 
-/// A file that is read from the front to the back.
+/// A sequential reader of a file.
 pub(crate) struct Source {
     file: Arc<dyn DiscFile>,
     offset: u64,

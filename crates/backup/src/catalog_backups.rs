@@ -1,4 +1,4 @@
-//! Backups for clients that know nothing of this crate.
+//! Lets clients of the catalog request backups without depending on this crate.
 
 use std::sync::{Arc, Weak};
 
@@ -7,11 +7,11 @@ use mnemon_table::{BackupHandler, BackupRefused, BackupTaken, TakingBackup};
 use crate::error::BackupError;
 use crate::service::Backups;
 
-/// Takes a node's backups for its catalog, which must not keep the node's parts alive.
+/// The catalog's backup handler. The reference is weak, because the catalog must not keep the node's services alive.
 struct CatalogBackups(Weak<Backups>);
 
 impl Backups {
-    /// Lets the clients of the node's catalog ask for backups.
+    /// Lets the clients of the node's catalog request backups.
     pub fn serve_clients(self: &Arc<Self>) {
         self.catalog().set_backup_handler(Arc::new(CatalogBackups(Arc::downgrade(self))));
     }

@@ -1,4 +1,4 @@
-//! Taking a backup: one moment of the tables, written while writers go on.
+//! Takes a backup: a consistent snapshot of the tables, written without blocking writers.
 
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -10,12 +10,12 @@ use crate::error::BackupError;
 use crate::format::{BackedTable, BackupHeader, BackupMeta};
 use crate::writer::{BackupWriter, Written};
 
-/// How long a backup may take before its moment is closed, in milliseconds.
+/// How long a backup may take before its snapshot is closed, in milliseconds.
 const MOMENT_TTL_MS: u64 = 4 * 3_600_000;
-/// How long a backup waits for the log to be synced up to its moment.
+/// How long a backup waits for the log to be synced up to its snapshot.
 const SYNC_WITHIN: Duration = Duration::from_secs(60);
 
-/// How far a backup or a restore has come; read and stopped from another thread.
+/// The progress of a backup or restore. Another thread can read it and request a stop.
 #[derive(Debug, Default)]
 pub struct Progress {
     rows: AtomicU64,
@@ -36,7 +36,8 @@ impl Progress {
         self.bytes.load(Relaxed)
     }
 
-    /// Lets the work end at the next page or block, with `Unsupported`; a restore that has begun to change tables goes on.
+    /// Makes the operation fail with `Unsupported` at the next page or block. A restore that has started to
+    /// change tables continues.
     pub fn stop(&self) {
         self.stop.store(true, Relaxed);
     }
@@ -47,7 +48,7 @@ impl Progress {
     }
 
     /// # Errors
-    /// `Unsupported` once the work shall end.
+    /// `Unsupported` once a stop has been requested.
     pub(crate) fn check(&self) -> Result<(), BackupError> {
         if self.stop.load(Relaxed) {
             let cause = "the work was stopped because the node is stopping; do it again when it runs";
@@ -57,12 +58,12 @@ impl Progress {
     }
 }
 
-/// Writes a backup of these tables, or of all, to `out`. Blocks for as long as that takes: call it where that holds nobody
-/// up. `id` are random bytes.
+/// Writes a backup of the given tables, or of all tables, to `out`. This blocks until the backup is complete,
+/// so call it where blocking is acceptable.
 ///
 /// # Errors
-/// `Table` for a table that is not there, for a moment that had to be closed because writers replaced too much, and when the
-/// disc failed under commits that the backup holds; `Io`.
+/// `Table` if a table does not exist, if the snapshot was closed because writers replaced too many rows, or
+/// if the disk failed before the backup's commits were synced; `Io`.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -108,32 +109,33 @@ pub fn write_backup<W: Write>(
         }
     }
     let written = writer.finish()?;
-    // What is restored must never be what a crash took back.
+    // A backup must never contain commits that a crash could still undo.
     source.catalog.sync(SYNC_WITHIN)?;
     Ok(written)
 }
 
-/// What a backup is taken of.
+/// The source of a backup.
 #[derive(Clone, Copy, Debug)]
 pub struct Source<'a> {
     /// The tables.
     pub catalog: &'a Catalog,
-    /// The moment, opened by [`Catalog::moment`].
+    /// The snapshot, opened by [`Catalog::moment`].
     pub moment: &'a CatalogSnapshot,
     /// The node's name.
     pub node: &'a str,
-    /// Random bytes, so that two backups are told apart.
+    /// Random bytes that identify the backup.
     pub id: [u8; 16],
 }
 
-/// Opens a moment for a backup.
+/// Opens a snapshot for a backup.
 pub(crate) async fn open_moment(catalog: &Catalog) -> CatalogSnapshot {
     catalog.moment(MOMENT_TTL_MS).await
 }
 
 /// The tables that a backup of `moment` cannot contain: only other nodes have them, or a partition is unreachable.
 ///
-/// `remote` lists the remote tables from before the moment was opened, because one of them may have moved here since.
+/// `remote` lists the remote tables from before the snapshot was opened, because one of them may have moved
+/// here since.
 pub(crate) async fn left_out(
     catalog: &Catalog,
     moment: &CatalogSnapshot,
@@ -165,7 +167,7 @@ fn choose<'m>(source: &Source<'m>, tables: Option<&[String]>) -> Result<Vec<&'m 
     Ok(chosen)
 }
 
-/// Random bytes from the keys that the standard library draws for its maps.
+/// Random bytes, derived from the standard library's random hash keys.
 pub(crate) fn random_id() -> [u8; 16] {
     use std::hash::{BuildHasher, RandomState};
     let mut bytes = [0; 16];

@@ -1,4 +1,4 @@
-//! What a row of a backup is, record by record, and whether it may be one of its table.
+//! Splits a backup row into entries, and validates it against its table.
 
 use mnemon_store::{Collection, Kind, Row, Value};
 use mnemon_table::schema::Schema;
@@ -6,11 +6,11 @@ use mnemon_term::RecordRef;
 
 use crate::format::BackedTable;
 
-/// One thing that a backup holds.
+/// One record or value of a backup.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Entry<'a> {
-    /// A record of a user's table; of a bag, one of those under a key.
+    /// A record of a user table. In a bag, one key can have several.
     Record {
         /// The record.
         record: RecordRef<'a>,
@@ -28,7 +28,7 @@ pub enum Entry<'a> {
     },
 }
 
-/// Visits what a row holds; the row must have passed [`check_row`].
+/// Visits the entries of a row, which must have passed [`check_row`].
 pub(crate) fn each<'a, E>(
     table: &BackedTable,
     row: &'a Row,
@@ -41,7 +41,7 @@ pub(crate) fn each<'a, E>(
     bodies(row).try_for_each(|body| visit(Entry::Record { record: RecordRef::trusted(body), expires_at }))
 }
 
-/// The records of a row of a user's table.
+/// The records in a row of a user table.
 pub(crate) fn bodies(row: &Row) -> impl Iterator<Item = &[u8]> {
     let (bag, body) = match row.value() {
         Value::Collection(Collection::Bag(bag)) => (Some(bag), None),
@@ -51,10 +51,10 @@ pub(crate) fn bodies(row: &Row) -> impl Iterator<Item = &[u8]> {
     bag.into_iter().flat_map(|bag| bag.iter()).chain(body)
 }
 
-/// Whether a row, which may have come from anywhere, can be one of a table with this schema.
+/// Checks that an untrusted row is valid for a table with this schema.
 ///
 /// # Errors
-/// What does not fit, in words.
+/// A message that describes the mismatch.
 pub(crate) fn check_row(schema: &Schema, database: bool, row: &Row) -> Result<(), String> {
     match (row.value(), database, schema.kind()) {
         (Value::Collection(Collection::Bag(_)), true, _) => {}

@@ -1,4 +1,4 @@
-//! What can go wrong with a backup. A message names the file, the table and the place, and says what to try.
+//! Backup errors. A message names the file, the table and the position, and suggests what to do.
 
 use std::io;
 use std::sync::Arc;
@@ -6,60 +6,60 @@ use std::sync::Arc;
 use mnemon_store::StoreError;
 use mnemon_table::TableError;
 
-/// Why a backup, a restore, an export or an import was not done. Unless a variant says otherwise nothing was changed.
+/// Why a backup, restore, export or import failed. Nothing was changed unless the variant says otherwise.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
-    /// The operating system refused.
+    /// An I/O operation failed.
     #[error("cannot {operation} {file}: {cause}; look at the disc and the permissions of the directory")]
     Io {
-        /// What was tried, as a verb.
+        /// The operation, as a verb.
         operation: &'static str,
         /// The file.
         file: String,
-        /// What the operating system said.
+        /// The underlying error.
         cause: Arc<io::Error>,
     },
-    /// A file is not what was written to it.
+    /// A file is damaged.
     #[error("{file} is damaged at byte {offset}{}: {what}; restore from another backup", in_table(.table))]
     Corrupt {
         /// The file.
         file: String,
-        /// The table whose part it is, where that is known.
+        /// The table that contains the damage, if known.
         table: Option<String>,
         /// Where the damaged part begins.
         offset: u64,
-        /// What is wrong there.
+        /// A description of the damage.
         what: String,
     },
-    /// A file has a format that this version does not know.
+    /// A file has a format that this version does not support.
     #[error("{file} has format {found}, this version knows up to {known}; run a newer version")]
     UnknownFormat {
         /// The file.
         file: String,
-        /// Its format's number.
+        /// The file's format version.
         found: u16,
-        /// The highest number known here.
+        /// The highest supported format version.
         known: u16,
     },
-    /// A name that a backup cannot have.
+    /// A backup name is invalid.
     #[error(
         "{0:?} is no name for a backup; take 1 to 128 of A-Z a-z 0-9 _ . - and begin with a letter or a digit"
     )]
     BadName(String),
-    /// There is a backup of this name.
+    /// A backup with this name already exists.
     #[error("there is a backup {0} already; choose another name")]
     Exists(String),
-    /// There is no backup of this name.
+    /// No backup with this name exists.
     #[error("there is no backup {0}; list those that there are")]
     Missing(String),
-    /// Another backup or restore is under way.
+    /// Another backup or restore is in progress.
     #[error("{0} is under way; wait for its end")]
     Busy(String),
-    /// The node has nowhere to put backups.
+    /// The node has no backup directory.
     #[error("this node has no directory for backups; start it with a data directory or with backup_dir")]
     NoDirectory,
-    /// Something that this node cannot do.
+    /// The node cannot perform the operation.
     #[error("{0}")]
     Unsupported(String),
     /// A table that is not in the backup.
@@ -70,38 +70,39 @@ pub enum BackupError {
         /// The table.
         table: String,
     },
-    /// The table that is there cannot take the records of the backup.
+    /// The backup's records do not fit the existing table.
     #[error(
         "table {table:?} cannot take its records of the backup: {cause}; restore it with recreate, or skip it"
     )]
     Misfit {
         /// The table.
         table: String,
-        /// Why.
+        /// The reason.
         cause: String,
     },
-    /// A restore stopped in the middle. Tables before this one are restored, those behind it are as they were.
+    /// A restore stopped partway. Earlier tables are restored, and later tables are unchanged.
     #[error("the restore stopped in table {table:?}: {cause}; restored before: {}; {}", list(.done), state(.sealed))]
     Incomplete {
         /// The table.
         table: String,
-        /// Why.
+        /// The reason.
         cause: String,
-        /// Tables that are restored.
+        /// The tables that were restored.
         done: Vec<String>,
-        /// Whether the table holds a part of what it should and refuses writes until it is restored again, or until the
-        /// next start of a node with a data directory, which does that by itself. Otherwise it is as it was.
+        /// Whether the table is partially restored. It then rejects writes until it is restored again, which
+        /// a node with a data directory does automatically at its next start. Otherwise the table is
+        /// unchanged.
         sealed: bool,
     },
-    /// A line of an import.
+    /// A line of an import is invalid.
     #[error("line {line}: {cause}")]
     Line {
-        /// Its number, from 1.
+        /// The line number, from 1.
         line: u64,
-        /// What is wrong with it.
+        /// The reason.
         cause: String,
     },
-    /// The tables refused.
+    /// A table operation failed.
     #[error(transparent)]
     Table(#[from] TableError),
 }
@@ -123,13 +124,13 @@ fn list(names: &[String]) -> String {
 }
 
 impl BackupError {
-    /// Wraps what the operating system said.
+    /// Wraps an I/O error.
     pub(crate) fn io(operation: &'static str, file: &str) -> impl FnOnce(io::Error) -> Self {
         let file = file.to_owned();
         move |cause| Self::Io { operation, file, cause: Arc::new(cause) }
     }
 
-    /// An upper-case word that stands before the message at the front ends.
+    /// The upper-case error code that front ends put before the message.
     #[must_use]
     pub fn word(&self) -> &'static str {
         match self {
@@ -155,13 +156,13 @@ impl BackupError {
         }
     }
 
-    /// Whether the file is not what was written to it.
+    /// Whether the file is damaged.
     #[must_use]
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Corrupt { .. })
     }
 
-    /// Whether the same call may succeed later without anybody's doing.
+    /// Whether the same call may succeed later without intervention.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {

@@ -1,8 +1,8 @@
 //! The layout of backup files. `docs/formats.md` shows it byte by byte.
 //!
-//! A header, then blocks without gaps; the last block says what all the others held. It is written and read from the front
-//! to the back, so a backup may go through a pipe. Every byte is covered by a checksum, and the header's checksum salts all
-//! others, so that a block of another file is none of this one.
+//! A file is a header followed by contiguous blocks, and the last block has the totals of all others. It is
+//! written and read sequentially, so a backup can be piped. Every byte is covered by a checksum. The header's
+//! checksum salts all others, so a block from another file fails its checksum.
 
 use mnemon_disc::fields::Fields;
 use mnemon_table::schema::Schema;
@@ -14,14 +14,14 @@ pub const BACKUP_FORMAT: u16 = 1;
 pub(crate) const MAGIC: [u8; 8] = *b"MNEMNBAK";
 pub(crate) const HEADER: usize = 64;
 pub(crate) const BLOCK_HEADER: usize = 24;
-/// The longest meta.
+/// The maximum size of the metadata.
 pub(crate) const META_MAX: u32 = 64 << 20;
-/// The longest entry.
+/// The maximum size of an entry.
 pub(crate) const ENTRY_MAX: usize = 1 << 30;
-/// LZ4 cannot shrink more than this.
+/// The maximum compression ratio of LZ4.
 pub(crate) const MAX_RATIO: usize = 256;
 
-/// What a block is.
+/// The type of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BlockKind {
     /// A table begins.
@@ -49,20 +49,20 @@ impl BlockKind {
     }
 }
 
-/// What a backup says of itself.
+/// The header of a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupHeader {
-    /// The commit clock of the one moment that the backup holds.
+    /// The commit clock of the backup's snapshot.
     pub clock: u64,
-    /// When that was, in milliseconds since the epoch.
+    /// The time of the snapshot, in milliseconds since the epoch.
     pub created_ms: u64,
-    /// Random bytes, so that two backups are told apart.
+    /// Random bytes that identify the backup.
     pub id: [u8; 16],
-    /// Whose tables they are, and which.
+    /// The source node and the list of tables.
     pub meta: BackupMeta,
 }
 
-/// The part of a header that may grow.
+/// The extensible part of the header.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupMeta {
     /// The node's name.
@@ -73,10 +73,10 @@ pub struct BackupMeta {
     pub tables: Vec<String>,
 }
 
-/// A table as a backup has it.
+/// The description of a table in a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackedTable {
-    /// Its schema at that moment.
+    /// The schema at the time of the snapshot.
     pub schema: Schema,
     /// Whether it is one of `db0`…`db15`, whose keys are raw bytes.
     pub database: bool,
@@ -95,7 +95,7 @@ impl BackedTable {
 pub(crate) struct Totals {
     pub(crate) tables: u64,
     pub(crate) rows: u64,
-    /// Bytes of all entries, each with its length before it.
+    /// The size of all entries, including their length prefixes.
     pub(crate) bytes: u64,
 }
 
@@ -115,7 +115,7 @@ impl Totals {
     }
 }
 
-/// The bytes of a header, and the salt of all other checksums.
+/// Encodes a header. Also returns the salt for all other checksums.
 pub(crate) fn encode_header(header: &BackupHeader) -> (Vec<u8>, u32) {
     let meta = serde_json::to_vec(&header.meta).expect("texts in a struct are always JSON");
     let mut bytes = Vec::with_capacity(HEADER + meta.len());
@@ -144,7 +144,7 @@ pub(crate) struct Fixed {
 }
 
 impl Fixed {
-    /// `None` when the bytes do not begin as a backup does.
+    /// Returns `None` if the magic number is wrong.
     pub(crate) fn decode(bytes: &[u8; HEADER]) -> Option<Self> {
         let mut fields = Fields(bytes);
         if fields.array::<8>()? != MAGIC {
@@ -162,7 +162,7 @@ impl Fixed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BlockHeader {
     pub(crate) stored: u32,
-    /// The length of the payload; when it is more than `stored`, it is compressed.
+    /// The uncompressed length of the payload. The payload is compressed if this exceeds `stored`.
     pub(crate) raw: u32,
     pub(crate) entries: u32,
     pub(crate) number: u32,
@@ -181,14 +181,14 @@ impl BlockHeader {
         bytes
     }
 
-    /// How many bytes of payload the header announces; nothing else may be used before [`BlockHeader::decode`].
+    /// The declared length of the payload. No other field may be used before [`BlockHeader::decode`].
     pub(crate) fn announced(bytes: &[u8; BLOCK_HEADER]) -> u32 {
         let mut fields = Fields(bytes);
         fields.u32();
         fields.u32().unwrap_or(u32::MAX)
     }
 
-    /// The header, if it and its payload are good.
+    /// Returns the header if it and its payload pass the checksum.
     pub(crate) fn decode(bytes: &[u8; BLOCK_HEADER], payload: &[u8], salt: u32) -> Option<Self> {
         let mut fields = Fields(bytes);
         let checksum = fields.u32()?;

@@ -1,6 +1,6 @@
-//! Work that outlives the request that asked for it: begun with a number, looked at by the number.
+//! Background jobs, which outlive the request that started them and are polled by ID.
 //!
-//! What must stay true: the list is bounded, and so is the work that runs at a time.
+//! Invariant: both the list of jobs and the number of running jobs are bounded.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,18 +15,18 @@ use crate::error::BackupError;
 use crate::restore::RestorePlan;
 use crate::service::Backups;
 
-/// Jobs that are remembered.
+/// The maximum number of jobs in the list.
 const JOBS_MAX: usize = 64;
-/// Jobs that run at a time; of those that write, one does.
+/// The maximum number of concurrent jobs. At most one of them writes.
 const RUNNING_MAX: usize = 4;
 
-/// What is to be done.
+/// The work that a job performs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Task {
     /// [`Backups::create`].
     Create {
-        /// The backup's name; `None`: after the node and the time.
+        /// The backup's name; `None` derives it from the node name and the time.
         name: Option<String>,
         /// The tables; `None`: all.
         tables: Option<Vec<String>>,
@@ -39,36 +39,36 @@ pub enum Task {
     RestoreAtNextStart(String, RestorePlan),
 }
 
-/// How a job stands.
+/// The state of a job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum JobState {
-    /// It goes on.
+    /// The job is running.
     #[default]
     Running,
-    /// It is done.
+    /// The job succeeded.
     Done,
-    /// It came to nothing.
+    /// The job failed.
     Failed,
 }
 
-/// A piece of work.
+/// A background job.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Job {
-    /// Its number, from 1.
+    /// The job ID, from 1.
     pub id: u64,
-    /// What it does, in words.
+    /// A description of the job.
     pub what: String,
-    /// How it stands.
+    /// The current state.
     pub state: JobState,
-    /// What has come of it, once it is done.
+    /// The result, once the job has succeeded.
     pub result: Option<Value>,
-    /// An upper-case word, once it has failed.
+    /// The upper-case error code, if the job has failed.
     pub error: Option<String>,
-    /// What failed and what to try.
+    /// The error message, if the job has failed.
     pub message: Option<String>,
 }
 
@@ -76,7 +76,7 @@ pub struct Job {
 #[derive(Debug)]
 pub(crate) struct Jobs {
     list: Mutex<List>,
-    /// Counts the jobs that have ended.
+    /// Counts the jobs that have finished.
     ended: watch::Sender<u64>,
 }
 
@@ -133,10 +133,10 @@ impl Jobs {
 }
 
 impl Backups {
-    /// Begins a piece of work that goes on by itself; [`Backups::job`] tells how it stands.
+    /// Starts a background job. [`Backups::job`] returns its state.
     ///
     /// # Errors
-    /// `Busy` when too much is under way.
+    /// `Busy` if too many jobs are running.
     pub fn start(self: &Arc<Self>, task: Task) -> Result<Job, BackupError> {
         let job = self.jobs().begin(task.what())?;
         let (own, id) = (self.clone(), job.id);
@@ -147,13 +147,13 @@ impl Backups {
         Ok(job)
     }
 
-    /// How a piece of work stands; `None` for a number that never was, or is long past.
+    /// The state of a job, or `None` if the ID is unknown or has dropped out of the list.
     #[must_use]
     pub fn job(&self, id: u64) -> Option<Job> {
         self.jobs().get(id)
     }
 
-    /// The same as soon as it has ended, or after so long.
+    /// Waits up to `within` for a job to finish, then returns its state.
     pub async fn job_ended(&self, id: u64, within: Duration) -> Option<Job> {
         let mut ended = self.jobs().ended.subscribe();
         let wait = async {
@@ -162,7 +162,7 @@ impl Backups {
                 && ended.changed().await.is_ok()
             {}
         };
-        // Late or not, how it stands is the answer.
+        // Return the current state even after a timeout.
         let _ = tokio::time::timeout(within, wait).await;
         self.job(id)
     }
@@ -191,7 +191,7 @@ impl Task {
     }
 }
 
-/// Numbers, texts and lists, so this cannot fail.
+/// Serializing numbers, strings and lists cannot fail.
 fn as_json(value: impl Serialize) -> Value {
     serde_json::to_value(value).unwrap_or(Value::Null)
 }

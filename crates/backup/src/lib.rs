@@ -1,23 +1,23 @@
-//! Backups of a node's tables, and tables as text.
+//! Backups of a node's tables, and text export and import.
 //!
-//! A backup is one file with all or some tables as of one commit, taken while writers go on, whatever the tables' storage.
-//! It is compressed, every byte is covered by a checksum, and it can be verified, listed, walked and rewritten record by
-//! record, and restored in the ways that `mnesia:restore` knows. `docs/backup.md` is the operators' page, `docs/formats.md`
-//! has the bytes.
+//! A backup is one file with all or some tables as of one commit, whatever their storage. It is taken without
+//! blocking writers. It is compressed, and every byte is covered by a checksum. A backup can be verified,
+//! listed, traversed and rewritten record by record, and restored in the modes of `mnesia:restore`.
+//! `docs/backup.md` is the operator's guide, and `docs/formats.md` describes the file format.
 //!
 //! | looking for | file |
 //! |---|---|
 //! | the layout | `format.rs`, `writer.rs`, `reader.rs` |
-//! | taking one; restoring one | `create.rs`; `restore.rs` |
+//! | taking a backup; restoring it | `create.rs`; `restore.rs` |
 //! | records one by one | `traverse.rs` |
 //! | the directory, names, retention | `backup_directory.rs`, `names.rs`, `retention.rs`, `schedule.rs` |
-//! | what a node offers | `service.rs` |
-//! | a restore that the next start does | `pending.rs` |
+//! | a node's backup service | `service.rs` |
+//! | restores at the next start | `pending.rs` |
 //! | JSON lines and CSV | `text.rs` |
 //!
-//! What must stay true: a file under its final name is complete and durable; a damaged file is found before anything is
-//! changed; nothing from a file is used before its checksum was checked, and no memory taken for what it only claims.
-//! This crate knows no protocol and no schedule of its own making: a node starts what runs.
+//! Invariants: a file under its final name is complete and durable. Damage is detected before anything is
+//! changed. No data is used before its checksum is verified, and no memory is allocated on the basis of an
+//! unverified length. This crate implements no protocol and starts no schedule by itself; the node does.
 
 mod backup_directory;
 mod catalog_backups;

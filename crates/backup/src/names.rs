@@ -1,6 +1,6 @@
-//! Names of backups that nobody named: the node, then the time.
+//! Default backup names, made of the node name and the time.
 
-/// How the names of scheduled backups begin; only these are ever removed by retention.
+/// The name prefix of scheduled backups. Retention removes only these.
 pub const SCHEDULED: &str = "scheduled-";
 
 /// The suffix of a scheduled backup that lacks tables.
@@ -8,7 +8,7 @@ pub(crate) const PARTIAL: &str = "-partial";
 
 const DAY_MS: u64 = 86_400_000;
 
-/// The name of a backup that was asked for without one.
+/// The name of a backup that was requested without one.
 pub(crate) fn unnamed(node: &str, now_ms: u64) -> String {
     format!("{}-{}", plain(node), time_text(now_ms))
 }
@@ -34,7 +34,7 @@ fn scheduled_prefix(node: &str) -> String {
     format!("{SCHEDULED}{}-", plain(node))
 }
 
-/// A node's name in the letters of a backup's.
+/// A node name, reduced to the characters allowed in backup names.
 fn plain(node: &str) -> String {
     let letter = |c: char| if c.is_ascii_alphanumeric() || "_.-".contains(c) { c } else { '_' };
     let text: String = node.chars().take(64).map(letter).collect();
@@ -50,7 +50,7 @@ fn time_text(ms: u64) -> String {
     format!("{year:04}{month:02}{day:02}-{hour:02}{minute:02}{second:02}-{:03}", ms % 1_000)
 }
 
-/// A moment, counted in milliseconds from the epoch, for people: `2026-11-21 08:42:55`, in UTC.
+/// Formats milliseconds since the epoch as `2026-11-21 08:42:55`, in UTC.
 ///
 /// ```
 /// assert_eq!(mnemon_backup::moment_text(1_795_250_575_123), "2026-11-21 08:42:55");
@@ -71,7 +71,7 @@ fn parts(ms: u64) -> [u64; 6] {
 /// Year, month and day of a day counted from the epoch, in the Gregorian calendar.
 fn date(day: u64) -> (u64, u64, u64) {
     let is_leap = |year: u64| year.is_multiple_of(4) && !year.is_multiple_of(100) || year.is_multiple_of(400);
-    // Whole cycles of 400 years, so that the loop below is short whatever comes in.
+    // Skip whole 400-year cycles, so that the loop below is short for any input.
     const CYCLE_DAYS: u64 = 146_097;
     let mut year = 1970 + day / CYCLE_DAYS * 400;
     let mut rest = day % CYCLE_DAYS;

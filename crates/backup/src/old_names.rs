@@ -1,4 +1,4 @@
-//! Names that this crate had before, for programs that use them.
+//! Deprecated names, kept for compatibility.
 
 use crate::{BackupDirectory, BackupPaths, BackupStatistics, Backups};
 

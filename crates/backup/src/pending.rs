@@ -1,8 +1,8 @@
-//! The note in a data directory of a restore that the next start has to do: because it was asked for, or because a crash came
-//! in the middle of a table.
+//! The marker file for a restore that must run at the next start, either on request or because a crash
+//! interrupted the restore of a table.
 //!
-//! What must stay true: while the note is there, no client is served before the restore is done; what the note names is
-//! restored as a whole, so doing it twice is doing it once.
+//! Invariants: while the marker exists, no client is served until the restore is done. The tables that it
+//! names are restored in full, so repeating the restore is idempotent.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -16,25 +16,25 @@ use serde::{Deserialize, Serialize};
 use crate::error::BackupError;
 use crate::restore::{Mode, Notes, RestorePlan};
 
-/// The note's file in the data directory.
+/// The name of the marker file in the data directory.
 pub const PENDING_FILE: &str = "restore-pending";
 const DRAFT: &str = "restore-pending.draft";
 const FORMAT: u16 = 1;
-/// A note larger than this is none of ours.
+/// The maximum size of a valid marker file.
 const BYTES_MAX: u64 = 64 << 20;
-/// How long the rows of a restored table may take to be durable.
+/// How long to wait for the rows of a restored table to become durable.
 const SYNC_WITHIN: Duration = Duration::from_secs(60);
 
-/// What is to be restored.
+/// A restore that must run at the next start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingRestore {
-    /// The number of this form.
+    /// The format version of the marker file.
     pub(crate) format: u16,
     /// The backup.
     pub file: PathBuf,
-    /// Its identity.
+    /// The backup's ID.
     pub id: [u8; 16],
-    /// What to do with which table.
+    /// The restore mode of each table.
     pub plan: RestorePlan,
 }
 
@@ -44,7 +44,7 @@ impl PendingRestore {
     }
 }
 
-/// The place of the note.
+/// Access to the marker file.
 #[derive(Clone, Debug)]
 pub(crate) struct Pending {
     disc: Arc<dyn Disc>,
@@ -61,7 +61,7 @@ impl Pending {
     }
 
     /// # Errors
-    /// `Io`; `Corrupt` for a note that is none.
+    /// `Io`; `Corrupt` if the marker file is invalid.
     pub(crate) fn read(&self) -> Result<Option<PendingRestore>, BackupError> {
         let failed = || BackupError::io("read", PENDING_FILE);
         let names = self.disc.list().map_err(failed())?;
@@ -108,7 +108,7 @@ impl Pending {
     }
 }
 
-/// Notes the table that is being filled in place, so that a start after a crash completes it.
+/// Records which table is being filled in place, so that the next start can complete it after a crash.
 pub(crate) struct Noted<'a> {
     pub(crate) pending: &'a Pending,
     pub(crate) catalog: &'a Catalog,
@@ -122,7 +122,7 @@ impl Notes for Noted<'_> {
     }
 
     fn end(&self) -> Result<(), BackupError> {
-        // What the note stands for must be durable before it goes.
+        // The restored rows must be durable before the marker is removed.
         self.catalog.sync(SYNC_WITHIN)?;
         self.pending.remove()
     }

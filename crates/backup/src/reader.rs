@@ -1,5 +1,5 @@
-//! Reading a backup from the front to the back. Nothing is used before its checksum was checked, and no memory is taken for
-//! what the file only claims to have.
+//! Reads a backup sequentially. No data is used before its checksum is verified, and no memory is allocated
+//! on the basis of an unverified length.
 
 use std::io::{self, Read};
 
@@ -13,7 +13,7 @@ use crate::format::{
     META_MAX, Totals,
 };
 
-/// A step through a backup.
+/// One part of a backup.
 #[derive(Debug)]
 pub enum Part {
     /// A table begins; its rows follow.
@@ -22,18 +22,18 @@ pub enum Part {
     Rows(RowBlock),
     /// The table is complete.
     TableEnd {
-        /// Its rows.
+        /// The number of rows in the table.
         rows: u64,
     },
 }
 
-/// What a backup was found to hold.
+/// The contents of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Summary {
-    /// Each table with its rows.
+    /// Each table with its row count.
     pub tables: Vec<(String, u64)>,
-    /// Rows of all.
+    /// The total number of rows.
     pub rows: u64,
     /// Bytes of all rows before compression.
     pub raw_bytes: u64,
@@ -41,8 +41,8 @@ pub struct Summary {
     pub bytes: u64,
 }
 
-/// A backup that is read part by part. Every part is checked before it is handed out; that all parts were there is known
-/// when [`BackupReader::next_part`] has answered `None`.
+/// Reads a backup part by part. Every part is verified before it is returned. The backup is known to be
+/// complete only once [`BackupReader::next_part`] has returned `None`.
 #[derive(Debug)]
 pub struct BackupReader<R> {
     name: String,
@@ -58,7 +58,7 @@ pub struct BackupReader<R> {
 }
 
 impl<R: Read> BackupReader<R> {
-    /// Reads and checks the header; `name` is what errors call the file.
+    /// Reads and verifies the header. `name` identifies the file in errors.
     ///
     /// # Errors
     /// `Corrupt`, `UnknownFormat`, `Io`.
@@ -103,7 +103,7 @@ impl<R: Read> BackupReader<R> {
         })
     }
 
-    /// What the backup says of itself.
+    /// The header of the backup.
     #[must_use]
     pub fn header(&self) -> &BackupHeader {
         &self.header
@@ -115,21 +115,21 @@ impl<R: Read> BackupReader<R> {
         self.offset
     }
 
-    /// What errors call the file.
+    /// The name that identifies the file in errors.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The error of a table that does not come to its end.
+    /// The error for a table without an end block.
     pub(crate) fn broken_off(&self) -> BackupError {
         self.corrupt(self.offset, "the table does not come to its end")
     }
 
-    /// The next part; `None` when the backup was read to its end and is complete.
+    /// Returns the next part, or `None` at the end of a complete backup.
     ///
     /// # Errors
-    /// `Corrupt`, `Io`; nothing can be read after that.
+    /// `Corrupt`, `Io`. The reader is unusable afterwards.
     pub fn next_part(&mut self) -> Result<Option<Part>, BackupError> {
         if self.done {
             return Ok(None);
@@ -189,7 +189,7 @@ impl<R: Read> BackupReader<R> {
         Ok(())
     }
 
-    /// The header and payload of the next block, which are good.
+    /// Reads and verifies the header and payload of the next block.
     fn next_block(&mut self) -> Result<(BlockHeader, Vec<u8>), BackupError> {
         let (begin, table) = (self.offset, self.table_name());
         let mut fixed = [0; BLOCK_HEADER];
@@ -220,7 +220,7 @@ impl<R: Read> BackupReader<R> {
         Ok((header, raw))
     }
 
-    /// Reads the rest and checks all of it, each row included; `visit` sees what goes by.
+    /// Reads and verifies the rest of the backup, including every row. `visit` receives the running totals.
     ///
     /// # Errors
     /// As [`BackupReader::next_part`].
@@ -258,7 +258,7 @@ impl<R: Read> BackupReader<R> {
     }
 }
 
-/// Rows that lie together in a file.
+/// The rows of one block.
 #[derive(Debug)]
 pub struct RowBlock {
     file: String,
@@ -268,7 +268,7 @@ pub struct RowBlock {
 }
 
 impl RowBlock {
-    /// The rows, as they were; each may turn out to be none.
+    /// Decodes the rows. Each can fail separately.
     pub fn rows(&self) -> impl Iterator<Item = Result<Row, BackupError>> {
         let bad = |what: &str| corrupt(&self.file, self.table.clone(), self.offset, what);
         Entries(&self.raw).map(move |entry| {
@@ -277,7 +277,7 @@ impl RowBlock {
         })
     }
 
-    /// An error that names where these rows stand.
+    /// An error that names the position of this block.
     pub(crate) fn corrupt(&self, what: &str) -> BackupError {
         corrupt(&self.file, self.table.clone(), self.offset, what)
     }
@@ -296,7 +296,7 @@ impl RowBlock {
     }
 }
 
-/// Entries behind their lengths; `None` for what is cut off, which ends them.
+/// Iterates over length-prefixed entries. A truncated entry yields `None` and ends the iteration.
 struct Entries<'b>(&'b [u8]);
 
 impl<'b> Iterator for Entries<'b> {
@@ -340,7 +340,7 @@ fn read_exact(
     })
 }
 
-/// Reads up to `limit` bytes; memory grows with what arrives.
+/// Reads up to `limit` bytes, allocating only for data that is actually read.
 fn read_up_to(input: &mut impl Read, name: &str, limit: u64, into: &mut Vec<u8>) -> Result<(), BackupError> {
     input.by_ref().take(limit).read_to_end(into).map(drop).map_err(BackupError::io("read", name))
 }

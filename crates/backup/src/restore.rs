@@ -1,8 +1,9 @@
-//! Restoring a backup: the whole file is checked first, then table after table is filled.
+//! Restores a backup: the whole file is verified first, then the tables are filled one by one.
 //!
-//! What must stay true: nothing is changed before every byte of the file was checked and every record of it is known to fit
-//! the table that it goes to. A table that is made or made anew is filled aside and put in its place at one moment; one that
-//! stays is filled in place, with writers refused meanwhile (see `mnemon_table::BulkLoad`).
+//! Invariant: nothing is changed until every byte of the file is verified and every record is known to fit
+//! its destination table. A created or recreated table is filled separately and swapped in atomically. An
+//! existing table that is kept is filled in place and rejects writes in the meantime (see
+//! `mnemon_table::BulkLoad`).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,20 +21,21 @@ use crate::error::BackupError;
 use crate::format::BackedTable;
 use crate::reader::{BackupReader, Part, RowBlock};
 
-/// What becomes of a table, as `mnesia:restore` has it. A table that is not there is made in all but `skip`.
+/// How a table is restored, as in `mnesia:restore`. Every mode except `skip` creates a missing table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
-    /// Its rows go, those of the backup come; its schema stays, and so do handles and subscriptions.
+    /// Replaces the rows with those of the backup. The schema, handles and subscriptions are kept.
     #[default]
     Clear,
-    /// Its rows stay unless the backup has one with the same key; a bag keeps its records and gets those of the backup.
+    /// Keeps existing rows unless the backup has the same key. A bag keeps its records and gains those of the backup.
     Keep,
-    /// It is made anew with the schema and the rows of the backup; handles and subscriptions of the old one end. For
-    /// `db0`…`db15`, partitioned and eventual tables and those of other nodes this is `clear`.
+    /// Recreates the table with the schema and rows of the backup, which invalidates handles and
+    /// subscriptions. For `db0`…`db15`, partitioned and eventual tables, and tables on other nodes, this acts
+    /// as `clear`.
     Recreate,
-    /// Nothing.
+    /// Leaves the table unchanged.
     Skip,
 }
 
@@ -52,7 +54,7 @@ impl FromStr for Mode {
     type Err = BackupError;
 
     /// # Errors
-    /// `Unsupported` for any other word than those that `Display` writes.
+    /// `Unsupported` for any word that `Display` does not produce.
     fn from_str(text: &str) -> Result<Self, BackupError> {
         let found = Self::NAMES.iter().find(|(_, name)| *name == text).map(|(mode, _)| *mode);
         found.ok_or_else(|| {
@@ -61,32 +63,32 @@ impl FromStr for Mode {
     }
 }
 
-/// What a restore does with which table.
+/// The restore mode of each table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct RestorePlan {
-    /// With tables that are not named below.
+    /// The mode of tables that are not listed in `tables`.
     pub default: Mode,
-    /// With these.
+    /// The modes of individual tables.
     pub tables: BTreeMap<String, Mode>,
 }
 
 impl RestorePlan {
-    /// All tables in this way.
+    /// Restores all tables with this mode.
     #[must_use]
     pub fn all(mode: Mode) -> Self {
         Self { default: mode, tables: BTreeMap::new() }
     }
 
-    /// These tables in this way, the others not at all.
+    /// Restores these tables with this mode, and skips the rest.
     #[must_use]
     pub fn only(tables: impl IntoIterator<Item = impl Into<String>>, mode: Mode) -> Self {
         let tables = tables.into_iter().map(|name| (name.into(), mode)).collect();
         Self { default: Mode::Skip, tables }
     }
 
-    /// The same with another way for one table.
+    /// Overrides the mode of one table.
     #[must_use]
     pub fn with(mut self, table: impl Into<String>, mode: Mode) -> Self {
         self.tables.insert(table.into(), mode);
@@ -98,13 +100,13 @@ impl RestorePlan {
     }
 }
 
-/// What a restore has done.
+/// The result of a restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Restored {
     /// The tables that were restored.
     pub tables: Vec<RestoredTable>,
-    /// Those of the backup that were left alone.
+    /// The tables of the backup that were skipped.
     pub skipped: Vec<String>,
 }
 
@@ -114,29 +116,29 @@ pub struct Restored {
 pub struct RestoredTable {
     /// Its name.
     pub name: String,
-    /// The way it took.
+    /// The mode that was used.
     pub mode: Mode,
-    /// Whether it was not there before.
+    /// Whether the restore created the table.
     pub made: bool,
-    /// Rows of the backup, those included whose time has passed.
+    /// The number of rows in the backup, including expired ones.
     pub rows: u64,
 }
 
-/// What is to be done with a table, as far as the present tables tell.
+/// How to restore a table, given the tables that exist now.
 enum Action {
     Skip,
     Aside {
         replaces: bool,
     },
-    /// With the schema that records must fit.
+    /// Fill the existing table. Records must fit `schema`.
     InPlace {
         clear: bool,
         schema: Box<Schema>,
     },
 }
 
-/// Restores a backup. `open` opens it from its beginning; it is called twice, for checking and for restoring. Reads the file
-/// where it is called, so call it where that holds nobody up.
+/// Restores a backup. `open` must open it at its beginning, and is called twice: to verify and to restore.
+/// The file is read with blocking I/O on the calling task, so call this where blocking is acceptable.
 ///
 /// # Errors
 /// Before anything is changed: `Corrupt`, `UnknownFormat`, `Io`, `NotInBackup`, `Misfit`, `Table`. Later: `Incomplete`.
@@ -149,14 +151,14 @@ pub async fn restore<R: Read + Send>(
     restore_noting(catalog, open, plan, progress, &Unnoted).await
 }
 
-/// Told when a table is about to hold a part of what it should, and when it holds all of it, durably or not. What
-/// `begin` has noted must survive a crash.
+/// Is notified before a table becomes partially restored, and after it is complete (though not necessarily
+/// durable). The record written by `begin` must survive a crash.
 pub(crate) trait Notes: Sync {
     fn begin(&self, backup: [u8; 16], table: &str, mode: Mode) -> Result<(), BackupError>;
     fn end(&self) -> Result<(), BackupError>;
 }
 
-/// For tables that do not survive a crash, and for a restore that is begun anew after one.
+/// Records nothing. Used for tables that do not survive a crash, and for a restore that is repeated after one.
 pub(crate) struct Unnoted;
 
 impl Notes for Unnoted {
@@ -217,7 +219,7 @@ fn decide(catalog: &Catalog, table: &BackedTable, plan: &RestorePlan) -> Result<
                 || present.schema().is_eventual() =>
         {
             if mode == Mode::Keep && !present.is_remote() {
-                // Of a damaged table nothing is there to be kept.
+                // A damaged table has no rows that could be kept.
                 present.check_open()?;
             }
             let schema = present.schema().as_ref().clone();
@@ -236,7 +238,7 @@ fn decide(catalog: &Catalog, table: &BackedTable, plan: &RestorePlan) -> Result<
     }
 }
 
-/// Refuses tables that several nodes have: a start restores before its node is in the cluster.
+/// Rejects tables of the cluster, because a restore at startup runs before the node rejoins it.
 pub(crate) fn check_own(catalog: &Catalog, tables: &[String], plan: &RestorePlan) -> Result<(), BackupError> {
     let is_shared = |name: &&String| {
         let table = catalog.table_as_whole(name);
@@ -250,7 +252,7 @@ pub(crate) fn check_own(catalog: &Catalog, tables: &[String], plan: &RestorePlan
     })
 }
 
-/// Reads the whole file and changes nothing. Gives the backup's identity.
+/// Verifies the whole file without changing anything. Returns the backup's ID.
 pub(crate) fn check<R: Read>(
     catalog: &Catalog,
     mut reader: BackupReader<R>,
@@ -283,7 +285,7 @@ pub(crate) fn check<R: Read>(
     Ok(header.id)
 }
 
-/// Whether a row may be one of its table, and may stand in the table that is there.
+/// Checks that a row is valid for its table in the backup and for the existing table.
 fn check_against(
     table: &BackedTable,
     action: &Action,
@@ -297,9 +299,9 @@ fn check_against(
     }
 }
 
-/// Whether a row of the backup may stand in the table that is there.
+/// Checks that a row of the backup is valid for the existing table.
 fn fits(table: &BackedTable, present: &Schema, row: &Row) -> Result<(), BackupError> {
-    // A table on disc only has limits of its own.
+    // A `disc_only` table has additional limits.
     if present.attributes() == table.schema.attributes() && present.storage() != Storage::DiscOnly {
         return Ok(());
     }
@@ -314,7 +316,7 @@ struct Stop {
     sealed: bool,
 }
 
-/// A restore under way.
+/// A restore in progress.
 struct Run<'r, R> {
     catalog: &'r Catalog,
     /// The schema epoch before the records were checked.
@@ -327,12 +329,12 @@ struct Run<'r, R> {
 }
 
 impl<R: Read> Run<'_, R> {
-    /// Restores the next table of the file; `false` at its end.
+    /// Restores the next table of the file. Returns `false` at the end of the file.
     async fn next_table(&mut self) -> Result<bool, Stop> {
         let stop = |table: &str, cause, sealed| Stop { table: table.to_owned(), cause, sealed };
         let table = match self.reader.next_part() {
             Ok(Some(Part::Table(table))) => table,
-            // Rows of a table that is skipped, and its end.
+            // The rows and the end block of a skipped table.
             Ok(Some(_)) => return Ok(true),
             Ok(None) => return Ok(false),
             Err(cause) => return Err(stop("", cause, false)),
@@ -357,7 +359,7 @@ impl<R: Read> Run<'_, R> {
         let mut bulk_load = self.catalog.bulk_load_aside(table.schema.clone()).await?;
         let filled = self.fill(&mut bulk_load, table, action).await;
         if filled.is_err() && bulk_load.is_elsewhere() {
-            // It was made for the restore.
+            // The table was created for this restore, so drop it again.
             drop(bulk_load);
             drop(self.catalog.drop_table(table.name()).await);
             return filled;
@@ -377,11 +379,11 @@ impl<R: Read> Run<'_, R> {
         let has_attributes = |schema: &Schema| bulk_load.table().schema().attributes() == schema.attributes();
         let is_as_checked = matches!(action, Action::InPlace { schema, .. } if has_attributes(schema));
         if !is_as_checked || bulk_load.has_changed_since(self.epoch) {
-            // Nothing of it is touched yet, and its schema stays from here on.
+            // The table is still untouched, and its schema cannot change from here on.
             let cause = "it was changed while the backup was checked against it; try again".to_owned();
             return Err(BackupError::Misfit { table: table.name().to_owned(), cause });
         }
-        // The next start could not complete a table of several nodes, and others may have written to it by then.
+        // The next start could not complete a table of the cluster, and other nodes may have written to it by then.
         let is_own = !bulk_load.is_elsewhere() && !bulk_load.table().is_shared();
         let notes: &dyn Notes = if is_own { self.notes } else { &Unnoted };
         notes.begin(self.reader.header().id, table.name(), self.plan.mode_of(table.name()))?;
@@ -389,7 +391,7 @@ impl<R: Read> Run<'_, R> {
             bulk_load.clear().await?;
         }
         let rows = self.fill(&mut bulk_load, table, action).await?;
-        // Before anybody may write: a restart that did it all again would take that away.
+        // Remove the marker before allowing writes, which a repeated restore after a restart would discard.
         notes.end()?;
         bulk_load.finish().await?;
         Ok(rows)
@@ -408,7 +410,7 @@ impl<R: Read> Run<'_, R> {
                     rows.clear();
                     for row in block.rows() {
                         let row = row?;
-                        // Once more: what was checked may have been written over since.
+                        // Check again, because the file may have been overwritten since it was verified.
                         check_against(table, action, &block, &row)?;
                         rows.push(row);
                     }

@@ -1,4 +1,4 @@
-//! Backups at intervals, and how many of them are kept.
+//! Scheduled backups and their retention.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,19 +12,19 @@ use crate::service::Backups;
 const CLUSTER_WITHIN: Duration = Duration::from_secs(60);
 const CLUSTER_POLL: Duration = Duration::from_millis(100);
 
-/// When a scheduled backup is taken and how many stay.
+/// The interval and retention of scheduled backups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Schedule {
-    /// From the beginning of one to that of the next.
+    /// The interval between the starts of two backups.
     pub every: Duration,
-    /// Scheduled backups that stay; older ones are removed after a new one was taken. At least 1.
+    /// The number of scheduled backups to keep, at least 1. Older ones are removed after a new one is taken.
     pub keep: usize,
 }
 
 impl Backups {
-    /// Takes backups by the schedule until the future is dropped. The first one is due when the newest backup of this node
-    /// is older than the interval, so restarts neither skip backups nor add any. One that fails is tried again at the next
-    /// time.
+    /// Takes scheduled backups until the future is dropped. The first is due when this node's newest backup
+    /// is older than the interval, so restarts neither skip nor add backups. A failed backup is not retried
+    /// before the next scheduled time.
     pub async fn run_schedule(self: Arc<Self>, schedule: Schedule) {
         let until = Instant::now() + CLUSTER_WITHIN.min(schedule.every);
         while self.catalog().awaits_groups() && Instant::now() < until {

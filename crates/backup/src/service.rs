@@ -1,7 +1,7 @@
-//! A node's backups: one piece of work at a time, in the background, with figures for operators.
+//! A node's backup service. It runs one operation at a time in the background and keeps statistics.
 //!
-//! What must stay true: a file that a client names lies in the directory of backups; work that was begun goes on when the caller that
-//! asked for it goes away; a node that stops waits for what changes tables and gives up what does not.
+//! Invariants: a file named by a client is inside the backup directory. An operation continues if its caller
+//! is dropped. A stopping node waits for operations that change tables and cancels the rest.
 
 use std::fs::File;
 use std::future::Future;
@@ -26,16 +26,16 @@ use crate::restore::{RestorePlan, Restored, Unnoted, check, check_own, restore_n
 use crate::retention::{self, Contents};
 use crate::statistics::{BackupReport, BackupStatistics, Book, partial_cause};
 
-/// How long a node that stops waits for work that changes tables.
+/// How long a stopping node waits for an operation that changes tables.
 const STOP_WITHIN: Duration = Duration::from_secs(60);
 const READ_BYTES: usize = 256 << 10;
 
-/// Where a node keeps what.
+/// The directories that the service uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupPaths {
-    /// The directory of backups; made when it is first needed.
+    /// The backup directory, created on first use.
     pub backups: Option<PathBuf>,
-    /// The node's data directory, where a restore is noted that the next start has to do.
+    /// The node's data directory, which holds the marker of a pending restore.
     pub data: Option<PathBuf>,
 }
 
@@ -46,16 +46,16 @@ pub struct Backups {
     node: String,
     places: BackupPaths,
     backup_directory: Mutex<Option<BackupDirectory>>,
-    /// Held by the work that is under way.
+    /// Held by the running operation.
     turn: Arc<Semaphore>,
     progress: Mutex<Arc<Progress>>,
     book: Book,
     jobs: Jobs,
-    /// Of the node: work outlives the runtime of the client that asked for it.
+    /// The node's runtime, so that operations outlive the runtime of the requesting client.
     runtime: Handle,
 }
 
-/// The right to work; one at a time.
+/// The exclusive permit to run an operation.
 struct Turn {
     owner: Arc<Backups>,
     progress: Arc<Progress>,
@@ -69,8 +69,8 @@ impl Drop for Turn {
 }
 
 impl Backups {
-    /// The backups of the node that has these tables. Touches no disc. Must be called inside the tokio runtime that the work
-    /// shall be done by.
+    /// Creates the backup service for a node's catalog, without any I/O. Must be called inside the tokio
+    /// runtime that is to run the operations.
     #[must_use]
     pub fn new(catalog: Arc<Catalog>, node: impl Into<String>, places: BackupPaths) -> Arc<Self> {
         Arc::new(Self {
@@ -100,30 +100,30 @@ impl Backups {
         &self.catalog
     }
 
-    /// Counts since the start, and what is under way.
+    /// Counters since startup, and the running operation.
     #[must_use]
     pub fn statistics(&self) -> BackupStatistics {
         self.book.statistics()
     }
 
-    /// How long ago the newest backup known was taken.
+    /// The age of the newest known backup.
     #[must_use]
     pub fn newest_age_ms(&self) -> Option<u64> {
         let since_ms = self.book.statistics().newest_since_ms?;
         Some(self.catalog.monotonic_ms().saturating_sub(since_ms))
     }
 
-    /// How far the work under way has come.
+    /// The progress of the running operation.
     #[must_use]
     pub fn progress(&self) -> Arc<Progress> {
         self.progress.lock().clone()
     }
 
-    /// Takes a backup of these tables, or of all, beside readers and writers, as of one moment. Without a name it is
-    /// called after the node and the time. The work is done on a thread for such.
+    /// Takes a consistent online backup of the given tables, or of all tables, on a blocking thread. The
+    /// default name is made of the node name and the time.
     ///
     /// # Errors
-    /// `Busy`, `BadName`, `Exists`, `NoDirectory`, `Io`, `Table`. Then there is no such backup.
+    /// `Busy`, `BadName`, `Exists`, `NoDirectory`, `Io`, `Table`. No backup is created in these cases.
     pub async fn create(
         self: &Arc<Self>,
         name: Option<String>,
@@ -148,7 +148,7 @@ impl Backups {
                     "backup taken"
                 );
             }
-            // The one who asked is told; nothing is wrong with backups.
+            // These are the caller's errors and do not count as failed backups.
             Err(
                 BackupError::BadName(_) | BackupError::Exists(_) | BackupError::Table(TableError::NoTable(_)),
             ) => {}
@@ -160,16 +160,16 @@ impl Backups {
         taken
     }
 
-    /// Reads a backup to its end and checks all of it.
+    /// Reads and verifies a whole backup.
     ///
     /// # Errors
-    /// `Corrupt` with the table and the place, `Missing`, `BadName`, `NoDirectory`, `Io`.
+    /// `Corrupt` with the table and the offset, `Missing`, `BadName`, `NoDirectory`, `Io`.
     pub async fn verify(self: &Arc<Self>, name: &str) -> Result<Summary, BackupError> {
         let (own, name) = (self.clone(), name.to_owned());
         aside(&self.runtime, async move || own.backup_directory()?.read(&name)?.verify(|_| ())).await
     }
 
-    /// The backups in the directory, by name. Reads their headers.
+    /// Lists the backups in the directory with their headers, sorted by name.
     ///
     /// # Errors
     /// `NoDirectory`, `Io`.
@@ -187,11 +187,11 @@ impl Backups {
         aside(&self.runtime, async move || own.backup_directory()?.remove(&name)).await
     }
 
-    /// Restores a backup from the directory. The whole file is checked before anything is changed; then table after table
-    /// comes back, each as a whole. It goes on to its end when the caller is dropped.
+    /// Restores a backup from the directory. The whole file is verified before anything is changed, then the
+    /// tables are restored one by one, each in full. The restore continues if the caller is dropped.
     ///
     /// # Errors
-    /// `Busy`, and those of [`crate::restore`].
+    /// `Busy`, and the errors of [`crate::restore`].
     pub async fn restore(self: &Arc<Self>, name: &str, plan: RestorePlan) -> Result<Restored, BackupError> {
         let own = self.clone();
         let turn = self.begin("restore", name)?;
@@ -205,10 +205,10 @@ impl Backups {
         self.tell_restored(done)
     }
 
-    /// As [`Backups::restore`] from a file anywhere; for the program that embeds the node, not for its clients.
+    /// Like [`Backups::restore`], but from any path. Meant for the program that embeds the node, not for its clients.
     ///
     /// # Errors
-    /// As there.
+    /// The same as for `restore`.
     pub async fn restore_file(
         self: &Arc<Self>,
         file: &Path,
@@ -237,11 +237,11 @@ impl Backups {
         done
     }
 
-    /// Checks a backup of the directory and notes that the next start shall restore it before any client is served: Mnesia's
-    /// `install_fallback`. A note of before is replaced.
+    /// Verifies a backup and schedules its restore for the next start, before any client is served, like
+    /// Mnesia's `install_fallback`. Replaces any restore that is already scheduled.
     ///
     /// # Errors
-    /// `Unsupported` without a data directory; what a restore refuses; `Io`.
+    /// `Unsupported` without a data directory; any error from verifying a restore; `Io`.
     pub async fn restore_at_next_start(
         self: &Arc<Self>,
         name: &str,
@@ -260,7 +260,7 @@ impl Backups {
         .await
     }
 
-    /// What the next start would restore.
+    /// The restore that is scheduled for the next start, if any.
     ///
     /// # Errors
     /// `Io`, `Corrupt`.
@@ -269,7 +269,7 @@ impl Backups {
         aside(&self.runtime, async move || own.pending()?.map_or(Ok(None), |pending| pending.read())).await
     }
 
-    /// Lets the next start restore nothing: Mnesia's `uninstall_fallback`.
+    /// Cancels the restore scheduled for the next start, like Mnesia's `uninstall_fallback`.
     ///
     /// # Errors
     /// `Io`.
@@ -279,10 +279,11 @@ impl Backups {
         aside(&self.runtime, async move || own.pending()?.map_or(Ok(()), |pending| pending.remove())).await
     }
 
-    /// Does what a note in the data directory asks for. To be called at a start, before anybody is served.
+    /// Runs the pending restore, if there is one. Call this at startup, before serving clients.
     ///
     /// # Errors
-    /// What [`crate::restore`] refuses; the note stays, so nobody is served what is half restored.
+    /// The errors of [`crate::restore`]. The marker then remains, so that partially restored data is never
+    /// served.
     pub async fn finish_pending(self: &Arc<Self>) -> Result<Option<Restored>, BackupError> {
         let Some(note) = self.pending_restore().await? else { return Ok(None) };
         let own = self.clone();
@@ -297,7 +298,7 @@ impl Backups {
                 Err(BackupError::Unsupported(cause))
             };
             let restored = restore_noting(&own.catalog, open, &note.plan, &turn.progress, &Unnoted).await?;
-            // Durable before the note goes.
+            // The rows must be durable before the marker is removed.
             own.catalog.sync(STOP_WITHIN)?;
             own.pending()?.map_or(Ok(()), |pending| pending.remove())?;
             Ok(restored)
@@ -356,7 +357,7 @@ impl Backups {
         Ok(listed.iter().filter_map(time_ms).max())
     }
 
-    /// Gives up a backup that is under way and waits for a restore; nothing begins after that.
+    /// Cancels a running backup and waits for a running restore. No operation can start afterwards.
     pub async fn shutdown(&self) {
         self.progress.lock().stop();
         let ended = tokio::time::timeout(STOP_WITHIN, self.turn.acquire()).await;
@@ -385,7 +386,7 @@ impl Backups {
         let directory = self.places.backups.as_ref().ok_or(BackupError::NoDirectory)?;
         let opened = BackupDirectory::open(directory)?;
         if self.places.data.as_ref().is_some_and(|data| directory.starts_with(data)) {
-            // Nobody else writes there.
+            // No other node writes to this directory.
             opened.remove_drafts()?;
         }
         Ok(backup_directory.insert(opened).clone())
@@ -395,7 +396,7 @@ impl Backups {
         self.places.data.as_deref().map(Pending::open).transpose()
     }
 
-    /// Where a backup of the directory is, for a later start in whatever working directory.
+    /// The absolute path of a backup, so that a later start finds it from any working directory.
     fn path_of(&self, name: &str) -> Result<PathBuf, BackupError> {
         let directory = self.places.backups.as_ref().ok_or(BackupError::NoDirectory)?;
         let stem = name.strip_suffix(crate::SUFFIX).unwrap_or(name);
@@ -469,10 +470,10 @@ impl Turn {
     }
 }
 
-/// A backup anywhere in the file system.
+/// Opens a backup at any path.
 ///
 /// # Errors
-/// `Io`, and those of [`BackupReader::open`].
+/// `Io`, and the errors of [`BackupReader::open`].
 pub fn open_file(path: &Path) -> Result<BackupReader<BufReader<File>>, BackupError> {
     let name = path.display().to_string();
     let file = File::open(path).map_err(BackupError::io("open", &name))?;
@@ -484,7 +485,7 @@ fn no_data() -> BackupError {
     BackupError::Unsupported(cause.to_owned())
 }
 
-/// Runs work that reads and writes files on a thread for such. It goes on when the caller is dropped.
+/// Runs file I/O on a blocking thread. The work continues if the caller is dropped.
 async fn aside<T, F>(runtime: &Handle, work: impl FnOnce() -> F + Send + 'static) -> Result<T, BackupError>
 where
     T: Send + 'static,

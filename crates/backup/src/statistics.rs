@@ -1,4 +1,4 @@
-//! What the backups of a node have come to, for operators.
+//! Backup statistics for operators.
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -10,21 +10,21 @@ use serde::{Deserialize, Serialize};
 pub struct BackupReport {
     /// Its name.
     pub name: String,
-    /// Tables in it.
+    /// The number of tables.
     pub tables: u64,
-    /// Rows in it; of a bag, keys.
+    /// The number of rows. For a bag, keys are counted.
     pub rows: u64,
     /// Bytes of the rows before compression.
     pub raw_bytes: u64,
     /// Bytes of the file.
     pub bytes: u64,
-    /// The commit clock of the moment that it holds.
+    /// The commit clock of the snapshot.
     pub clock: u64,
-    /// When that was, in milliseconds since the epoch.
+    /// The time of the snapshot, in milliseconds since the epoch.
     pub created_ms: u64,
     /// How long it took.
     pub duration_ms: u64,
-    /// Tables of other nodes that are not in it, because this node has no copy of them.
+    /// Tables that are missing from the backup because this node has no copy of them.
     #[serde(default)]
     pub left_out: Vec<String>,
 }
@@ -40,25 +40,25 @@ pub(crate) fn partial_cause(BackupReport { name, left_out, .. }: &BackupReport) 
     format!("{name} lacks {tables}: this node has no copy, or a partition is unreachable")
 }
 
-/// Counts since the start.
+/// Counters since startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BackupStatistics {
     /// The last backup that was taken.
     pub last: Option<BackupReport>,
-    /// When the newest backup known was taken, in milliseconds since the epoch, also before the start.
+    /// The time of the newest known backup, in milliseconds since the epoch. It may predate this start.
     pub newest_ms: Option<u64>,
-    /// The same by the monotonic clock of the store, which its age is counted by.
+    /// The same time on the store's monotonic clock, from which the age is computed.
     pub(crate) newest_since_ms: Option<u64>,
     /// Backups that were taken.
     pub taken: u64,
-    /// Those that failed.
+    /// Backups that failed.
     pub failed: u64,
-    /// Why the last one failed, if none was taken since.
+    /// The error of the last backup, unless one has succeeded since.
     pub failure: Option<String>,
-    /// Restores that were done.
+    /// Restores that completed.
     pub restored: u64,
-    /// What is under way: a verb and a name.
+    /// The running operation, as a verb and a name.
     pub running: Option<String>,
 }
 
@@ -70,11 +70,11 @@ impl Book {
         self.0.lock().clone()
     }
 
-    /// `began_ms`: by the monotonic clock.
+    /// `began_ms` is on the monotonic clock.
     pub(crate) fn taken(&self, report: &BackupReport, began_ms: u64) {
         let mut statistics = self.0.lock();
         statistics.taken += 1;
-        // The last one is the newest, whatever the time was when the others were taken.
+        // The last backup is the newest, even if the wall clock has moved backwards.
         statistics.newest_ms = Some(report.created_ms);
         statistics.newest_since_ms = Some(began_ms);
         statistics.last = Some(report.clone());
@@ -91,7 +91,7 @@ impl Book {
         self.0.lock().restored += 1;
     }
 
-    /// The newest backup that was found; `since_ms`: by the monotonic clock.
+    /// Records the newest backup found in the directory, with its wall-clock and monotonic times.
     pub(crate) fn known(&self, newest: Option<(u64, u64)>) {
         let mut statistics = self.0.lock();
         if statistics.last.is_none() {

@@ -1,8 +1,8 @@
-//! Tables as text, for people and other programs: JSON lines, and CSV with a line of names.
+//! Exports and imports tables as JSON lines or as CSV with a header.
 //!
-//! What must stay true: what is exported and imported into a table with the same attributes is the same records, whatever
-//! terms they hold; memory is that of a batch, however long the file; an error of an import names its line, and everything
-//! before that line is in the table. Times to live are told if that is asked for.
+//! Invariants: exporting and then importing into a table with the same attributes reproduces the records,
+//! whatever terms they hold. Memory use is bounded by one batch. An import error names its line, and all
+//! earlier lines have been imported. Expiry times are exported on request.
 
 mod database;
 mod encoding;
@@ -35,19 +35,21 @@ use crate::error::BackupError;
 
 /// Records that an import writes in one commit.
 const BATCH_RECORDS: usize = 512;
-/// Bytes that an import writes in one commit, one record at least.
+/// Maximum bytes that an import writes in one commit. A commit always has at least one record.
 const BATCH_BYTES: usize = 1 << 20;
-/// The longest record of a text.
+/// The maximum text size of one record.
 const TEXT_BYTES_MAX: usize = 256 << 20;
 
 /// How records are written as text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TextFormat {
-    /// A JSON object a line, by attribute names; what JSON cannot say is tagged (see `mnemon_term::json`).
+    /// One JSON object per line, keyed by attribute name. Terms that JSON cannot express are tagged (see
+    /// `mnemon_term::json`).
     #[default]
     Jsonl,
-    /// RFC 4180 with a first line of attribute names. A field is read by its attribute's type: see `docs/backup.md`.
+    /// RFC 4180, with a header of attribute names. A field is parsed according to its attribute's type: see
+    /// `docs/backup.md`.
     Csv,
 }
 
@@ -64,7 +66,7 @@ impl FromStr for TextFormat {
     type Err = BackupError;
 
     /// # Errors
-    /// `Unsupported` for another word than `jsonl` and `csv`.
+    /// `Unsupported` for anything but `jsonl` and `csv`.
     fn from_str(text: &str) -> Result<Self, BackupError> {
         match text {
             "jsonl" => Ok(Self::Jsonl),
@@ -74,12 +76,12 @@ impl FromStr for TextFormat {
     }
 }
 
-/// What an export writes.
+/// The options of an export.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TextOptions {
-    /// How.
+    /// The output format.
     pub format: TextFormat,
-    /// Whether each record says when it expires, as [`EXPIRES_AT`].
+    /// Whether each record includes its expiry time, as [`EXPIRES_AT`].
     pub expiry: bool,
 }
 
@@ -89,8 +91,8 @@ impl From<TextFormat> for TextOptions {
     }
 }
 
-/// How the text of an import is read. Made of a [`TextFormat`] alone it fits what [`export`] writes and what spreadsheets save; the rest
-/// decides where a file may mean two things.
+/// Options for parsing an import. The defaults for a [`TextFormat`] read both the output of [`export`] and
+/// files saved by spreadsheets. The other fields resolve ambiguities.
 ///
 /// ```
 /// use mnemon_backup::text::{ImportOptions, TextFormat};
@@ -103,17 +105,18 @@ impl From<TextFormat> for TextOptions {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ImportOptions {
-    /// The form of the records.
+    /// The input format.
     pub format: TextFormat,
-    /// What stands between the fields of CSV; otherwise the heading shows whether it is a comma, a semicolon or a tab.
+    /// The CSV field delimiter. By default a comma, semicolon or tab is detected from the header.
     pub delimiter: Option<u8>,
-    /// What stands before the fraction of numbers, where the file does not show it.
+    /// The decimal mark, for files in which it is ambiguous.
     pub decimal: Option<DecimalMark>,
-    /// The encoding; otherwise UTF-8, or UTF-16 with a byte order mark.
+    /// The encoding. The default is UTF-8, or UTF-16 with a byte order mark.
     pub encoding: Option<TextEncoding>,
-    /// Columns of CSV that are left out, by their names.
+    /// The names of CSV columns to ignore.
     pub ignored_columns: Vec<String>,
-    /// Whether the values `""` and `"7"` of CSV keep their quotes. Otherwise they are the empty text and the text 7, as in exports.
+    /// Whether the CSV values `""` and `"7"` keep their quotes. By default they are read as the empty string
+    /// and the string 7, as in exports.
     pub keeps_quotes: bool,
 }
 
@@ -123,23 +126,24 @@ impl From<TextFormat> for ImportOptions {
     }
 }
 
-/// The schema that text of a table is written and read by: its own; for `db0`…`db15` that of keys and values.
+/// The schema of a table's text form: its own schema, or a key and a value for `db0`…`db15`.
 #[must_use]
 pub fn schema_of(table: &Table) -> Schema {
     if table.is_database() { database::schema(&table.name()) } else { table.schema().as_ref().clone() }
 }
 
-/// The schema of the text of a numbered database.
+/// The schema of a numbered database's text form.
 #[must_use]
 pub fn database_schema(name: &str) -> Schema {
     database::schema(name)
 }
 
-/// Writes the records of a table at a moment; how many there were. Of `db0`…`db15` keys and values are written as records of
-/// the attributes `key` and `value`, where an object is a hash. Blocks.
+/// Writes the records of a table from a snapshot, and returns their number. The keys and values of
+/// `db0`…`db15` are written as records with the attributes `key` and `value`, in which an object is a hash.
+/// This blocks.
 ///
 /// # Errors
-/// `Table` for a moment that was closed; `Io`.
+/// `Table` if the snapshot was closed; `Io`.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -212,17 +216,17 @@ pub fn export(
     Ok(count)
 }
 
-/// What an import did.
+/// The result of an import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ImportReport {
     /// Records that were read.
     pub records: u64,
-    /// How many of them took the place of another one: of the table, or of the same text.
+    /// The number of records that replaced another one, from the table or from earlier in the input.
     pub replaced: u64,
 }
 
-/// As [`import_reporting`]; gives how many records there were.
+/// Like [`import_reporting`], but returns only the number of records.
 ///
 /// # Errors
 /// As [`import_reporting`].
@@ -234,12 +238,12 @@ pub async fn import(
     import_reporting(table, options, input).await.map(|report| report.records)
 }
 
-/// Writes the records of a text into a table, over those that have their keys; a bag gets them beside its own. Some hundreds
-/// are one commit. Reads where it is called.
+/// Imports text into a table, committing a few hundred records at a time. Records replace those with the same
+/// key, except in a bag, where they are added. The input is read with blocking I/O on the calling task.
 ///
 /// # Errors
-/// `Line` for a line that is no record of the table; everything before it is in the table. `Table` when the table takes no
-/// writes: then a part of the lines may be in it. `Io`.
+/// `Line` for an invalid line; all earlier lines have been imported. `Table` if the table rejects writes;
+/// some lines may have been imported. `Io`.
 pub async fn import_reporting(
     table: &Table,
     options: impl Into<ImportOptions>,
@@ -274,7 +278,7 @@ pub async fn import_reporting(
     }
 }
 
-/// Gives how many others were replaced.
+/// Writes a batch. Returns the number of records that were replaced.
 async fn write(table: &Table, epoch: u64, batch: &[TextRecord]) -> Result<u64, BackupError> {
     if table.is_database() {
         let mut refused = None;
@@ -288,7 +292,7 @@ async fn write(table: &Table, epoch: u64, batch: &[TextRecord]) -> Result<u64, B
                 }
             }
         }
-        // What stands before a bad line is in the table.
+        // The lines before an invalid one are still imported.
         let replaced = table.submit_all(ops).await?;
         refused.map_or(Ok(replaced), Err)
     } else {
@@ -297,10 +301,10 @@ async fn write(table: &Table, epoch: u64, batch: &[TextRecord]) -> Result<u64, B
     }
 }
 
-/// Appends a record as a line of JSON, with its expiry if there is one to tell.
+/// Appends a record as a JSON line, with its expiry if one is given.
 ///
 /// # Errors
-/// `Table` when the names do not fit it.
+/// `Table` if `names` does not match the record.
 pub fn put_json(
     record: RecordRef<'_>,
     names: &[&str],

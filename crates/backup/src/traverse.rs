@@ -1,4 +1,4 @@
-//! Walking a backup record by record, and writing another one on the way: Mnesia's `traverse_backup`.
+//! Traverses and rewrites a backup record by record, like Mnesia's `traverse_backup`.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -14,21 +14,21 @@ use crate::format::{BackedTable, BackupHeader};
 use crate::reader::{BackupReader, Part, RowBlock, Summary};
 use crate::writer::{BackupWriter, Written};
 
-/// What becomes of a record when a backup is rewritten.
+/// What to do with a record when a backup is rewritten.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Rewritten {
-    /// It stays.
+    /// Keep the record.
     AsItIs,
-    /// It is left out.
+    /// Omit the record.
     Gone,
-    /// These records stand in its place, with its expiry. Not for the values of `db0`…`db15`.
+    /// Replace the record with these, which inherit its expiry. Not allowed for the values of `db0`…`db15`.
     Becomes(Vec<Record>),
 }
 
-/// Visits everything that a backup holds, in the order of the file, and checks all of it.
+/// Visits and verifies every entry of a backup, in file order.
 ///
 /// # Errors
-/// `visit`'s own, which end the walk; `Corrupt`, `Io`.
+/// Any error from `visit`, which ends the traversal; `Corrupt`, `Io`.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -83,12 +83,14 @@ pub fn traverse<R: Read>(
     Ok(summary)
 }
 
-/// Writes a backup that differs from another one: `tables` gives each table's new shape, or `None` to leave it out; `records`
-/// says what becomes of each entry. `open` opens the backup from its beginning; it is called twice, as the tables stand in the
-/// header of the new one. Its clock and time are those of the old one, its `id` is new.
+/// Writes a transformed copy of a backup. `tables` returns each table's new description, or `None` to omit
+/// it, and `records` decides what happens to each entry. `open` must open the backup at its beginning. It is
+/// called twice, because the new header lists the tables. The copy keeps the original's clock and time but
+/// has a new `id`.
 ///
 /// # Errors
-/// `Misfit` for a record that does not fit its table's new shape, `tables`' and `records`' own, `Corrupt`, `Io`.
+/// `Misfit` if a record does not fit its table's new schema; any error from `tables` or `records`; `Corrupt`,
+/// `Io`.
 pub fn rewrite<R: Read, W: Write>(
     mut open: impl FnMut() -> Result<BackupReader<R>, BackupError>,
     (name, id, out): (&str, [u8; 16], W),
@@ -145,7 +147,7 @@ fn checked<'b>(
     })
 }
 
-/// The rows that stand in the place of one.
+/// The rows that replace one row.
 fn rewritten(
     table: &BackedTable,
     shape: &BackedTable,

@@ -1,4 +1,4 @@
-//! Writing a backup: tables and rows in, blocks out; memory for one block.
+//! Writes tables and rows as the blocks of a backup, buffering one block at a time.
 
 use std::io::{self, Write};
 
@@ -11,13 +11,13 @@ use crate::format::{BackedTable, BackupHeader, BlockHeader, BlockKind, ENTRY_MAX
 /// Bytes of rows in a block before it is compressed and checksummed.
 const BLOCK_BYTES: usize = 128 << 10;
 
-/// What a backup has come to.
+/// The totals of a written backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Written {
-    /// Tables.
+    /// The number of tables.
     pub tables: u64,
-    /// Rows; of a bag, keys.
+    /// The number of rows. For a bag, keys are counted.
     pub rows: u64,
     /// Bytes of the rows before compression.
     pub raw_bytes: u64,
@@ -25,7 +25,7 @@ pub struct Written {
     pub bytes: u64,
 }
 
-/// Writes one backup to whatever takes bytes. It is complete only after [`BackupWriter::finish`].
+/// Writes one backup to any writer. It is complete only after [`BackupWriter::finish`].
 ///
 /// ```
 /// use mnemon_backup::{BackedTable, BackupHeader, BackupMeta, BackupReader, BackupWriter};
@@ -53,14 +53,14 @@ pub struct BackupWriter<W> {
     block_entries: u32,
     entry: Vec<u8>,
     number: u32,
-    /// Of the table that was begun.
+    /// The totals of the current table.
     table: Option<Totals>,
     totals: Totals,
     bytes: u64,
 }
 
 impl<W: Write> BackupWriter<W> {
-    /// Begins a backup; `name` is what errors call it.
+    /// Starts a backup. `name` identifies it in errors.
     ///
     /// # Errors
     /// `Io`.
@@ -82,7 +82,7 @@ impl<W: Write> BackupWriter<W> {
         Ok(writer)
     }
 
-    /// Begins a table, and ends the one before.
+    /// Starts a table, ending the previous one.
     ///
     /// # Errors
     /// `Io`.
@@ -94,10 +94,10 @@ impl<W: Write> BackupWriter<W> {
         Ok(())
     }
 
-    /// Appends a row of the table that was begun.
+    /// Appends a row to the current table.
     ///
     /// # Errors
-    /// `Io`, also without a table or for a row beyond 1 GiB.
+    /// `Io`, also if no table was started or the row exceeds 1 GiB.
     pub fn push(&mut self, row: &Row) -> Result<(), BackupError> {
         self.entry.clear();
         self.entry = row_image::encode(row, std::mem::take(&mut self.entry))?;
@@ -115,7 +115,7 @@ impl<W: Write> BackupWriter<W> {
         if self.block.len() >= BLOCK_BYTES { self.end_block() } else { Ok(()) }
     }
 
-    /// What has been written so far; rows of an unfinished block are not counted.
+    /// The totals so far, excluding the rows of the unfinished block.
     #[must_use]
     pub fn written(&self) -> Written {
         let table = self.table.unwrap_or_default();
@@ -127,7 +127,7 @@ impl<W: Write> BackupWriter<W> {
         }
     }
 
-    /// Completes the backup and gives back where it went, flushed.
+    /// Completes the backup, and flushes and returns the writer.
     ///
     /// # Errors
     /// `Io`.

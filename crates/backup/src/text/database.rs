@@ -1,7 +1,8 @@
-//! Values of `db0`…`db15` as records of two attributes, `key` and `value`, so that the same text says them.
+//! Maps the values of `db0`…`db15` to records with the attributes `key` and `value`, so that they use the
+//! same text formats as tables.
 //!
-//! A string is its bytes: text where they are UTF-8, `{"$binary":"base64"}` where not. Each type of collection has its form in
-//! its `formats.rs` below `store/src/collection/`.
+//! A string is written as text if it is UTF-8, and as `{"$binary":"base64"}` otherwise. Each collection type
+//! defines its form in its `formats.rs` below `store/src/collection/`.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use mnemon_store::{Collection, Expiry, Op, Row, Value, When};
 use mnemon_table::schema::{AttributeType, Schema};
 use mnemon_term::{Record, RecordRef, Term};
 
-/// The schema of that text.
+/// The schema of these records.
 pub(super) fn schema(name: &str) -> Schema {
     Schema::builder(name)
         .attribute("key", AttributeType::Binary)
@@ -19,13 +20,13 @@ pub(super) fn schema(name: &str) -> Schema {
         .expect("names of databases are names of tables, and the attributes are fixed")
 }
 
-/// How a field of CSV is read and written: values stand as they are, as keys do.
+/// The type used for CSV fields, so that values are written verbatim, like keys.
 pub(super) const FIELD: AttributeType = AttributeType::Binary;
 
-/// The record that a row is written as.
+/// Converts a row to a record.
 ///
 /// # Errors
-/// As of a record that is too large.
+/// If the record is too large.
 pub(super) fn record_of(row: &Row) -> Result<Record, mnemon_term::Error> {
     let bytes = |bytes: &[u8]| Term::Binary(bytes.to_vec());
     let value = match row.value() {
@@ -35,10 +36,10 @@ pub(super) fn record_of(row: &Row) -> Result<Record, mnemon_term::Error> {
     Record::new(&[bytes(row.key()), value])
 }
 
-/// The operation that makes the value of a record.
+/// The operation that stores a record's value.
 ///
 /// # Errors
-/// What is wrong, in words.
+/// A message that describes the problem.
 pub(super) fn op_of(record: RecordRef<'_>, expiry: Option<Expiry>) -> Result<Op<'static>, String> {
     let expiry = expiry.unwrap_or(Expiry::Never);
     let terms = record.to_terms().map_err(|cause| cause.to_string())?;

@@ -1,4 +1,4 @@
-//! The encoding of a text: UTF-8, UTF-16 with a byte order mark as spreadsheets write it, or another one that is named.
+//! Input encodings: UTF-8, UTF-16 with a byte order mark as written by spreadsheets, or an explicitly named encoding.
 
 use std::fmt;
 use std::io::{BufReader, Read};
@@ -11,7 +11,7 @@ use crate::error::BackupError;
 
 const PIECE_BYTES: usize = 64 << 10;
 
-/// An encoding by its name, as of the web's standard: `windows-1252`, `iso-8859-2`, `shift_jis`, `utf-16le`, …
+/// An encoding, named as in the WHATWG Encoding Standard: `windows-1252`, `iso-8859-2`, `shift_jis`, `utf-16le`, …
 ///
 /// ```
 /// use mnemon_backup::text::TextEncoding;
@@ -27,7 +27,7 @@ impl FromStr for TextEncoding {
     type Err = BackupError;
 
     /// # Errors
-    /// `Unsupported` for a name that the standard does not have.
+    /// `Unsupported` for a name that the standard does not define.
     fn from_str(name: &str) -> Result<Self, BackupError> {
         let unknown =
             || format!("there is no encoding {name:?}; write windows-1252, utf-16le, shift_jis or the like");
@@ -41,7 +41,7 @@ impl fmt::Display for TextEncoding {
     }
 }
 
-/// A text as UTF-8, without a byte order mark. Bytes that are not UTF-8 stay as they are where no encoding was named.
+/// The input as UTF-8, without a byte order mark. If no encoding was named, invalid bytes pass through unchanged.
 pub(super) type Decoded<R> = BufReader<DecodeReaderBytes<R, Vec<u8>>>;
 
 pub(super) fn decode<R: Read>(input: R, encoding: Option<TextEncoding>) -> Decoded<R> {
@@ -53,10 +53,10 @@ pub(super) fn decode<R: Read>(input: R, encoding: Option<TextEncoding>) -> Decod
     BufReader::with_capacity(PIECE_BYTES, decoder)
 }
 
-/// A text of UTF-8.
+/// Validates UTF-8.
 ///
 /// # Errors
-/// What is wrong, in words.
+/// A message that suggests naming the encoding.
 pub(super) fn utf8(text: &[u8]) -> Result<&str, String> {
     std::str::from_utf8(text).map_err(|_| {
         let shown = String::from_utf8_lossy(text.get(..40).unwrap_or(text));

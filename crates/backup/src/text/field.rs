@@ -1,10 +1,12 @@
-//! Terms as fields of CSV, by their attribute's type.
+//! Converts between terms and CSV fields, according to the attribute's type.
 //!
-//! An empty field is `nil`. Numbers, texts, atoms and truth values stand as they are; where that would read back as something
-//! else (an empty text, one that begins with a quote), and for everything without a plain form, the field is JSON.
+//! An empty field is `nil`. Numbers, strings, atoms and booleans are written verbatim. A field is JSON if the
+//! verbatim form would read back differently (an empty string, or one that begins with a quote) or if the
+//! term has no plain form.
 //!
-//! Files of other programs do not know this. So a field is taken for JSON only where an export writes such JSON: `"Big Al"` keeps its
-//! quotes, since an export would have written the text within them as it stands.
+//! Files from other programs do not follow this convention, so a field is parsed as JSON only where an export
+//! would have written JSON. `"Big Al"` keeps its quotes, because an export would have written the enclosed
+//! text verbatim.
 
 use mnemon_table::schema::{AttributeType, Schema};
 use mnemon_term::{RecordRef, Term, TermRef, json};
@@ -15,7 +17,7 @@ use super::{database, lifetime};
 
 /// Appends a record as a line.
 ///
-/// `told`: when it expires, if that is a column too.
+/// `told` is the expiry time, if the export has that column.
 pub(super) fn put_record(
     record: RecordRef<'_>,
     schema: &Schema,
@@ -35,14 +37,14 @@ pub(super) fn put_record(
         lifetime::put_field(expires_at, &mut text);
         fields.push(text);
     }
-    // A row without any value is passed over, as spreadsheets leave them behind.
+    // An import skips rows without any value, because spreadsheets leave such rows behind.
     if let (true, Some(key)) = (fields.iter().all(Vec::is_empty), fields.first_mut()) {
         key.extend_from_slice(b"null");
     }
     put_line(&fields, out);
 }
 
-/// Appends fields as a line, quoted where need be.
+/// Appends fields as a line, quoting them where necessary.
 pub(crate) fn put_line(fields: &[Vec<u8>], out: &mut Vec<u8>) {
     for (place, field) in fields.iter().enumerate() {
         if place > 0 {
@@ -61,7 +63,7 @@ pub(crate) fn put_line(fields: &[Vec<u8>], out: &mut Vec<u8>) {
     out.push(b'\n');
 }
 
-/// Other programs take blanks at the ends away.
+/// Whether a field has leading or trailing whitespace, which other programs trim unless it is quoted.
 fn is_spaced(field: &[u8]) -> bool {
     field.first().is_some_and(u8::is_ascii_whitespace) || field.last().is_some_and(u8::is_ascii_whitespace)
 }
@@ -92,10 +94,10 @@ fn is_plain(text: &[u8], marks: &[u8]) -> bool {
     text.first().is_some_and(|first| !marks.contains(first))
 }
 
-/// Reads a field. What the type does not admit is left to the schema's check.
+/// Parses a field. Values that the type does not allow are left for the schema check to reject.
 ///
 /// # Errors
-/// What is wrong, in words.
+/// A message that describes the problem.
 pub(super) fn take(field: &[u8], takes: AttributeType, numbers: NumberFormat) -> Result<Term, String> {
     if field.is_empty() {
         return Ok(Term::nil());
@@ -140,13 +142,13 @@ pub(super) fn take(field: &[u8], takes: AttributeType, numbers: NumberFormat) ->
     }
 }
 
-/// Whether a field is a text that begins with a quote, which [`take`] may read as a JSON string.
+/// Whether a field is a string that begins with a quote, which [`take`] may read as a JSON string.
 pub(super) fn is_quoted_text(field: &[u8], takes: AttributeType) -> bool {
     field.first() == Some(&b'"')
         && matches!(takes, AttributeType::String | AttributeType::Binary | AttributeType::Any)
 }
 
-/// The text of a JSON string, if an export writes it as one.
+/// Decodes a JSON string, but only if an export would have written it as one.
 fn quoted(field: &str, takes: AttributeType) -> Option<Term> {
     if !field.starts_with('"') {
         return None;
@@ -155,7 +157,7 @@ fn quoted(field: &str, takes: AttributeType) -> Option<Term> {
     matches!(&term, Term::Binary(text) if needs_quotes(text, takes)).then_some(term)
 }
 
-/// Whether a text would read back as something else if it stood there as it is.
+/// Whether a string would read back differently if it were written verbatim.
 fn needs_quotes(text: &[u8], takes: AttributeType) -> bool {
     match takes {
         AttributeType::Any => text.is_empty() || json::parse(text).is_ok(),
@@ -164,7 +166,8 @@ fn needs_quotes(text: &[u8], takes: AttributeType) -> bool {
     }
 }
 
-/// A field without a type. It is more than a text only if it would be written as it stands: `007`, `1E5` and `0.10` are texts.
+/// Parses an untyped field. It is a string unless its parsed value would be exported identically: `007`,
+/// `1E5` and `0.10` are strings.
 fn any(field: &str) -> Term {
     if field.starts_with('"') {
         return quoted(field, AttributeType::Any).unwrap_or_else(|| field.into());
@@ -253,7 +256,7 @@ mod tests {
                 reads(text, takes, Term::from(text));
             }
         }
-        // Only an export of a column without a type writes those of numbers.
+        // An export quotes numeric strings only in untyped columns.
         reads("\"5\"", T::String, Term::from("\"5\""));
         reads("\"5\"", T::Any, Term::from("5"));
         for text in ["01069", "1E5", "0.10", "+5", " 5", "TRUE", "99999999999999999999"] {

@@ -1,4 +1,4 @@
-//! The first row of a CSV file, which says what its columns hold, and by that also how the file is delimited.
+//! Parses the header of a CSV file, which names the columns and reveals the delimiter.
 
 use std::io::BufRead;
 
@@ -8,28 +8,28 @@ use super::rows::{Row, Rows, Style};
 use super::{EXPIRES_AT, ImportOptions};
 use crate::error::BackupError;
 
-/// What spreadsheets put between fields, the most usual first.
+/// The delimiters that spreadsheets use, most common first.
 const DELIMITERS: [u8; 3] = [b',', b';', b'\t'];
-/// How many rows are looked at for a heading that stands below a title.
+/// The number of rows searched for a header below a title.
 const TITLE_ROWS: usize = 10;
 
-/// What a column of CSV holds.
+/// The meaning of a CSV column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Column {
-    /// The attribute at this place.
+    /// The attribute at this index.
     Attribute(usize),
     /// When the record expires.
     ExpiresAt,
-    /// Something that is left out.
+    /// An ignored column.
     Ignored,
-    /// Nothing: the heading has no name for it.
+    /// A column without a name in the header.
     Unnamed,
 }
 
-/// Reads the heading; of an empty text no columns.
+/// Reads the header. Empty input has no columns.
 ///
 /// # Errors
-/// `Line` for one that does not name the key, or names what is no attribute; `Io`.
+/// `Line` if the header lacks the key or names an unknown attribute; `Io`.
 pub(super) fn read<R: BufRead>(
     rows: &mut Rows<R>,
     schema: &Schema,
@@ -52,7 +52,7 @@ pub(super) fn read<R: BufRead>(
         best.1
     });
     rows.split_by(delimiter);
-    // `id, name`: then the spaces before values mean nothing either, and quotes stand behind them.
+    // With a header like `id, name`, spaces before values are ignored too, and an opening quote follows them.
     let has_spaces =
         rows.row.fields().nth(1).is_some() && rows.row.fields().skip(1).all(|name| name.starts_with(b" "));
     rows.split_by(Style { delimiter, has_spaces });
@@ -61,7 +61,7 @@ pub(super) fn read<R: BufRead>(
         Ok(columns) => return Ok(columns),
         Err(cause) => cause,
     };
-    // It may be a title, with the heading below it.
+    // The row may be a title, with the header below it.
     let is_key = |name: &[u8]| column(name, schema) == Some(Column::Attribute(0));
     for _ in 0..TITLE_ROWS {
         if rows.row.fields().any(is_key) || !rows.next()? {
@@ -79,9 +79,9 @@ pub(super) fn read<R: BufRead>(
     Err(BackupError::Line { line, cause: refused })
 }
 
-/// The first line that some spreadsheets write for others: `sep=;`.
+/// Parses the `sep=;` line that some spreadsheets write first.
 fn named_delimiter(row: &Row) -> Option<u8> {
-    // The delimiter may be the comma, which has parted it.
+    // If the delimiter is a comma, it has split the line, so join the fields again.
     let text = row.fields().collect::<Vec<_>>().join(&b',');
     match text.strip_prefix(b"sep=") {
         Some([delimiter]) => Some(*delimiter),
@@ -89,13 +89,13 @@ fn named_delimiter(row: &Row) -> Option<u8> {
     }
 }
 
-/// A character that splits a name into several, of which one is the key's.
+/// Finds a character that splits `name` into parts, one of which names the key.
 fn delimiter_in(name: &str, schema: &Schema) -> Option<char> {
     let is_key = |part: &str| column(part.trim_matches('"').as_bytes(), schema) == Some(Column::Attribute(0));
     "|,;\t:^~#!/ ".chars().find(|sign| name.contains(*sign) && name.split(*sign).any(is_key))
 }
 
-/// What a name stands for. Case and spaces around it count only where two attributes differ by nothing else.
+/// Resolves a column name. Case and surrounding spaces matter only if two attributes differ in nothing else.
 fn column(name: &[u8], schema: &Schema) -> Option<Column> {
     let name = std::str::from_utf8(name).ok()?;
     let of = |place: u16| Column::Attribute(usize::from(place));
@@ -113,7 +113,7 @@ fn column(name: &[u8], schema: &Schema) -> Option<Column> {
 }
 
 /// # Errors
-/// What is wrong with the heading, in words.
+/// A message that describes the problem with the header.
 fn columns(row: &Row, schema: &Schema, ignored: &[String]) -> Result<Vec<Column>, String> {
     let mut columns = Vec::new();
     let mut unknown = Vec::new();

@@ -1,7 +1,7 @@
-//! When a record expires, as text: one more member or column, `$expires_at`, which no attribute can be called.
+//! Expiry times in text: an extra JSON member or CSV column `$expires_at`, which is not a valid attribute name.
 //!
-//! Its value is the time in milliseconds since the epoch, or `"never"`. Left out (in CSV: empty), a record gets the table's own
-//! time to live, and a value of `db0`…`db15` none.
+//! Its value is a time in milliseconds since the epoch, or `"never"`. If it is missing (or empty in CSV), a
+//! record gets the table's default TTL, and a value of `db0`…`db15` never expires.
 
 use mnemon_store::Expiry;
 use mnemon_term::{Record, Term, json};
@@ -10,7 +10,7 @@ use mnemon_term::{Record, Term, json};
 pub const EXPIRES_AT: &str = "$expires_at";
 const NEVER: &str = "never";
 
-/// As a field of CSV; JSON has the word in quotes.
+/// Appends the expiry as a CSV field, in which `never` is unquoted.
 pub(super) fn put_field(expires_at: Option<u64>, out: &mut Vec<u8>) {
     match expires_at {
         Some(at_ms) => out.extend_from_slice(at_ms.to_string().as_bytes()),
@@ -18,7 +18,7 @@ pub(super) fn put_field(expires_at: Option<u64>, out: &mut Vec<u8>) {
     }
 }
 
-/// As one more member of the object that `line` ends with, which has members.
+/// Adds the expiry to the non-empty JSON object at the end of `line`.
 pub(super) fn put_member(expiry: Expiry, line: &mut Vec<u8>) {
     let text = match expiry {
         Expiry::At(at_ms) => at_ms.to_string(),
@@ -30,7 +30,7 @@ pub(super) fn put_member(expiry: Expiry, line: &mut Vec<u8>) {
 }
 
 /// # Errors
-/// What is wrong, in words.
+/// A message that describes the problem.
 pub(super) fn take_field(field: &[u8]) -> Result<Option<Expiry>, String> {
     match std::str::from_utf8(field) {
         Ok("") => Ok(None),
@@ -56,10 +56,10 @@ fn refusal(found: &str) -> String {
     format!("{EXPIRES_AT} is {found}; write milliseconds since the epoch, \"never\", or leave it out")
 }
 
-/// A record of a line of JSON, and when it expires if the line says so.
+/// Parses a JSON line into a record and its expiry, if present.
 ///
 /// # Errors
-/// What is wrong, in words.
+/// A message that describes the problem.
 pub(super) fn take_line(text: &[u8], names: &[&str]) -> Result<(Record, Option<Expiry>), String> {
     let told = |cause: mnemon_term::Error| cause.to_string();
     let is_object = text.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'{');

@@ -1,14 +1,15 @@
-//! Numbers as people and spreadsheets write them: `+5`, `.5`, `1,250.50`, `1250,5`.
+//! Parses numbers as people and spreadsheets write them: `+5`, `.5`, `1,250.50`, `1250,5`.
 //!
-//! A point and a comma may each part the fraction or groups of thousands. What stands there decides where it can; the delimiter of the
-//! file decides for a single mark; what is left is an error that names the option.
+//! A point or a comma can be either the decimal mark or a thousands separator. The number itself decides
+//! where possible, and the file's delimiter decides for a single mark. Any remaining ambiguity is an error
+//! that names the option.
 
 use std::fmt;
 use std::str::FromStr;
 
 use crate::error::BackupError;
 
-/// What stands before the fraction of a number.
+/// The character before the fractional part of a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DecimalMark {
     /// `1250.5`, and `1,250.5`.
@@ -49,13 +50,13 @@ impl FromStr for DecimalMark {
 /// How the numbers of a file are written.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NumberFormat {
-    /// The mark that was asked for.
+    /// The mark given in the options.
     pub(super) mark: Option<DecimalMark>,
-    /// The one that the file's delimiter suggests; a tab suggests none.
+    /// The mark that the file's delimiter suggests. A tab suggests none.
     pub(super) usual: Option<DecimalMark>,
 }
 
-/// A number in parts, each of digits.
+/// A number, split into its groups of digits.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Number {
     is_negative: bool,
@@ -66,7 +67,7 @@ pub(super) struct Number {
 
 impl Number {
     /// # Errors
-    /// What is wrong, in words.
+    /// A message that describes the problem.
     pub(super) fn read(text: &str, format: NumberFormat) -> Result<Self, String> {
         let no_number = || format!("{text:?} is no number");
         let bare = text.trim();
@@ -95,13 +96,13 @@ impl Number {
         Ok(Self { is_negative, whole, fraction: fraction.to_owned(), exponent })
     }
 
-    /// As JSON, as an integer if it is one: `2.0` is.
+    /// The number as a JSON integer, if it is whole, like `2.0`.
     pub(super) fn as_integer(&self) -> Option<String> {
         let is_whole = self.exponent.is_none() && self.fraction.bytes().all(|digit| digit == b'0');
         is_whole.then(|| self.sign_and_whole())
     }
 
-    /// As JSON, in the form in which it was written.
+    /// The number as JSON, in the form in which it was written.
     pub(super) fn as_written(&self) -> String {
         let mut text = self.sign_and_whole();
         if !self.fraction.is_empty() {
@@ -125,7 +126,7 @@ fn all_digits(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// The mark before the fraction, if there is one; nothing at all when it may be either.
+/// The decimal mark: `Some(None)` if there is none, and `None` if it is ambiguous.
 fn decimal_mark(digits: &str, format: NumberFormat) -> Option<Option<char>> {
     if let Some(mark) = format.mark {
         return Some(Some(mark.character()));
@@ -147,7 +148,7 @@ fn decimal_mark(digits: &str, format: NumberFormat) -> Option<Option<char>> {
     }
 }
 
-/// The digits of a whole number in which one sign may part groups of three.
+/// Removes one kind of thousands separator from an integer.
 fn without_groups(whole: &str, decimal: Option<char>) -> Option<String> {
     if all_digits(whole) {
         return Some(whole.to_owned());

@@ -1,16 +1,16 @@
-//! Records of JSON: an object a line, objects over several lines, or one array of them.
+//! Splits JSON input into records: one object per line, multi-line objects, or one array of objects.
 
 use std::io::BufRead;
 
 use super::TEXT_BYTES_MAX;
 use crate::error::BackupError;
 
-/// The values of a text one after the other, each as it stands there.
+/// Reads JSON values one by one as raw text.
 pub(super) struct Objects<R> {
     input: R,
-    /// The line that the next byte stands on, from 1.
+    /// The line of the next byte, from 1.
     line: u64,
-    /// The value that was read last, and where it begins.
+    /// The last value read, and the line where it begins.
     pub(super) text: Vec<u8>,
     pub(super) begins_at: u64,
     list: List,
@@ -24,12 +24,12 @@ enum List {
     None,
     /// Before the first record.
     Begun,
-    /// Behind a record.
+    /// After a record.
     Inside,
     Ended,
 }
 
-/// How deep in arrays and objects a reader is.
+/// The reader's nesting depth in arrays and objects.
 #[derive(Default)]
 struct Nesting {
     depth: usize,
@@ -60,10 +60,11 @@ impl<R: BufRead> Objects<R> {
         Self { input, line: 1, text: Vec::new(), begins_at: 1, list: List::Unknown }
     }
 
-    /// Reads the next value into `text`; whether there was one. What is no object and no array is read to the end of its line.
+    /// Reads the next value into `text`, and returns whether there was one. Anything other than an object or
+    /// array is read to the end of its line.
     ///
     /// # Errors
-    /// `Line` for a value that does not end, or what is not JSON between values; `Io`.
+    /// `Line` for an unterminated value or invalid JSON between values; `Io`.
     pub(super) fn next(&mut self) -> Result<bool, BackupError> {
         self.text.clear();
         let Some(first) = self.skip_blanks()? else {
@@ -100,8 +101,8 @@ impl<R: BufRead> Objects<R> {
                         self.list = List::Begun;
                         return self.next();
                     }
-                    // An array of objects is a list of records, unless the object is a term such as {"$tuple":[…]}: then it is the key
-                    // of a record by position.
+                    // An array of objects is a list of records, unless the first object is a tagged term such
+                    // as {"$tuple":[…]}. That is the key of a positional record.
                     Some(b'{') => {
                         self.begins_at = self.line;
                         self.read_value(&mut Nesting::default())?;
@@ -127,7 +128,7 @@ impl<R: BufRead> Objects<R> {
         BackupError::Line { line: self.line, cause: cause.to_owned() }
     }
 
-    /// The next byte that is no white space, which stays in the input.
+    /// Skips whitespace and peeks at the next byte.
     fn skip_blanks(&mut self) -> Result<Option<u8>, BackupError> {
         loop {
             let piece = self.input.fill_buf().map_err(BackupError::io("read", "the text"))?;
@@ -144,12 +145,12 @@ impl<R: BufRead> Objects<R> {
 
     /// Appends to `text` until the value ends.
     fn read_value(&mut self, nesting: &mut Nesting) -> Result<(), BackupError> {
-        // A text that is no JSON is found before much of what stands behind it has been read.
+        // Check the syntax as the text grows, so that invalid JSON is detected before much more is read.
         let mut checked_at = 0;
         loop {
             let piece = self.input.fill_buf().map_err(BackupError::io("read", "the text"))?;
             if piece.is_empty() {
-                // What there is of it says best what is missing.
+                // Parsing the partial value gives the best error message.
                 return Ok(());
             }
             let is_line =
@@ -175,7 +176,7 @@ impl<R: BufRead> Objects<R> {
         }
     }
 
-    /// Why `text` is no record: `cause`, with the line of the file.
+    /// The error for an invalid `text`: `cause`, with the line number in the file.
     pub(super) fn refused(&self, cause: String) -> BackupError {
         let Some(fault) = fault(&self.text) else { return BackupError::Line { line: self.begins_at, cause } };
         let cause = cause.rsplit_once(" at line ").map(|(cause, _)| cause.to_owned()).unwrap_or(cause);
@@ -187,13 +188,13 @@ fn fault(text: &[u8]) -> Option<serde_json::Error> {
     serde_json::from_slice::<serde::de::IgnoredAny>(text).err()
 }
 
-/// A text that goes on, without the number at its end: `0.` alone is wrong, and `0.5` is not.
+/// Strips a trailing number from incomplete text, because `0.` is invalid on its own but may continue as `0.5`.
 fn without_number(text: &[u8]) -> &[u8] {
     let is_outside = |byte: &u8| !byte.is_ascii_digit() && !b"+-.eE".contains(byte);
     text.get(..text.iter().rposition(is_outside).map_or(0, |last| last + 1)).unwrap_or_default()
 }
 
-/// Whether an object is a term that JSON has no form for.
+/// Whether an object is the tagged form of a term that JSON cannot express.
 fn is_tagged(object: &[u8]) -> bool {
     let inner = object.strip_prefix(b"{").unwrap_or(object).trim_ascii_start();
     inner.starts_with(b"\"$") && !inner.starts_with(b"\"$expires_at")

@@ -1,4 +1,4 @@
-//! Records from text, one by one, each with the number of its line.
+//! Parses text into records, each with its line number.
 
 use std::io::BufRead;
 
@@ -14,18 +14,18 @@ use super::rows::Rows;
 use super::{DecimalMark, ImportOptions, TextFormat, database, field, lifetime};
 use crate::error::BackupError;
 
-/// A record of a text.
+/// A parsed record.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TextRecord {
-    /// Where it stands, from 1.
+    /// The line number, from 1.
     pub line: u64,
-    /// It; of a database, a key and a value.
+    /// The record. For a numbered database, it is a key and a value.
     pub record: Record,
-    /// When it expires; `None`: the text does not say.
+    /// The expiry, or `None` if the text does not specify one.
     pub expiry: Option<Expiry>,
 }
 
-/// The records of a text. After an error there is nothing more.
+/// An iterator over the records of a text. It ends after the first error.
 pub struct Lines<'s, R> {
     schema: &'s Schema,
     is_database: bool,
@@ -38,7 +38,7 @@ enum Form<R> {
     Csv(Box<Table<R>>),
 }
 
-/// A file of CSV behind its heading.
+/// A CSV file whose header has been read.
 struct Table<R> {
     rows: Rows<Decoded<R>>,
     columns: Vec<Column>,
@@ -46,11 +46,12 @@ struct Table<R> {
     keeps_quotes: bool,
 }
 
-/// The records of a text, each checked against the schema and with the number of its line, from 1. `is_database`: the text is of a
-/// numbered database, and `schema` what [`super::database_schema`] gives.
+/// Parses text into records, each checked against the schema and given its line number, from 1. For a
+/// numbered database, set `is_database` and pass the schema from [`super::database_schema`].
 ///
 /// # Errors
-/// `Line` for a first line of CSV that does not name the table's attributes, `Io`. Later, item by item: `Line`, `Io`.
+/// `Line` if a CSV header does not match the table's attributes; `Io`. Each item can also fail with `Line` or
+/// `Io`.
 pub fn records<R: BufRead>(
     options: impl Into<ImportOptions>,
     schema: &Schema,
@@ -64,7 +65,7 @@ pub fn records<R: BufRead>(
         TextFormat::Csv => {
             let mut rows = Rows::new(input);
             let columns = heading::read(&mut rows, schema, &options)?;
-            // Where a comma parts the fraction of numbers, spreadsheets take the semicolon to part fields.
+            // In locales with a decimal comma, spreadsheets separate fields with semicolons.
             let usual = match rows.delimiter() {
                 b';' => Some(DecimalMark::Comma),
                 b',' => Some(DecimalMark::Point),
@@ -115,7 +116,7 @@ fn next_object<R: BufRead>(schema: &Schema, objects: &mut Objects<R>) -> Next {
 impl<R: BufRead> Table<R> {
     fn next(&mut self, schema: &Schema, is_database: bool) -> Next {
         while self.rows.next()? {
-            // Spreadsheets write rows that were used once.
+            // Spreadsheets write empty rows for cells that were once used.
             if !self.rows.row.is_empty() {
                 let line = self.rows.row.line;
                 let record = self.record(schema, is_database);
@@ -126,10 +127,10 @@ impl<R: BufRead> Table<R> {
         Ok(None)
     }
 
-    /// The record of the row that was read last.
+    /// Converts the last row read to a record.
     ///
     /// # Errors
-    /// What is wrong with it, in words.
+    /// A message that describes the problem.
     fn record(&self, schema: &Schema, is_database: bool) -> Result<(Record, Option<Expiry>), String> {
         if let Some(number) = self.rows.row.ambiguous_field {
             let text = self.rows.row.fields().nth(number - 1).unwrap_or_default();

@@ -1,7 +1,8 @@
-//! Rows of CSV: the fields of each, and the line on which it begins.
+//! Splits CSV into rows and fields, tracking the line on which each row begins.
 //!
-//! A reader of our own: libraries do not say that a file ends within quotes, as one does that was copied in part, and count lines
-//! otherwise than editors do where blank lines and Windows line ends stand between rows.
+//! This is a custom parser for two reasons. Libraries do not report a file that ends inside quotes, as a
+//! truncated copy does. They also count lines differently from editors when there are blank lines or Windows
+//! line endings.
 
 use std::io::BufRead;
 
@@ -13,22 +14,23 @@ use crate::error::BackupError;
 /// A row.
 #[derive(Debug, Default)]
 pub(super) struct Row {
-    /// Where it begins, from 1.
+    /// The line on which the row begins, from 1.
     pub(super) line: u64,
-    /// The fields one after the other, without quotes.
+    /// The concatenated fields, without quotes.
     text: Vec<u8>,
-    /// Where each of them ends.
+    /// The end offset of each field.
     ends: Vec<usize>,
     at: Position,
-    /// The first field, from 1, whose quotes enclose a delimiter or a line end and are followed by text. They may be quotes of two values.
+    /// The first field, from 1, whose quotes enclose a delimiter or line break and are followed by text. The
+    /// quotes may belong to two different values.
     pub(super) ambiguous_field: Option<usize>,
 }
 
-/// What stands between fields.
+/// How fields are separated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Style {
     pub(super) delimiter: u8,
-    /// Whether spaces behind it belong to it.
+    /// Whether spaces after the delimiter are skipped.
     pub(super) has_spaces: bool,
 }
 
@@ -38,17 +40,17 @@ impl From<u8> for Style {
     }
 }
 
-/// Where in a row its reader is.
+/// The parser's state within a row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Position {
     /// Before the first byte of a field.
     #[default]
     FieldStart,
-    /// In a field without quotes, where a quote is a quote: `5" pipe`.
+    /// In an unquoted field, where a quote is literal: `5" pipe`.
     Plain,
     /// Within quotes.
     Quoted,
-    /// Behind a quote within quotes: a second one stands for itself, anything else is outside.
+    /// After a quote inside quotes. A second quote is literal, and anything else ends the quoted part.
     BehindQuote,
 }
 
@@ -58,7 +60,7 @@ impl Row {
         starts.zip(&self.ends).filter_map(|(start, end)| self.text.get(start..*end))
     }
 
-    /// Whether no field has anything in it.
+    /// Whether all fields are empty.
     pub(super) fn is_empty(&self) -> bool {
         self.text.is_empty()
     }
@@ -71,10 +73,10 @@ impl Row {
         self.ambiguous_field = None;
     }
 
-    /// Takes a line and its end in; whether the row ends with it.
+    /// Parses a line, including its terminator. Returns whether the row is complete.
     fn take(&mut self, line: &[u8], style: Style) -> bool {
         let body = without_end(line);
-        // Where the quotes of this field were opened, if it was in this line.
+        // The offset of this field's opening quote, if it is in this line.
         let mut opened_at = None;
         for (place, byte) in body.iter().enumerate() {
             self.at = match (self.at, *byte) {
@@ -110,8 +112,8 @@ impl Row {
         true
     }
 
-    /// Text follows the closing quote, so the quotes are a part of the value: `"Big Al" Smith`. `written` is the field so far, if it
-    /// is in one line.
+    /// Text follows the closing quote, so the quotes are part of the value: `"Big Al" Smith`. `written` is
+    /// the raw field so far, if it is on one line.
     fn keep_quotes(&mut self, written: Option<&[u8]>, delimiter: u8) {
         match written.filter(|written| !written.contains(&delimiter)) {
             Some(written) => {
@@ -123,12 +125,12 @@ impl Row {
     }
 }
 
-/// Whether more than white space stands before the next delimiter.
+/// Whether anything but whitespace precedes the next delimiter.
 fn has_text(rest: &[u8], delimiter: u8) -> bool {
     rest.iter().take_while(|byte| **byte != delimiter).any(|byte| !byte.is_ascii_whitespace())
 }
 
-/// A line without its end.
+/// A line without its terminator.
 fn without_end(line: &[u8]) -> &[u8] {
     let body = line.strip_suffix(b"\n").unwrap_or(line);
     body.strip_suffix(b"\r").unwrap_or(body)
@@ -138,7 +140,7 @@ fn without_end(line: &[u8]) -> &[u8] {
 pub(super) struct Rows<R> {
     input: R,
     style: Style,
-    /// The line that was read last, with its end, and its number.
+    /// The last line read, with its terminator, and its number.
     line: Vec<u8>,
     number: u64,
     pub(super) row: Row,
@@ -153,14 +155,14 @@ impl<R: BufRead> Rows<R> {
         self.style.delimiter
     }
 
-    /// Splits by this from now on, the row that was read last as well.
+    /// Changes the delimiter, and splits the last row again with it.
     pub(super) fn split_by(&mut self, style: impl Into<Style>) {
         self.style = style.into();
         self.row.begin(self.row.line);
         self.row.take(&self.line, self.style);
     }
 
-    /// Reads the next row into `row`; blank lines are none. Whether there was one.
+    /// Reads the next row into `row`, skipping blank lines. Returns whether there was one.
     ///
     /// # Errors
     /// `Line` for a quote that is not closed and for a row that is too long; `Io`.
@@ -192,7 +194,7 @@ impl<R: BufRead> Rows<R> {
         }
     }
 
-    /// Reads a line with its end, which is LF, CR LF, or CR alone, as old spreadsheets for the Mac write it.
+    /// Reads a line with its terminator: LF, CR LF, or the lone CR of old Mac spreadsheets.
     fn read_line(&mut self) -> std::io::Result<bool> {
         self.line.clear();
         self.number += 1;
@@ -225,7 +227,7 @@ mod tests {
 
     use super::*;
 
-    /// All rows with their lines, whatever pieces the text comes in.
+    /// Checks all rows and their line numbers, for any chunking of the input.
     #[track_caller]
     fn check(text: &str, expected: &[(u64, &[&str])]) {
         for piece in [1, 2, 3, 1_000] {

@@ -1,4 +1,4 @@
-//! Files that are not what was written: every one is found, named, and changes nothing.
+//! Damaged files are always detected and reported, and change nothing.
 
 use std::io::{Cursor, Write};
 use std::sync::Arc;
@@ -41,7 +41,7 @@ async fn every_flipped_bit_is_found_and_a_restore_changes_nothing() {
                 BackupError::Corrupt { file, offset, .. } => {
                     assert!(file == "a.backup" && *offset <= at as u64, "{at}: {found}");
                 }
-                // The format's number stands before everything that would tell it to be damaged.
+                // The format version is checked before the checksum that would reveal the damage.
                 BackupError::UnknownFormat { .. } => assert!((8..10).contains(&at), "{at}: {found}"),
                 other => panic!("{at}: {other}"),
             }
@@ -57,7 +57,7 @@ async fn every_flipped_bit_is_found_and_a_restore_changes_nothing() {
 #[tokio::test]
 async fn a_damaged_row_is_named_with_its_table_and_its_place() {
     let (_, file) = small().await;
-    // The ends of the table and of the backup take 96 bytes, the rows stand before them.
+    // The end blocks of the table and the backup take 96 bytes, and the rows precede them.
     let at = file.len() - 150;
     let mut bytes = file;
     bytes[at] ^= 1;
@@ -108,7 +108,7 @@ async fn a_full_or_failing_disc_leaves_no_backup_behind() {
             assert!(take(&disc).is_err(), "step {step}");
             for fate in [mnemon_disc::testing::Fate::Lost, mnemon_disc::testing::Fate::Kept] {
                 let found = disc.restart(fate);
-                // The last step is the rename: after a power cut it may have been done.
+                // The last step is the rename, which may have taken effect before the power cut.
                 let done = found.bytes("a.backup").is_some_and(|bytes| bytes == file);
                 let named = found.list().unwrap().iter().any(|name| name.ends_with(".backup"));
                 assert!(!named || done, "step {step}: half a file has the final name");

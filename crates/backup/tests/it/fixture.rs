@@ -14,7 +14,7 @@ fn path() -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/format-1.backup")
 }
 
-/// What the fixture holds.
+/// The contents of the fixture.
 async fn model() -> std::sync::Arc<Catalog> {
     let catalog = catalog();
     let table = catalog.create(people(Kind::Bag)).await.unwrap();
@@ -43,7 +43,7 @@ async fn a_backup_of_format_1_is_read() {
     assert_eq!(rows(restored.database(0)), rows(model.database(0)));
 }
 
-/// Run once a format: `cargo test -p mnemon-backup -- --ignored`.
+/// Run once per format: `cargo test -p mnemon-backup -- --ignored`.
 #[tokio::test]
 #[ignore = "writes the fixture of the present format"]
 async fn write_the_fixture() {

@@ -1,4 +1,4 @@
-//! Imports and restores that take their time: the table has another shape by then.
+//! Imports and restores during which the table's schema changes.
 
 use std::io::{BufReader, Read};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ async fn payments() -> (Arc<Catalog>, Arc<Table>) {
     (catalog, table)
 }
 
-/// Lets two attributes change places, from within what cannot wait.
+/// Swaps two attributes, from synchronous code.
 fn transform(catalog: &Arc<Catalog>) {
     let catalog = catalog.clone();
     let transform = move || {
@@ -36,7 +36,7 @@ fn transform(catalog: &Arc<Catalog>) {
     std::thread::spawn(transform).join().unwrap();
 }
 
-/// A text at whose end the table is transformed.
+/// A reader that transforms the table when it reaches its end.
 struct Slow<'t> {
     text: &'t [u8],
     catalog: Option<Arc<Catalog>>,
@@ -85,7 +85,7 @@ async fn a_backup_that_was_checked_against_the_old_shape_changes_nothing() {
         let refused = restore(&catalog, open, &RestorePlan::all(mode), &Progress::default()).await;
         assert!(refused.is_err(), "{mode}: {refused:?}");
         assert_eq!(rows(&table).len(), 2, "{mode}");
-        // It takes writes again.
+        // The table accepts writes again.
         write(&table, &[Term::Int(3), Term::Int(1), Term::Int(2)]).await;
     }
 }

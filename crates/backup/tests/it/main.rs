@@ -1,4 +1,4 @@
-//! Backups as their users see them.
+//! Integration tests of the public backup API.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -51,7 +51,7 @@ async fn bring(catalog: &Catalog, file: &[u8], plan: &RestorePlan) -> Result<Res
     restore(catalog, || BackupReader::open("test.backup", file), plan, &Progress::default()).await
 }
 
-/// All rows of a table, in an order of their own, without their versions.
+/// All rows of a table in a canonical order, without their versions.
 fn rows(table: &Table) -> Vec<String> {
     let snapshot = table.snapshot().unwrap();
     let all: Vec<Row> = table.pages(&snapshot).flat_map(Result::unwrap).collect();

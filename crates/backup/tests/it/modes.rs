@@ -1,4 +1,4 @@
-//! What a restore does with tables that are there, and with those that are not.
+//! Restore modes, for existing and missing tables.
 
 use mnemon_backup::{BackupError, BackupReader, Mode, Progress, RestorePlan, restore};
 use mnemon_store::{Expiry, Op, When};
@@ -80,7 +80,7 @@ async fn each_mode_does_what_its_name_says() {
 
         bring(&catalog, &file, &RestorePlan::all(Mode::Clear)).await.unwrap();
         assert_eq!((names(1).await, names(2).await), (vec!["old".to_owned()], vec![]));
-        // The handle of before still serves.
+        // The existing handle still works.
         write(&table, &[Term::from(3), Term::from("by the old handle")]).await;
         assert_eq!(names(3).await, ["by the old handle"]);
 
@@ -140,7 +140,7 @@ async fn a_file_that_is_damaged_after_it_was_checked_never_leaves_a_part_that_ta
     }
     let file = backup(&catalog).await;
     let mut damaged = file.clone();
-    // In the rows: the ends of the table and of the backup are 96 bytes.
+    // Damage the rows. The end blocks of the table and the backup take 96 bytes.
     damaged[file.len() - 120] ^= 1;
     let broken = async |mode| {
         let mut opened = 0;

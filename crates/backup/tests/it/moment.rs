@@ -1,4 +1,4 @@
-//! A backup is one moment, whatever is written meanwhile.
+//! A backup is a consistent snapshot, whatever is written concurrently.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -13,7 +13,7 @@ use crate::{backup, catalog, write};
 const ACCOUNTS: i64 = 400;
 const EACH: i64 = 100;
 
-/// Moves money between two tables, in transactions, until told to stop.
+/// Moves money between two tables in transactions until `stop` is set.
 async fn transfers(catalog: Arc<Catalog>, stop: Arc<AtomicBool>, seed: i64) -> u64 {
     let (left, right) = (catalog.table("left").unwrap(), catalog.table("right").unwrap());
     let (mut done, mut number) = (0, seed);

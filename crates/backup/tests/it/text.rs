@@ -1,4 +1,4 @@
-//! Tables as text and back.
+//! Round trips of tables through text.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ const TYPES: [AttributeType; 11] = [
 ];
 
 fn text() -> impl Strategy<Value = String> {
-    // Everything that CSV and JSON care about, and everything else.
+    // Characters that are special in CSV and JSON, and arbitrary ones.
     prop_oneof![
         "[\",\\\\{}\\[\\]\n\r 0-9.eE+-]{0,6}",
         "\\PC{0,8}",
@@ -60,7 +60,7 @@ fn term() -> impl Strategy<Value = Term> {
     })
 }
 
-/// A term that an attribute of this type takes, or nil.
+/// A term that an attribute of this type accepts, or nil.
 fn term_of(takes: AttributeType) -> BoxedStrategy<Term> {
     let own = match takes {
         AttributeType::Int => any::<i64>().prop_map(Term::from).boxed(),
@@ -184,7 +184,7 @@ async fn columns_may_come_in_any_order_and_missing_ones_are_nil() {
     );
 }
 
-/// As a file ends that was not copied to its end: the record was taken with what there was of it.
+/// A truncated copy ends this way. The partial record must not be imported.
 #[tokio::test]
 async fn a_text_that_ends_within_quotes_is_refused_and_what_stands_before_is_there() {
     let whole = "id,name\n1,\"a, b\"\n2,\"c, \"\"d\"\"\"\n";
@@ -200,12 +200,12 @@ async fn a_text_that_ends_within_quotes_is_refused_and_what_stands_before_is_the
     }
     let (_, table) = people_table().await;
     assert_eq!(import(&table, TextFormat::Csv, whole.as_bytes()).await.unwrap(), 2);
-    // Many quotes, over more than the library reads at once.
+    // Many quotes, spanning more than one read buffer.
     let many: String = (10..4_000).map(|id| format!("{id},\"a \"\"{id}\"\"\"\n")).collect();
     assert_eq!(import(&table, TextFormat::Csv, format!("id,name\n{many}").as_bytes()).await.unwrap(), 3_990);
 }
 
-/// Bytes of all sorts, text more often than not.
+/// Arbitrary bytes, mostly text.
 fn bytes() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         text().prop_map(String::into_bytes),
@@ -241,7 +241,7 @@ fn stored() -> impl Strategy<Value = Stored> {
     ]
 }
 
-/// All of a database: keys, values and when they expire.
+/// The contents of a database: keys, values and expiry times.
 fn values(table: &Table) -> Vec<String> {
     let mut all = Vec::new();
     table
@@ -354,7 +354,7 @@ async fn records_keep_the_time_they_expire_if_the_text_says_it() {
             table.clear().await.unwrap();
             import(&table, format, &text[..]).await.unwrap();
             assert_eq!(times(&table), before, "{}", String::from_utf8_lossy(&text));
-            // Where the text says nothing, the table's own time counts.
+            // Without an expiry in the text, the table's default TTL applies.
             table.clear().await.unwrap();
             import(&table, format, &silent[..]).await.unwrap();
             assert_eq!(times(&table), [Some(now_ms + 5_000); 3], "{}", String::from_utf8_lossy(&silent));

@@ -1,4 +1,4 @@
-//! Backups that are walked and rewritten record by record.
+//! Traversing and rewriting backups record by record.
 
 use mnemon_backup::{BackedTable, BackupReader, Entry, RestorePlan, Rewritten, rewrite, traverse};
 use mnemon_store::{Expiry, Op, When};
