@@ -1,7 +1,9 @@
-//! What the items of a backup are: a heading, the tables, then records and deletions in the order in which they count.
+//! The items of a backup: a header, the table definitions, then records and deletions in the order in which
+//! they apply.
 //!
-//! Records of a table follow one another. What was written while the backup was taken stands behind them once more: each such key is
-//! deleted, and the records follow that it had when the backup began. So a later item always goes before an earlier one.
+//! The records of a table are contiguous. Keys that were written during the backup appear again after them:
+//! each is deleted, followed by the records that it had when the backup began. A later item therefore always
+//! overrides an earlier one.
 
 use std::collections::HashMap;
 use std::io::Read;
@@ -16,7 +18,7 @@ use crate::log::{ITEM_BYTES_MAX, Log};
 
 const LIMITS: Limits = change::limits(ITEM_BYTES_MAX as usize);
 
-/// Versions of the heading that have the tables as properties.
+/// The header versions in which tables are defined by property lists.
 const VERSIONS: [&str; 2] = ["1.1", "1.2"];
 
 /// A backup that is being read.
@@ -25,7 +27,7 @@ pub struct Backup<R> {
     log: Log<R>,
     tables: Vec<Definition>,
     by_name: HashMap<String, usize>,
-    /// The item that was read last, and its length.
+    /// The last item read, and its length.
     item: Vec<u8>,
     length: u64,
     item_offset: u64,
@@ -40,17 +42,17 @@ pub struct Backup<R> {
 pub struct Item {
     /// Its number, from 1.
     pub number: u64,
-    /// Its table's place in [`Backup::tables`].
+    /// The index of its table in [`Backup::tables`].
     pub table: usize,
-    /// What becomes of the table.
+    /// The change to the table.
     pub change: Change,
 }
 
 impl<R: Read> Backup<R> {
-    /// Reads the heading and the tables. `input` should be buffered.
+    /// Reads the header and the table definitions. `input` should be buffered.
     ///
     /// # Errors
-    /// [`MnesiaError`]: what the file is, or what is wrong with it.
+    /// [`MnesiaError`] if the file is not a backup or is damaged.
     pub fn open(input: R) -> Result<Self> {
         let log = Log::open(input)?;
         let mut backup = Self {
@@ -80,10 +82,10 @@ impl<R: Read> Backup<R> {
         self.log.offset()
     }
 
-    /// Reads the next record or deletion; `None` at the end.
+    /// Reads the next record or deletion, or returns `None` at the end.
     ///
     /// # Errors
-    /// [`MnesiaError`]: what is wrong with the file, and where.
+    /// [`MnesiaError`] with the problem and its position.
     pub fn next_item(&mut self) -> Result<Option<Item>> {
         while std::mem::take(&mut self.has_pending_item) || self.read()? {
             self.number += 1;
@@ -94,7 +96,7 @@ impl<R: Read> Backup<R> {
         Ok(None)
     }
 
-    /// Decodes the item; `None` for a deletion that can concern no record.
+    /// Decodes the item. Returns `None` for a deletion that cannot match any imported record.
     fn parse(&self) -> Result<Option<Item>> {
         let number = self.number;
         let damaged = |what: String| MnesiaError::Damaged {
@@ -143,7 +145,7 @@ impl<R: Read> Backup<R> {
         if arity < 3 || kind.each_ref().map(|name| name.as_str()) != ["log_header", "backup_log"] {
             return Err(no_backup("it is a log of something else"));
         }
-        // Text of Erlang's is a list of characters.
+        // An Erlang string is a list of characters.
         let version = reader.term().map_err(other)?;
         let is_known = |known: &&str| {
             version == Term::list(known.bytes().map(|character| Term::from(i64::from(character))))
@@ -154,7 +156,7 @@ impl<R: Read> Backup<R> {
         Err(no_backup(&format!("its format is not one of {}", VERSIONS.join(", "))))
     }
 
-    /// Takes the item in if it is about a table; else the records begin with it.
+    /// Processes the item if it is a table definition. Otherwise it is the first record.
     fn read_table(&mut self) -> Result<bool> {
         let damaged = |what: String| MnesiaError::Damaged { offset: self.item_offset, what };
         let invalid = |cause: Error| damaged(cause.to_string());
@@ -166,7 +168,7 @@ impl<R: Read> Backup<R> {
             return Ok(false);
         }
         let name = reader.atom().map_err(invalid)?;
-        // `{schema, Table}` says that there is none, whatever was said before.
+        // `{schema, Table}` deletes any earlier definition of the table.
         self.tables.retain(|table| table.name != name.as_str());
         if arity > 2 && name.as_str() != "schema" {
             let properties = reader.elements().map_err(invalid)?;

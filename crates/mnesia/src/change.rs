@@ -1,33 +1,34 @@
-//! What becomes of a table: records that are written and deleted, in the form in which backups and events have them.
+//! Writes and deletions of records, as they appear in backups and events.
 
 use mnemon_etf::{Error, Limits, Reader};
 use mnemon_term::{Record, RecordBuilder, Term};
 
 use crate::definition::Definition;
 
-/// What is done with a table.
+/// A change to a table.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Change {
-    /// The record is there, in place of the one of its key; of a bag beside the others.
+    /// Writes the record. It replaces the record with the same key, or is added in a bag.
     Write(Record),
-    /// No record of this key is there.
+    /// Deletes all records with this key.
     Delete(Term),
-    /// This record is not there. Others of its key may be. Backups have none of these.
+    /// Deletes this record, but not others with the same key. Does not occur in backups.
     DeleteObject(Record),
     /// The record has a value that Mnemon does not support.
     #[non_exhaustive]
     Unsupported {
-        /// The place of the attribute whose value it is, if it is one; the key is 0.
+        /// The index of the attribute with that value, if known. The key is 0.
         attribute: Option<usize>,
-        /// What it is. Records with the same problem have the same text.
+        /// A description of the problem. It is identical for records with the same problem.
         cause: String,
         /// The record's key, unless that is unsupported.
         key: Option<Term>,
     },
 }
 
-/// Reads the attributes of a record. A key alone is a deletion; `None` for one that can concern no record here.
+/// Reads the attributes of a record. A key alone is a deletion. Returns `None` for a deletion that cannot
+/// match any imported record.
 ///
 /// # Errors
 /// A message that says what is wrong.
@@ -37,7 +38,7 @@ pub(crate) fn read(
     definition: &Definition,
 ) -> Result<Option<Change>, String> {
     let first = reader.clone();
-    // A record has an attribute beside its key at least.
+    // A record has at least one attribute besides its key.
     if attributes == 1 {
         return match reader.term() {
             Ok(key) => Ok(Some(Change::Delete(key))),
@@ -67,7 +68,7 @@ pub(crate) fn read(
     record.finish().map(|record| Some(Change::Write(record))).map_err(|cause| cause.to_string())
 }
 
-/// A record that is too long to be read whole.
+/// The change for a record that is too long to read in full.
 pub(crate) fn too_long(limit_bytes: u64, reader: Reader<'_>) -> Change {
     let cause = format!("a record of more than {} MiB", limit_bytes >> 20);
     Change::Unsupported { attribute: None, cause, key: key(reader) }
@@ -77,7 +78,7 @@ fn key(mut first: Reader<'_>) -> Option<Term> {
     first.term().ok()
 }
 
-/// How much one item or event may take.
+/// The decoding limits for one item or event.
 pub(crate) const fn limits(bytes: usize) -> Limits {
     Limits { bytes, terms: 4 << 20 }
 }

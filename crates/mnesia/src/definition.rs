@@ -1,32 +1,32 @@
-//! A table's definition as a backup has it: the list of properties that `mnesia:create_table` takes.
+//! Parses a table definition: the property list that `mnesia:create_table` takes.
 
 use mnemon_etf::{Limits, Reader};
 use mnemon_table::schema::{Kind, Storage};
 use mnemon_term::Term;
 
-/// A table of a backup, in Mnemon's words.
+/// A Mnesia table, translated into Mnemon's terms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Definition {
     /// Its name.
     pub name: String,
-    /// How its records are kept.
+    /// The table kind.
     pub kind: Kind,
-    /// Where they are stored. `Disc`, in RAM and on disc, if the nodes of Mnesia differed.
+    /// The storage type. It is `Disc` (RAM and disk) if the Mnesia nodes used different types.
     pub storage: Storage,
     /// Whether any node keeps it only in RAM. A backup taken there may hold the last dump instead of the current records.
     pub has_ram_copies: bool,
-    /// The attributes, the key first. Characters that a name cannot have here have become `_`.
+    /// The attributes, starting with the key. Characters that Mnemon does not allow in names are replaced with `_`.
     pub attributes: Vec<String>,
     /// The attributes with an index.
     pub indexes: Vec<String>,
-    /// Tables with a higher one are loaded first.
+    /// Tables with a higher load order are loaded first.
     pub load_order: i32,
     /// Whether it refuses writes.
     pub is_read_only: bool,
     /// The table that this one is a fragment of.
     pub base: Option<String>,
-    /// Of how many fragments it consists, itself included.
+    /// The number of fragments, including this table.
     pub fragments: i64,
     /// Its properties that Mnemon does not support, one message each.
     pub unsupported: Vec<String>,
@@ -50,7 +50,7 @@ impl Definition {
         }
     }
 
-    /// Reads the list of properties of a table, as `mnesia_schema:get_create_list/1` returns it, without the byte that tells the version.
+    /// Decodes a table's property list, as returned by `mnesia_schema:get_create_list/1`, without the version byte.
     ///
     /// # Errors
     /// A message that says what is wrong.
@@ -61,7 +61,7 @@ impl Definition {
         Self::read(name, &properties.map_err(invalid)?, limits)
     }
 
-    /// Reads the properties of a table, each of which is the bytes of a pair.
+    /// Reads the properties of a table, each an encoded pair.
     ///
     /// # Errors
     /// A message that says what is wrong.
@@ -79,7 +79,7 @@ impl Definition {
             match reader.term() {
                 Ok(value) if key.as_str() == "index" => positions = list(key.as_str(), value)?,
                 Ok(value) => definition.set(key.as_str(), value, &mut copies)?,
-                // Users' properties may hold whatever Erlang has.
+                // User properties can hold any Erlang term.
                 Err(mnemon_etf::Error::Foreign { .. }) => definition.add_unsupported(key.as_str()),
                 Err(cause) => return Err(invalid(cause)),
             }
@@ -107,7 +107,7 @@ impl Definition {
             copies.count += nodes.len();
         }
         match (key, &value) {
-            // Mnemon needs no such property: a write to several copies always needs a majority.
+            // Mnemon does not need these. For example, a write to a replicated table always needs a quorum.
             ("name" | "record_name" | "cookie" | "version" | "majority", _) => {}
             ("local_content", _) => copies.have_local_content = value.view().as_bool() == Some(true),
             ("type", Term::Atom(kind)) => {
@@ -153,7 +153,7 @@ impl Definition {
         });
     }
 
-    /// An attribute by its name in Mnesia, which may be any atom.
+    /// Adds an attribute by its Mnesia name, which can be any atom.
     fn attribute(&mut self, name: &str) {
         let is_fine = |char: char| char.is_ascii_alphanumeric() || "_.-".contains(char);
         let fine: String = name.chars().map(|char| if is_fine(char) { char } else { '_' }).collect();
@@ -185,7 +185,7 @@ impl Definition {
         }
     }
 
-    /// An index by the position in the record, whose first element is its name.
+    /// Adds an index by its position in the record tuple, whose first element is the record name.
     fn index(&mut self, position: &Term) -> Result<(), String> {
         let by_place = match position {
             Term::Int(place) => Some(*place),
@@ -208,7 +208,7 @@ impl Definition {
     }
 }
 
-/// Which storage the nodes of Mnesia have used for the table.
+/// The storage types that the Mnesia nodes use for the table.
 #[derive(Default)]
 struct Copies {
     ram: bool,

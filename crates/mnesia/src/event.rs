@@ -1,7 +1,8 @@
-//! What a running Mnesia tells the subscribers of its tables: `{mnesia_table_event, {Operation, What, Transaction}}`, as
-//! `mnesia:subscribe({table, Table, simple})` and `mnesia:subscribe({table, schema, simple})` ask for it.
+//! Decodes the events that a running Mnesia sends to subscribers: `{mnesia_table_event, {Operation, What,
+//! Transaction}}`, as requested by `mnesia:subscribe({table, Table, simple})` and `mnesia:subscribe({table,
+//! schema, simple})`.
 //!
-//! What must stay true: an event that changes a table of the list is never passed over; one that cannot be read is an error.
+//! Invariant: an event that changes a listed table is never skipped. An event that cannot be decoded is an error.
 
 use std::collections::HashMap;
 
@@ -12,7 +13,7 @@ use crate::definition::Definition;
 
 const LIMITS: Limits = change::limits(256 << 20);
 
-/// What has happened to a table, which is given by its place in the list of tables.
+/// An event on a table, which is identified by its index in the list of tables.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Event {
@@ -22,27 +23,27 @@ pub enum Event {
     Cleared(usize),
     /// The table was dropped.
     Dropped(usize),
-    /// The records have another form from here on, or are distributed over other fragments.
+    /// The record layout or the fragmentation has changed.
     Redefined(usize),
 }
 
-/// Reads the events of some tables.
+/// Decodes the events of a list of tables.
 #[derive(Debug)]
 pub struct Events {
     tables: Vec<Definition>,
     by_name: HashMap<String, usize>,
-    /// The table that was just cleared: its definition is told behind that, although it stays as it was.
+    /// The table that was just cleared. Mnesia resends its unchanged definition next.
     cleared: Option<usize>,
 }
 
 impl Events {
-    /// For these tables.
+    /// Creates a decoder for these tables.
     pub fn new(tables: Vec<Definition>) -> Self {
         let by_name = tables.iter().enumerate().map(|(place, table)| (table.name.clone(), place)).collect();
         Self { tables, by_name, cleared: None }
     }
 
-    /// Reads an event from a message, without the byte that tells the version; `None` when it changes none of the tables.
+    /// Decodes an event from a message without the version byte. Returns `None` if it changes none of the tables.
     ///
     /// # Errors
     /// A message that says what is wrong.
@@ -62,7 +63,7 @@ impl Events {
             let name = reader.atom().map_err(invalid)?;
             let Some(&table) = self.by_name.get(name.as_str()) else { return Ok(None) };
             return match (operation.as_str(), elements) {
-                // The table's own subscribers hear that it was cleared, and those of the schema that it was dropped.
+                // A clear is sent to the table's own subscribers, and a drop to the schema's subscribers.
                 ("delete", 2) => {
                     self.cleared = Some(table);
                     Ok(Some(Event::Cleared(table)))
@@ -87,7 +88,7 @@ impl Events {
         Ok(change.map(|change| Event::Changed(table, change)))
     }
 
-    /// Indexes, copies and properties may change; what the records are like may not.
+    /// Indexes, replicas and properties may change, but the record layout may not.
     fn redefined(&self, table: usize, now: &Definition) -> Result<Option<Event>, String> {
         let is_same = self.tables.get(table).is_some_and(|before| {
             (before.kind, &before.attributes, &before.base, before.fragments)

@@ -1,17 +1,17 @@
-//! Mnesia's backups, as `mnesia:backup/1` writes them: their tables, and what stands in them record by record. And what a running
-//! Mnesia tells of changes.
+//! Reads the table definitions and records of backups written by `mnesia:backup/1`, and decodes the change
+//! events of a running Mnesia.
 //!
 //! | looking for | file |
 //! |---|---|
 //! | the file: a closed log of `disk_log`, its items and their lengths | `log.rs` |
-//! | what the items are: heading, tables, records, deletions | `backup.rs` |
-//! | what is done with a record | `change.rs` |
-//! | events that subscribers get | `event.rs` |
-//! | a table's definition, and what of it has no counterpart | `definition.rs` |
+//! | the items: header, tables, records, deletions | `backup.rs` |
+//! | writes and deletions of records | `change.rs` |
+//! | events sent to subscribers | `event.rs` |
+//! | a table's definition, and its unsupported properties | `definition.rs` |
 //!
-//! What must stay true: a file is read from its beginning to its end in the memory of one record; a file that was not closed, is cut or
-//! damaged is an error that says where; nothing is left out without being told. This crate knows no node: who reads a backup decides
-//! what becomes of it.
+//! Invariants: a file is read sequentially, with one record in memory at a time. An unclosed, truncated or
+//! damaged file produces an error with its position. Nothing is skipped silently. This crate does not depend
+//! on a node: the caller decides what to do with the records.
 //!
 //! ```no_run
 //! use mnemon_mnesia::{Backup, Change};

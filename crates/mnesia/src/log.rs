@@ -6,7 +6,7 @@
 //! | 4–7 | `63 58 4D 0B` when the log was closed, `06 07 08 09` while it is open |
 //! | 8– | items: length in 4 bytes, mark in 4 bytes, from 65,528 bytes on an MD5 sum of the length, then a term |
 //!
-//! Numbers have their highest byte first. Old releases of Erlang write another mark, and no sums.
+//! Numbers are big-endian. Old Erlang releases write a different mark and no checksums.
 
 use std::io::{ErrorKind, Read, copy, sink};
 
@@ -17,11 +17,12 @@ const CLOSED: [u8; 4] = [99, 88, 77, 11];
 const OPENED: [u8; 4] = [6, 7, 8, 9];
 const ITEM: [u8; 4] = *b"bWLA";
 const OLD_ITEM: [u8; 4] = [12, 33, 44, 55];
-/// Items from this length on have a sum of their length, which is not needed here: a wrong length leads to where no item begins.
+/// Items of at least this length have a checksum of their length. It is not verified, because a wrong length
+/// is detected by the missing mark of the next item.
 const SUMMED_BYTES: u32 = 65_528;
 const SUM_BYTES: u64 = 16;
 
-/// So much of an item is read; a record that is longer than this can be told, but not taken.
+/// The maximum number of bytes read of an item. A longer record is reported but not imported.
 pub(crate) const ITEM_BYTES_MAX: u64 = 64 << 20;
 
 /// Reads items one after another.
@@ -84,7 +85,7 @@ impl<R: Read> Log<R> {
         Ok(Some(length))
     }
 
-    /// Appends up to so many bytes. Memory grows with what really comes.
+    /// Appends up to `count` bytes, allocating only for data that is actually read.
     fn take(&mut self, count: u64, into: &mut Vec<u8>) -> Result<u64> {
         let read = self.input.by_ref().take(count).read_to_end(into)? as u64;
         self.offset += read;

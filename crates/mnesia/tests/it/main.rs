@@ -1,4 +1,4 @@
-//! A backup that Mnesia has made, read item by item, and copies of it that are damaged.
+//! Reads a backup created by Mnesia item by item, as well as damaged copies of it.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use mnemon_mnesia::{Backup, Change, Definition, MnesiaError};
 use mnemon_table::schema::{Kind, Storage};
 use mnemon_term::{Record, Term};
 
-/// Made by `fixtures/backup.escript`.
+/// Created by `fixtures/backup.escript`.
 const TABLES: &[u8] = include_bytes!("../fixtures/tables.backup");
 
 fn definition(name: &str) -> Definition {
@@ -52,14 +52,14 @@ fn later_items_make_the_tables_what_they_were_when_the_backup_began() {
         }
     }
     assert_eq!(backup.offset(), TABLES.len() as u64);
-    // User 21 had come since, and user 1 had one more.
+    // User 21 and an extra record of user 1 were added after the backup began.
     assert_eq!(visits.len(), 20);
     assert_eq!(visits.values().map(Vec::len).sum::<usize>(), 30);
     let causes = ["a pid", "an integer beyond 64 bits", "a pid"].map(|cause| (Some(1), cause.to_owned()));
     assert_eq!(refused, causes);
 }
 
-/// Reads all of it; the number of items.
+/// Reads the whole backup and returns the number of items.
 fn read(bytes: &[u8]) -> Result<u64, MnesiaError> {
     let mut backup = Backup::open(bytes)?;
     let mut count = 0;
@@ -84,7 +84,7 @@ fn file_that_is_cut_is_told_unless_a_record_ends_there() {
             Err(other) => panic!("cut at {end}: {other}"),
         }
     }
-    // Behind each table and each record.
+    // The file can end cleanly after each table and each record.
     assert!(ends as u64 > whole);
 }
 
@@ -94,7 +94,7 @@ fn damaged_byte_never_panics() {
         for sign in [0x01, 0x80, 0xFF] {
             let mut bytes = TABLES.to_vec();
             bytes[place] ^= sign;
-            // Whatever comes of it: a byte of a name or a number is as good as another.
+            // Any result is acceptable, because a changed byte in a name or number is still valid.
             drop(read(&bytes));
         }
     }
