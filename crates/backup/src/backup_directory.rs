@@ -55,7 +55,7 @@ impl BackupDirectory {
     /// Uses `disc` as the directory.
     #[must_use]
     pub fn on(disc: Arc<dyn Disc>) -> Self {
-        Self { disc, place: "the directory of backups".to_owned() }
+        Self { disc, place: "the backup directory".to_owned() }
     }
 
     /// The location, for use in messages.

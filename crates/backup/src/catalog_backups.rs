@@ -23,7 +23,7 @@ impl BackupHandler for CatalogBackups {
         Box::pin(async move {
             let backups = backups.ok_or_else(|| BackupRefused {
                 word: "ERR",
-                message: "the node is stopping; connect to another one".to_owned(),
+                message: "the node is stopping; connect to another node".to_owned(),
             })?;
             let refused =
                 |cause: BackupError| BackupRefused { word: cause.word(), message: cause.to_string() };

@@ -51,7 +51,7 @@ impl Progress {
     /// `Unsupported` once a stop has been requested.
     pub(crate) fn check(&self) -> Result<(), BackupError> {
         if self.stop.load(Relaxed) {
-            let cause = "the work was stopped because the node is stopping; do it again when it runs";
+            let cause = "the operation was cancelled because the node is stopping; retry after it restarts";
             return Err(BackupError::Unsupported(cause.to_owned()));
         }
         Ok(())

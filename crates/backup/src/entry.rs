@@ -61,17 +61,17 @@ pub(crate) fn check_row(schema: &Schema, database: bool, row: &Row) -> Result<()
         (_, true, _) => return Ok(()),
         (Value::Bytes(_), false, Kind::Set | Kind::OrderedSet) => {}
         (Value::Collection(Collection::Bag(bag)), false, Kind::Bag) if !bag.is_empty() => {}
-        _ => return Err(format!("a row is of another kind than {:?}", schema.kind())),
+        _ => return Err(format!("a row does not match the table kind {:?}", schema.kind())),
     }
     let mut key = Vec::with_capacity(row.key().len());
     for body in bodies(row) {
         let record =
-            RecordRef::parse(body).map_err(|cause| format!("a record is not understood: {cause}"))?;
+            RecordRef::parse(body).map_err(|cause| format!("a record cannot be decoded: {cause}"))?;
         schema.check(record).map_err(|cause| cause.to_string())?;
         key.clear();
         schema.key_of(record, &mut key);
         if key != row.key() {
-            return Err("a record stands under another key than its own".to_owned());
+            return Err("a record is stored under the wrong key".to_owned());
         }
     }
     Ok(())

@@ -11,7 +11,7 @@ use mnemon_table::TableError;
 #[non_exhaustive]
 pub enum BackupError {
     /// An I/O operation failed.
-    #[error("cannot {operation} {file}: {cause}; look at the disc and the permissions of the directory")]
+    #[error("cannot {operation} {file}: {cause}; check the disk and the directory's permissions")]
     Io {
         /// The operation, as a verb.
         operation: &'static str,
@@ -33,7 +33,9 @@ pub enum BackupError {
         what: String,
     },
     /// A file has a format that this version does not support.
-    #[error("{file} has format {found}, this version knows up to {known}; run a newer version")]
+    #[error(
+        "{file} has format {found}, but this version supports only formats up to {known}; run a newer version"
+    )]
     UnknownFormat {
         /// The file.
         file: String,
@@ -44,26 +46,26 @@ pub enum BackupError {
     },
     /// A backup name is invalid.
     #[error(
-        "{0:?} is no name for a backup; take 1 to 128 of A-Z a-z 0-9 _ . - and begin with a letter or a digit"
+        "{0:?} is not a valid backup name; use 1 to 128 of the characters A-Z a-z 0-9 _ . - and begin with a letter or a digit"
     )]
     BadName(String),
     /// A backup with this name already exists.
-    #[error("there is a backup {0} already; choose another name")]
+    #[error("backup {0} already exists; choose another name")]
     Exists(String),
     /// No backup with this name exists.
-    #[error("there is no backup {0}; list those that there are")]
+    #[error("there is no backup {0}; list the backups to see their names")]
     Missing(String),
     /// Another backup or restore is in progress.
-    #[error("{0} is under way; wait for its end")]
+    #[error("{0} is in progress; wait for it to finish")]
     Busy(String),
     /// The node has no backup directory.
-    #[error("this node has no directory for backups; start it with a data directory or with backup_dir")]
+    #[error("this node has no backup directory; start it with a data directory or with backup_dir")]
     NoDirectory,
     /// The node cannot perform the operation.
     #[error("{0}")]
     Unsupported(String),
     /// A table that is not in the backup.
-    #[error("{file} holds no table {table:?}; list the tables that it holds")]
+    #[error("{file} does not contain the table {table:?}; verify the backup to list its tables")]
     NotInBackup {
         /// The file.
         file: String,
@@ -71,9 +73,7 @@ pub enum BackupError {
         table: String,
     },
     /// The backup's records do not fit the existing table.
-    #[error(
-        "table {table:?} cannot take its records of the backup: {cause}; restore it with recreate, or skip it"
-    )]
+    #[error("the backup's records do not fit table {table:?}: {cause}; restore it with recreate, or skip it")]
     Misfit {
         /// The table.
         table: String,
@@ -81,7 +81,7 @@ pub enum BackupError {
         cause: String,
     },
     /// A restore stopped partway. Earlier tables are restored, and later tables are unchanged.
-    #[error("the restore stopped in table {table:?}: {cause}; restored before: {}; {}", list(.done), state(.sealed))]
+    #[error("the restore stopped in table {table:?}: {cause}; already restored: {}; {}", list(.done), state(.sealed))]
     Incomplete {
         /// The table.
         table: String,
@@ -113,9 +113,9 @@ fn in_table(table: &Option<String>) -> String {
 
 fn state(sealed: &bool) -> &'static str {
     if *sealed {
-        "the table takes no writes until it is restored again; a node with a data directory does so at its next start"
+        "the table rejects writes until it is restored again; a node with a data directory does that at its next start"
     } else {
-        "the table is as it was"
+        "the table is unchanged"
     }
 }
 

@@ -117,7 +117,7 @@ impl Totals {
 
 /// Encodes a header. Also returns the salt for all other checksums.
 pub(crate) fn encode_header(header: &BackupHeader) -> (Vec<u8>, u32) {
-    let meta = serde_json::to_vec(&header.meta).expect("texts in a struct are always JSON");
+    let meta = serde_json::to_vec(&header.meta).expect("a struct of strings always serializes");
     let mut bytes = Vec::with_capacity(HEADER + meta.len());
     bytes.extend_from_slice(&MAGIC);
     bytes.extend_from_slice(&BACKUP_FORMAT.to_le_bytes());

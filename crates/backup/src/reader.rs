@@ -66,7 +66,7 @@ impl<R: Read> BackupReader<R> {
         let bad = |what: &str| corrupt(name, None, 0, what);
         let mut fixed = [0; HEADER];
         read_exact(&mut input, name, 0, None, &mut fixed)?;
-        let known = Fixed::decode(&fixed).ok_or_else(|| bad("it does not begin as a backup does"))?;
+        let known = Fixed::decode(&fixed).ok_or_else(|| bad("it does not start with a backup header"))?;
         if known.format > BACKUP_FORMAT {
             return Err(BackupError::UnknownFormat {
                 file: name.to_owned(),
@@ -75,7 +75,7 @@ impl<R: Read> BackupReader<R> {
             });
         }
         if known.meta_len > META_MAX {
-            return Err(bad("its header announces more than can be"));
+            return Err(bad("its header declares an impossible length"));
         }
         let mut meta = Vec::new();
         read_up_to(&mut input, name, u64::from(known.meta_len), &mut meta)?;
@@ -86,7 +86,7 @@ impl<R: Read> BackupReader<R> {
         if salt != known.checksum {
             return Err(bad("its header fails its checksum"));
         }
-        let parsed = serde_json::from_slice(&meta).map_err(|_| bad("its header is not understood"))?;
+        let parsed = serde_json::from_slice(&meta).map_err(|_| bad("its header cannot be decoded"))?;
         let header =
             BackupHeader { clock: known.clock, created_ms: known.created_ms, id: known.id, meta: parsed };
         Ok(Self {
@@ -123,7 +123,7 @@ impl<R: Read> BackupReader<R> {
 
     /// The error for a table without an end block.
     pub(crate) fn broken_off(&self) -> BackupError {
-        self.corrupt(self.offset, "the table does not come to its end")
+        self.corrupt(self.offset, "the table is incomplete")
     }
 
     /// Returns the next part, or `None` at the end of a complete backup.
@@ -140,11 +140,11 @@ impl<R: Read> BackupReader<R> {
         match (header.kind, self.table.take()) {
             (BlockKind::Table, None) => {
                 let Ok(table) = serde_json::from_slice::<BackedTable>(&raw) else {
-                    return bad(self, "the description of a table is not understood");
+                    return bad(self, "the description of a table cannot be decoded");
                 };
                 let place = usize::try_from(self.totals.tables).unwrap_or(usize::MAX);
                 if self.header.meta.tables.get(place).map(String::as_str) != Some(table.name()) {
-                    return bad(self, "it is not the table that the header names here");
+                    return bad(self, "the table does not match the list in the header");
                 }
                 self.table = Some((table.name().to_owned(), Totals { tables: 1, ..Totals::default() }));
                 Ok(Some(Part::Table(Box::new(table))))
@@ -156,7 +156,7 @@ impl<R: Read> BackupReader<R> {
                 let block =
                     RowBlock { file: self.name.clone(), offset: begin, table: self.table_name(), raw };
                 if block.count() != Some(header.entries) {
-                    return bad(self, "it does not hold the rows it should");
+                    return bad(self, "the block does not contain the declared number of rows");
                 }
                 Ok(Some(Part::Rows(block)))
             }
@@ -171,7 +171,7 @@ impl<R: Read> BackupReader<R> {
                 Ok(Some(Part::TableEnd { rows: totals.rows }))
             }
             (BlockKind::End, None) => self.end(begin, &raw).map(|()| None),
-            _ => bad(self, "a block stands where it cannot"),
+            _ => bad(self, "a block of an unexpected type"),
         }
     }
 
@@ -183,7 +183,7 @@ impl<R: Read> BackupReader<R> {
         let mut more = Vec::new();
         read_up_to(&mut self.input, &self.name, 1, &mut more)?;
         if !more.is_empty() {
-            return Err(self.corrupt(self.offset, "something follows the end"));
+            return Err(self.corrupt(self.offset, "there is data after the end of the backup"));
         }
         self.done = true;
         Ok(())
@@ -203,7 +203,7 @@ impl<R: Read> BackupReader<R> {
         let header = BlockHeader::decode(&fixed, &self.stored, self.salt)
             .ok_or_else(|| self.corrupt(begin, "a block fails its checksum"))?;
         if header.number != self.number {
-            return Err(self.corrupt(begin, "a block stands in the place of another"));
+            return Err(self.corrupt(begin, "a block is out of sequence"));
         }
         let raw_len = usize::try_from(header.raw).unwrap_or(usize::MAX);
         let raw = if raw_len == self.stored.len() {
@@ -213,7 +213,7 @@ impl<R: Read> BackupReader<R> {
             raw.filter(|raw| raw.len() == raw_len)
                 .ok_or_else(|| self.corrupt(begin, "a block cannot be decompressed"))?
         } else {
-            return Err(self.corrupt(begin, "a block announces more than can be"));
+            return Err(self.corrupt(begin, "a block declares an impossible length"));
         };
         self.offset += BLOCK_HEADER as u64 + announced;
         self.number = self.number.wrapping_add(1);
@@ -273,7 +273,7 @@ impl RowBlock {
         let bad = |what: &str| corrupt(&self.file, self.table.clone(), self.offset, what);
         Entries(&self.raw).map(move |entry| {
             let entry = entry.ok_or_else(|| bad("a row is cut off"))?;
-            row_image::decode(entry).map_err(|cause| bad(&format!("a row is not understood: {cause}")))
+            row_image::decode(entry).map_err(|cause| bad(&format!("a row cannot be decoded: {cause}")))
         })
     }
 

@@ -58,7 +58,9 @@ impl FromStr for Mode {
     fn from_str(text: &str) -> Result<Self, BackupError> {
         let found = Self::NAMES.iter().find(|(_, name)| *name == text).map(|(mode, _)| *mode);
         found.ok_or_else(|| {
-            BackupError::Unsupported(format!("there is no {text:?}; write clear, keep, recreate or skip"))
+            BackupError::Unsupported(format!(
+                "unknown restore mode {text:?}; use clear, keep, recreate or skip"
+            ))
         })
     }
 }
@@ -183,7 +185,7 @@ pub(crate) async fn restore_noting<R: Read + Send>(
     let id = check(catalog, open()?, plan, progress)?;
     let reader = open()?;
     if reader.header().id != id {
-        let cause = "the backup was replaced while it was checked; try again";
+        let cause = "the backup was replaced while it was being verified; retry the restore";
         return Err(BackupError::Unsupported(cause.to_owned()));
     }
     let mut run = Run { catalog, epoch, reader, plan, progress, notes, restored: Restored::default() };
@@ -224,14 +226,18 @@ fn decide(catalog: &Catalog, table: &BackedTable, plan: &RestorePlan) -> Result<
             }
             let schema = present.schema().as_ref().clone();
             if schema.kind() != table.schema.kind() {
-                return misfit(&format!("it is a {:?} and was a {:?}", schema.kind(), table.schema.kind()));
+                return misfit(&format!(
+                    "the table is a {:?}, but the backup has a {:?}",
+                    schema.kind(),
+                    table.schema.kind()
+                ));
             }
             Ok(Action::InPlace { clear: mode != Mode::Keep, schema: Box::new(schema) })
         }
         _ if table.database => misfit("there is no such numbered database"),
         present => {
             if !catalog.has_place_for(table.schema.storage()) {
-                return misfit("it is kept on disc and this node has no data directory");
+                return misfit("it is stored on disk, but this node has no data directory");
             }
             Ok(Action::Aside { replaces: present.is_some() })
         }
@@ -246,7 +252,8 @@ pub(crate) fn check_own(catalog: &Catalog, tables: &[String], plan: &RestorePlan
     };
     tables.iter().find(is_shared).map_or(Ok(()), |name| {
         let cause = format!(
-            "several nodes have table {name:?}; restore it while they run, and name others for the next start"
+            "table {name:?} belongs to the cluster and cannot be restored at the next start; restore it \
+             while the nodes are running, or select other tables"
         );
         Err(BackupError::Unsupported(cause))
     })
@@ -380,7 +387,8 @@ impl<R: Read> Run<'_, R> {
         let is_as_checked = matches!(action, Action::InPlace { schema, .. } if has_attributes(schema));
         if !is_as_checked || bulk_load.has_changed_since(self.epoch) {
             // The table is still untouched, and its schema cannot change from here on.
-            let cause = "it was changed while the backup was checked against it; try again".to_owned();
+            let cause =
+                "the table was changed while the backup was being verified; retry the restore".to_owned();
             return Err(BackupError::Misfit { table: table.name().to_owned(), cause });
         }
         // The next start could not complete a table of the cluster, and other nodes may have written to it by then.

@@ -36,7 +36,7 @@ impl Backups {
                 schedule.every.saturating_sub(Duration::from_millis(age_ms))
             }),
             Err(cause) => {
-                tracing::error!(%cause, "the directory of backups cannot be read");
+                tracing::error!(%cause, "cannot read the backup directory");
                 Duration::ZERO
             }
         };
@@ -45,7 +45,7 @@ impl Backups {
         loop {
             ticks.tick().await;
             if let Err(cause) = self.take_turn(schedule.keep).await {
-                tracing::error!(%cause, "a scheduled backup failed; the next one is taken at its time");
+                tracing::error!(%cause, "a scheduled backup failed; the next one will run on schedule");
             }
         }
     }

@@ -1,7 +1,7 @@
 //! A node's backup service. It runs one operation at a time in the background and keeps statistics.
 //!
-//! Invariants: a file named by a client is inside the backup directory. An operation continues if its caller
-//! is dropped. A stopping node waits for operations that change tables and cancels the rest.
+//! Invariants: a file named by a client is inside the backup directory. An operation continues if its caller is dropped. A
+//! stopping node waits for operations that change tables and cancels the rest.
 
 use std::fs::File;
 use std::future::Future;
@@ -69,8 +69,8 @@ impl Drop for Turn {
 }
 
 impl Backups {
-    /// Creates the backup service for a node's catalog, without any I/O. Must be called inside the tokio
-    /// runtime that is to run the operations.
+    /// Creates the backup service for a node's catalog, without any I/O. Must be called inside the tokio runtime that is to run
+    /// the operations.
     #[must_use]
     pub fn new(catalog: Arc<Catalog>, node: impl Into<String>, places: BackupPaths) -> Arc<Self> {
         Arc::new(Self {
@@ -119,8 +119,8 @@ impl Backups {
         self.progress.lock().clone()
     }
 
-    /// Takes a consistent online backup of the given tables, or of all tables, on a blocking thread. The
-    /// default name is made of the node name and the time.
+    /// Takes a consistent online backup of the given tables, or of all tables, on a blocking thread. The default name is made of
+    /// the node name and the time.
     ///
     /// # Errors
     /// `Busy`, `BadName`, `Exists`, `NoDirectory`, `Io`, `Table`. No backup is created in these cases.
@@ -154,7 +154,7 @@ impl Backups {
             ) => {}
             Err(cause) => {
                 self.book.failed(&cause.to_string());
-                tracing::error!(%cause, "no backup was taken");
+                tracing::error!(%cause, "a backup failed");
             }
         }
         taken
@@ -187,8 +187,8 @@ impl Backups {
         aside(&self.runtime, async move || own.backup_directory()?.remove(&name)).await
     }
 
-    /// Restores a backup from the directory. The whole file is verified before anything is changed, then the
-    /// tables are restored one by one, each in full. The restore continues if the caller is dropped.
+    /// Restores a backup from the directory. The whole file is verified before anything is changed, then the tables are restored
+    /// one by one, each in full. The restore continues if the caller is dropped.
     ///
     /// # Errors
     /// `Busy`, and the errors of [`crate::restore`].
@@ -237,8 +237,8 @@ impl Backups {
         done
     }
 
-    /// Verifies a backup and schedules its restore for the next start, before any client is served, like
-    /// Mnesia's `install_fallback`. Replaces any restore that is already scheduled.
+    /// Verifies a backup and schedules its restore for the next start, before any client is served, like Mnesia's
+    /// `install_fallback`. Replaces any restore that is already scheduled.
     ///
     /// # Errors
     /// `Unsupported` without a data directory; any error from verifying a restore; `Io`.
@@ -282,8 +282,7 @@ impl Backups {
     /// Runs the pending restore, if there is one. Call this at startup, before serving clients.
     ///
     /// # Errors
-    /// The errors of [`crate::restore`]. The marker then remains, so that partially restored data is never
-    /// served.
+    /// The errors of [`crate::restore`]. The marker then remains, so that partially restored data is never served.
     pub async fn finish_pending(self: &Arc<Self>) -> Result<Option<Restored>, BackupError> {
         let Some(note) = self.pending_restore().await? else { return Ok(None) };
         let own = self.clone();
@@ -362,7 +361,7 @@ impl Backups {
         self.progress.lock().stop();
         let ended = tokio::time::timeout(STOP_WITHIN, self.turn.acquire()).await;
         if ended.is_err() {
-            tracing::warn!("a backup or restore did not end; it is cut off");
+            tracing::warn!("a backup or restore did not finish before shutdown and was aborted");
         }
         self.turn.close();
     }
@@ -433,7 +432,8 @@ impl Turn {
             tracing::warn!(
                 name,
                 tables,
-                "the backup lacks tables of which this node has no copy, or of which a partition cannot be reached; take one on a node that has them, too"
+                "the backup lacks tables that this node does not store or that have an unreachable partition; also take a \
+                 backup on a node that stores them"
             );
         }
         Ok(BackupReport {
@@ -458,7 +458,8 @@ impl Turn {
         let catalog = &*self.owner.catalog;
         match self.owner.pending()? {
             Some(pending) if pending.read()?.is_some() => Err(BackupError::Unsupported(
-                "a restore is to be done at the next start; do that first, or cancel it".to_owned(),
+                "a restore is scheduled for the next start; restart the node or cancel that restore first"
+                    .to_owned(),
             )),
             Some(pending) => {
                 let file = std::path::absolute(&file).unwrap_or(file);
@@ -481,7 +482,7 @@ pub fn open_file(path: &Path) -> Result<BackupReader<BufReader<File>>, BackupErr
 }
 
 fn no_data() -> BackupError {
-    let cause = "this node has no data directory, so nothing outlives its end; restore while it runs";
+    let cause = "this node has no data directory, so it cannot schedule a restore for its next start; restore while it is running";
     BackupError::Unsupported(cause.to_owned())
 }
 
@@ -493,5 +494,7 @@ where
 {
     let own = runtime.clone();
     let done = runtime.spawn_blocking(move || own.block_on(work())).await;
-    done.unwrap_or_else(|stopped| Err(BackupError::Unsupported(format!("the work stopped: {stopped}"))))
+    done.unwrap_or_else(|stopped| {
+        Err(BackupError::Unsupported(format!("the operation was aborted: {stopped}")))
+    })
 }

@@ -71,7 +71,7 @@ impl FromStr for TextFormat {
         match text {
             "jsonl" => Ok(Self::Jsonl),
             "csv" => Ok(Self::Csv),
-            _ => Err(BackupError::Unsupported(format!("there is no format {text:?}; it is jsonl or csv"))),
+            _ => Err(BackupError::Unsupported(format!("unknown format {text:?}; use jsonl or csv"))),
         }
     }
 }

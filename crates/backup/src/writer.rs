@@ -103,7 +103,7 @@ impl<W: Write> BackupWriter<W> {
         self.entry = row_image::encode(row, std::mem::take(&mut self.entry))?;
         let length = u32::try_from(self.entry.len()).ok().filter(|_| self.entry.len() <= ENTRY_MAX);
         let Some(length) = length.filter(|_| self.table.is_some()) else {
-            let cause = "a row is larger than 1 GiB, or stands outside of a table";
+            let cause = "a row is larger than 1 GiB or is outside of a table";
             return Err(self.refuse(io::Error::new(io::ErrorKind::InvalidInput, cause)));
         };
         if !self.block.is_empty() && self.block.len() + self.entry.len() > BLOCK_BYTES {
@@ -168,7 +168,9 @@ impl<W: Write> BackupWriter<W> {
     fn write_block(&mut self, kind: BlockKind, raw: &[u8], entries: u32) -> Result<(), BackupError> {
         let compressed = lz4_flex::block::compress(raw);
         let payload = if compressed.len() < raw.len() { &compressed } else { raw };
-        let length = |bytes: &[u8]| u32::try_from(bytes.len()).expect("a block is little more than an entry");
+        let length = |bytes: &[u8]| {
+            u32::try_from(bytes.len()).expect("a block is at most slightly larger than an entry")
+        };
         let header =
             BlockHeader { stored: length(payload), raw: length(raw), entries, number: self.number, kind };
         self.number = self.number.checked_add(1).ok_or_else(|| {

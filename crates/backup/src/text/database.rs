@@ -17,7 +17,7 @@ pub(super) fn schema(name: &str) -> Schema {
         .attribute("key", AttributeType::Binary)
         .attribute("value", AttributeType::Any)
         .build()
-        .expect("names of databases are names of tables, and the attributes are fixed")
+        .expect("database names are valid table names, and the attributes are fixed")
 }
 
 /// The type used for CSV fields, so that values are written verbatim, like keys.
@@ -43,9 +43,9 @@ pub(super) fn record_of(row: &Row) -> Result<Record, mnemon_term::Error> {
 pub(super) fn op_of(record: RecordRef<'_>, expiry: Option<Expiry>) -> Result<Op<'static>, String> {
     let expiry = expiry.unwrap_or(Expiry::Never);
     let terms = record.to_terms().map_err(|cause| cause.to_string())?;
-    let [key, value] = <[Term; 2]>::try_from(terms).map_err(|_| "it is not a key and a value".to_owned())?;
+    let [key, value] = <[Term; 2]>::try_from(terms).map_err(|_| "expected a key and a value".to_owned())?;
     let owned = |term: &Term| bytes_of_term(term).map(|bytes| bytes.into_owned().into());
-    let key = owned(&key).ok_or("a key is a text, a number or {\"$binary\":…}")?;
+    let key = owned(&key).ok_or("a key must be a string, a number or {\"$binary\":…}")?;
     if let Some(body) = owned(&value) {
         return Ok(Op::Put { key, body, expiry, when: When::Always, over_bytes_only: false });
     }
@@ -53,10 +53,10 @@ pub(super) fn op_of(record: RecordRef<'_>, expiry: Option<Expiry>) -> Result<Op<
         (Some(collection), _) if !collection.is_empty() => {
             return Ok(Op::PutCollection { key, collection: Arc::new(collection), expiry });
         }
-        (Some(_), Term::Map(_)) => "a hash has a field at least",
-        (None, Term::Map(_)) => "fields of a hash and their values are texts, numbers or {\"$binary\":…}",
+        (Some(_), Term::Map(_)) => "a hash must have at least one field",
+        (None, Term::Map(_)) => "the fields and values of a hash must be strings, numbers or {\"$binary\":…}",
         _ => {
-            "a value is a text, a number, {\"$binary\":…}, an object of such, which is a hash, or an array, which is a list"
+            "a value must be a string, a number, {\"$binary\":…}, an object of these (a hash), or an array (a list)"
         }
     };
     Err(cause.to_owned())

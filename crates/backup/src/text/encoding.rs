@@ -30,7 +30,7 @@ impl FromStr for TextEncoding {
     /// `Unsupported` for a name that the standard does not define.
     fn from_str(name: &str) -> Result<Self, BackupError> {
         let unknown =
-            || format!("there is no encoding {name:?}; write windows-1252, utf-16le, shift_jis or the like");
+            || format!("unknown encoding {name:?}; examples are windows-1252, utf-16le and shift_jis");
         Encoding::for_label(name.as_bytes()).map(Self).ok_or_else(|| BackupError::Unsupported(unknown()))
     }
 }
@@ -60,6 +60,6 @@ pub(super) fn decode<R: Read>(input: R, encoding: Option<TextEncoding>) -> Decod
 pub(super) fn utf8(text: &[u8]) -> Result<&str, String> {
     std::str::from_utf8(text).map_err(|_| {
         let shown = String::from_utf8_lossy(text.get(..40).unwrap_or(text));
-        format!("{shown:?} is not UTF-8; name the encoding of the file, as in --encoding windows-1252")
+        format!("{shown:?} is not UTF-8; specify the file's encoding, for example --encoding windows-1252")
     })
 }

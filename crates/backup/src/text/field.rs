@@ -124,7 +124,7 @@ pub(super) fn take(field: &[u8], takes: AttributeType, numbers: NumberFormat) ->
         }
         AttributeType::Int => {
             let number = Number::read(text, numbers)?.as_integer();
-            as_json(&number.ok_or_else(|| format!("{text:?} is no whole number"))?)
+            as_json(&number.ok_or_else(|| format!("{text:?} is not an integer"))?)
         }
         AttributeType::Number => as_json(&Number::read(text, numbers)?.as_written()),
         AttributeType::Float => match as_json(&Number::read(text, numbers)?.as_written())? {

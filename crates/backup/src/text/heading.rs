@@ -71,7 +71,8 @@ pub(super) fn read<R: BufRead>(
             rows.split_by(delimiter);
             if columns(&rows.row, schema, &options.ignored_columns).is_ok() {
                 let below = rows.row.line;
-                let cause = format!("it is a title; the heading is in line {below}: remove what is above it");
+                let cause =
+                    format!("this line is a title; the header is on line {below}: remove the lines above it");
                 return Err(BackupError::Line { line, cause });
             }
         }
@@ -131,7 +132,7 @@ fn columns(row: &Row, schema: &Schema, ignored: &[String]) -> Result<Vec<Column>
             }
         };
         if columns.contains(&column) && !matches!(column, Column::Ignored | Column::Unnamed) {
-            return Err(format!("the column {shown:?} is there twice"));
+            return Err(format!("the column {shown:?} appears twice"));
         }
         columns.push(column);
     }
@@ -140,13 +141,13 @@ fn columns(row: &Row, schema: &Schema, ignored: &[String]) -> Result<Vec<Column>
         && let Some(delimiter) = delimiter_in(name, schema)
     {
         return Err(format!(
-            "the heading {name:?} is read as one column; say what separates fields: --delimiter {delimiter:?}"
+            "the header {name:?} is read as one column; specify the delimiter: --delimiter {delimiter:?}"
         ));
     }
     if !unknown.is_empty() {
         let (names, option) = (format!("{unknown:?}"), unknown.join(","));
         return Err(format!(
-            "the table has no attribute {}, but {known}; leave columns out with --ignore-columns {option:?}",
+            "the table has no attribute {}; its attributes are {known}; skip columns with --ignore-columns {option:?}",
             names.trim_matches(['[', ']'])
         ));
     }

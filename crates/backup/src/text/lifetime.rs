@@ -53,7 +53,7 @@ fn take_term(term: &Term) -> Result<Option<Expiry>, String> {
 }
 
 fn refusal(found: &str) -> String {
-    format!("{EXPIRES_AT} is {found}; write milliseconds since the epoch, \"never\", or leave it out")
+    format!("{EXPIRES_AT} is {found}; use milliseconds since the epoch or \"never\", or omit it")
 }
 
 /// Parses a JSON line into a record and its expiry, if present.

@@ -42,7 +42,7 @@ impl FromStr for DecimalMark {
         match text {
             "." => Ok(Self::Point),
             "," => Ok(Self::Comma),
-            _ => Err(BackupError::Unsupported(format!("a decimal mark is . or , and not {text:?}"))),
+            _ => Err(BackupError::Unsupported(format!("the decimal mark must be . or , but is {text:?}"))),
         }
     }
 }
@@ -69,7 +69,7 @@ impl Number {
     /// # Errors
     /// A message that describes the problem.
     pub(super) fn read(text: &str, format: NumberFormat) -> Result<Self, String> {
-        let no_number = || format!("{text:?} is no number");
+        let no_number = || format!("{text:?} is not a number");
         let bare = text.trim();
         let unsigned = bare.strip_prefix(['-', '\u{2212}']);
         let is_negative = unsigned.is_some();
@@ -80,7 +80,7 @@ impl Number {
         };
         let mark = decimal_mark(digits, format).ok_or_else(|| {
             format!(
-                "the mark in {text:?} may part thousands or the fraction; say which one parts the fraction: --decimal . or --decimal ,"
+                "the mark in {text:?} could be a thousands separator or a decimal mark; specify the decimal mark: --decimal . or --decimal ,"
             )
         })?;
         let (whole, fraction) = mark.and_then(|mark| digits.split_once(mark)).unwrap_or((digits, ""));

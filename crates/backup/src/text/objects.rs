@@ -70,7 +70,7 @@ impl<R: BufRead> Objects<R> {
         let Some(first) = self.skip_blanks()? else {
             return match self.list {
                 List::Begun | List::Inside => {
-                    Err(self.refusal("the array does not end before the file does"))
+                    Err(self.refusal("the array is not closed before the end of the file"))
                 }
                 _ => Ok(false),
             };
@@ -86,8 +86,8 @@ impl<R: BufRead> Objects<R> {
                 self.list = List::Begun;
                 return self.next();
             }
-            (List::Inside, _) => return Err(self.refusal("between two records of an array stands a comma")),
-            (List::Ended, _) => return Err(self.refusal("something stands behind the end of the array")),
+            (List::Inside, _) => return Err(self.refusal("expected a comma between the records of an array")),
+            (List::Ended, _) => return Err(self.refusal("unexpected text after the end of the array")),
             _ => {}
         }
         self.begins_at = self.line;
@@ -131,7 +131,7 @@ impl<R: BufRead> Objects<R> {
     /// Skips whitespace and peeks at the next byte.
     fn skip_blanks(&mut self) -> Result<Option<u8>, BackupError> {
         loop {
-            let piece = self.input.fill_buf().map_err(BackupError::io("read", "the text"))?;
+            let piece = self.input.fill_buf().map_err(BackupError::io("read", "the input"))?;
             let blanks = piece.iter().take_while(|byte| byte.is_ascii_whitespace()).count();
             let next = piece.get(blanks).copied();
             let is_end = piece.is_empty();
@@ -148,7 +148,7 @@ impl<R: BufRead> Objects<R> {
         // Check the syntax as the text grows, so that invalid JSON is detected before much more is read.
         let mut checked_at = 0;
         loop {
-            let piece = self.input.fill_buf().map_err(BackupError::io("read", "the text"))?;
+            let piece = self.input.fill_buf().map_err(BackupError::io("read", "the input"))?;
             if piece.is_empty() {
                 // Parsing the partial value gives the best error message.
                 return Ok(());

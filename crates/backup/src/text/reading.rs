@@ -136,8 +136,8 @@ impl<R: BufRead> Table<R> {
             let text = self.rows.row.fields().nth(number - 1).unwrap_or_default();
             let shown = String::from_utf8_lossy(text.get(..40).unwrap_or(text));
             return Err(format!(
-                "the quote that opens field {number} ({shown:?}) is not closed at the end of a field; put the whole value in quotes, and \
-                 double those within it"
+                "the quote that opens field {number} ({shown:?}) is not closed at the end of a field; put \
+                 the whole value in quotes, and double any quotes inside it"
             ));
         }
         let mut terms = vec![Term::nil(); schema.arity()];
@@ -163,21 +163,18 @@ impl<R: BufRead> Table<R> {
                 Some(Column::Ignored) => {}
                 Some(Column::Unnamed) | None if text.is_empty() => {}
                 column @ (Some(Column::Unnamed) | None) => {
-                    let hint = if column.is_some() {
-                        "; leave such columns out with --ignore-columns ''"
-                    } else {
-                        ""
-                    };
+                    let hint =
+                        if column.is_some() { "; skip such columns with --ignore-columns ''" } else { "" };
                     let text = String::from_utf8_lossy(text);
                     return Err(format!(
-                        "field {} is {text:?}, and the heading has no name for it{hint}",
+                        "field {} is {text:?}, but its column has no name in the header{hint}",
                         number + 1
                     ));
                 }
             }
         }
         if count < self.columns.len() {
-            return Err(format!("it has fewer fields than the heading: {count}, not {}", self.columns.len()));
+            return Err(format!("it has fewer fields than the header: {count}, not {}", self.columns.len()));
         }
         let record = Record::new(&terms).map_err(|cause| cause.to_string())?;
         Ok((schema.admit(record).map_err(|cause| cause.to_string())?, expiry))

@@ -169,7 +169,7 @@ impl<R: BufRead> Rows<R> {
     pub(super) fn next(&mut self) -> Result<bool, BackupError> {
         let mut is_open = false;
         loop {
-            let is_there = self.read_line().map_err(BackupError::io("read", "the text"))?;
+            let is_there = self.read_line().map_err(BackupError::io("read", "the input"))?;
             let refuse = |line, cause: String| Err(BackupError::Line { line, cause });
             if !is_there && is_open {
                 return refuse(self.row.line, "a quote is not closed before the end of the file".to_owned());
