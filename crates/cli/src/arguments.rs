@@ -337,10 +337,10 @@ impl Settings {
         let refuse = |cause: &str| Err(CliError::Usage(cause.to_owned()));
         match (self.ram, &self.data, self.default_storage) {
             (true, Some(_), _) => {
-                return refuse("--ram keeps nothing in the directory of --data; leave one of them out");
+                return refuse("--ram and --data cannot be used together; remove one of them");
             }
             (true, _, Some(Storage::Disc)) => {
-                return refuse("--default-storage disc needs a data directory; leave out --ram");
+                return refuse("--default-storage disc needs a data directory; remove --ram");
             }
             _ => {}
         }
@@ -364,8 +364,9 @@ impl Settings {
             && !self.unprotected
         {
             return refuse(&format!(
-                "--line {line} can be reached from other machines, and the line protocol knows no password; listen on a \
-                 loopback address, or say --unprotected if the network itself is trusted"
+                "--line {line} can be reached from other machines, and the line protocol has no \
+                 authentication; listen on a loopback address, or pass --unprotected if the network itself \
+                 is trusted"
             ));
         }
         match open {
@@ -435,10 +436,10 @@ mod tests {
     #[test]
     fn every_refusal_is_one_line_that_names_the_cause() {
         for (words, cause) in [
-            (&["--rsp", "127.0.0.1:1"][..], "'--rsp' found (there is --resp)"),
-            (&["--port", "6379"], "'--port' found (there is --resp 127.0.0.1:PORT)"),
-            (&["--requirepass", "x"], "(there is --password)"),
-            (&["--save", "60"], "(there is --backup-every"),
+            (&["--rsp", "127.0.0.1:1"][..], "'--rsp' found (try --resp)"),
+            (&["--port", "6379"], "'--port' found (try --resp 127.0.0.1:PORT)"),
+            (&["--requirepass", "x"], "(try --password)"),
+            (&["--save", "60"], "(try --backup-every"),
             (&["--resp"], "a value is required for '--resp <ADDR>'"),
             (&["--resp", "7070"], "HOST:PORT"),
             (&["--resp", "127.0.0.1:99999"], "invalid value '127.0.0.1:99999'"),
@@ -476,9 +477,9 @@ mod tests {
         assert_eq!(directory(&["--data", "/d"]), Some("/d".into()));
         assert_eq!(directory(&["--ram", "--default-storage", "ram"]), None);
         assert_eq!(settings(&["--default-storage", "ram"]).default_storage, Some(Storage::Ram));
-        assert!(refusal(&["--ram", "--data", "/d"]).contains("leave one of them out"));
+        assert!(refusal(&["--ram", "--data", "/d"]).contains("remove one of them"));
         assert!(refusal(&["--ram", "--default-storage", "disc"]).contains("needs a data directory"));
-        assert!(refusal(&["--ram", "--cluster", "127.0.0.1:7101"]).contains("leave out --ram"));
+        assert!(refusal(&["--ram", "--cluster", "127.0.0.1:7101"]).contains("remove --ram"));
         assert!(refusal(&["--default-storage", "tape"]).contains("ram or disc"));
     }
 

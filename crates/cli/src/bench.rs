@@ -159,7 +159,7 @@ fn for_people(bench: &Bench, outcomes: &[Outcome]) -> String {
         head.into_iter().chain(latencies).collect()
     });
     let what = format!(
-        "{} requests a test, {} clients, pipeline {}, values of {} bytes, {} keys, seed {}\n\n",
+        "{} requests per test, {} clients, pipeline {}, {}-byte values, {} keys, seed {}\n\n",
         bench.requests, bench.clients, bench.pipeline, bench.size, bench.keyspace, bench.seed
     );
     what + &table(&header, rows)

@@ -42,13 +42,14 @@ pub(crate) fn run(check: &Check) -> Result<ExitCode, CliError> {
             let tight: String = tight.map(without_spare).collect();
             if !tight.is_empty() {
                 if is_safe {
-                    text = "the cluster goes on without any one node, but not all tables do:\n".to_owned();
+                    text = "the cluster can tolerate a node failure, but some tables cannot:\n".to_owned();
                 }
                 text += &tight;
                 is_safe = false;
             } else if let Some(group) = placement.groups.iter().min_by_key(|group| group.spare()) {
                 let (spare, nodes) = (group.spare().unwrap_or(0), group.nodes.join(", "));
-                text += &format!("of {nodes}, which have {}, {spare} may fail\n", group.tables.join(", "));
+                text +=
+                    &format!("among {nodes}, which store {}, {spare} may fail\n", group.tables.join(", "));
             }
             print(&text);
             Ok(if is_safe { ExitCode::SUCCESS } else { ExitCode::from(1) })
@@ -61,18 +62,28 @@ fn quorum(nodes: &[Node]) -> (bool, String) {
     let voters: Vec<&Node> = nodes.iter().filter(|node| node.role != "follower").collect();
     let (voting, up) = (voters.len(), voters.iter().filter(|node| node.state == "up").count());
     let need = voting / 2 + 1;
-    let seen = format!("{up} of {voting} voting nodes are up, {need} have to be");
+    let seen = format!("{up} of {voting} voting nodes are up, the quorum is {need}");
     let absent: Vec<&str> =
         voters.iter().filter(|node| node.state != "up").map(|node| node.name.as_str()).collect();
     match voting {
-        0 => (false, "this node is in no cluster: when it fails, its tables cannot be used until it is started again\n".to_owned()),
+        0 => (
+            false,
+            "this node is not in a cluster: if it fails, its tables are unavailable until it restarts\n"
+                .to_owned(),
+        ),
         _ if up < need => (false, format!("no quorum: {seen}; start {}\n", absent.join(", "))),
-        _ if up > need => (true, format!("{} may fail: {seen}\n", if up - need == 1 { "any one of them".to_owned() } else { format!("any {} of them", up - need) })),
+        _ if up > need => (
+            true,
+            format!(
+                "{} may fail: {seen}\n",
+                if up - need == 1 { "any one node".to_owned() } else { format!("any {} nodes", up - need) }
+            ),
+        ),
         _ if absent.is_empty() => {
             let more = if voting == 1 { "two more nodes" } else { "another node" };
-            (false, format!("none may fail: {seen}; let {more} join\n"))
+            (false, format!("no node may fail: {seen}; add {more}\n"))
         }
-        _ => (false, format!("none may fail: {seen}; start {}\n", absent.join(", "))),
+        _ => (false, format!("no node may fail: {seen}; start {}\n", absent.join(", "))),
     }
 }
 
@@ -81,19 +92,19 @@ fn without_spare(group: &Group) -> String {
     let (tables, up) = (group.tables.join(", "), group.up.join(", "));
     match group.nodes.len() {
         _ if up.is_empty() => {
-            format!("no node can be reached that has {tables}: start {}\n", group.nodes.join(", "))
+            format!("no node that stores {tables} is reachable: start {}\n", group.nodes.join(", "))
         }
         1 if group.tables.iter().all(|table| mnemon_table::is_partition(table)) => format!(
-            "{up} has the only copy of {tables}; when it is stopped in order, others take over those that are in RAM\n"
+            "{up} has the only copy of {tables}; on a graceful shutdown, other nodes take over the partitions in RAM\n"
         ),
         1 => format!("{up} has the only copy of {tables}; add one with T.COPY ADD\n"),
         count if group.spare().is_none() => {
             format!(
-                "{tables} cannot be used: of {count} nodes only {up} can be reached, and {} have to\n",
+                "{tables} cannot be used: of {count} nodes, only {up} can be reached, and the quorum is {}\n",
                 group.needed
             )
         }
-        _ => format!("{up} must not fail: no other node is up of those that have {tables}\n"),
+        _ => format!("{up} must not fail: all other nodes that store {tables} are down\n"),
     }
 }
 
@@ -114,13 +125,13 @@ fn judged(alarms: &[Alarm]) -> (u8, String) {
     let mut alarms: Vec<&Alarm> = alarms.iter().collect();
     alarms.sort_by_key(|alarm| std::cmp::Reverse(alarm.severity));
     let told = |alarm: &&Alarm| {
-        let word = alarm.acknowledged.as_ref().map(|word| format!(" ({} sees to it)", word.user));
+        let word = alarm.acknowledged.as_ref().map(|word| format!(" (acknowledged by {})", word.user));
         let of = if alarm.subject.is_empty() { &alarm.node } else { &alarm.subject };
         let named = format!("{} {of}", alarm.name);
         format!("{}: {}{}", named.trim_end(), alarm.text, word.unwrap_or_default())
     };
     match alarms.first() {
-        None => (0, "all is well".to_owned()),
+        None => (0, "no active alarms".to_owned()),
         Some(worst) => {
             let status = if worst.severity == Severity::Critical { 2 } else { 1 };
             (status, alarms.iter().map(told).collect::<Vec<_>>().join("; "))
@@ -146,7 +157,7 @@ fn ready(target: &Target) -> Result<ExitCode, CliError> {
             Ok(ExitCode::from(1))
         }
         status => {
-            let cause = format!("it answers with HTTP status {status}; is it a Mnemon node?");
+            let cause = format!("unexpected HTTP status {status}; is it a Mnemon node?");
             Err(CliError::Unreachable { url: target.url(), cause })
         }
     }
@@ -173,7 +184,7 @@ mod tests {
     fn the_worst_alarm_gives_the_status() {
         let alarm = |name: &str, severity| Alarm { name: name.to_owned(), severity, ..Alarm::default() };
         let (mild, bad) = (alarm("clock", Severity::Warning), alarm("disc", Severity::Critical));
-        assert_eq!(judged(&[]), (0, "all is well".to_owned()));
+        assert_eq!(judged(&[]), (0, "no active alarms".to_owned()));
         assert_eq!(judged(std::slice::from_ref(&mild)).0, 1);
         let (status, text) = judged(&[mild, bad]);
         assert!(status == 2 && text.starts_with("disc") && text.contains("; clock"), "{text}");
@@ -202,14 +213,14 @@ mod tests {
     fn quorum_says_what_may_fail_and_what_to_do() {
         let told = |states: &[&str]| quorum(&nodes(states));
         let (is_safe, text) = told(&["up", "up", "up"]);
-        assert!(is_safe && text.starts_with("any one of them may fail: 3 of 3"), "{text}");
+        assert!(is_safe && text.starts_with("any one node may fail: 3 of 3"), "{text}");
         let (is_safe, text) = told(&["up", "up", "down"]);
-        assert!(!is_safe && text.starts_with("none may fail") && text.ends_with("start n3\n"), "{text}");
+        assert!(!is_safe && text.starts_with("no node may fail") && text.ends_with("start n3\n"), "{text}");
         let (is_safe, text) = told(&["up", "up"]);
-        assert!(!is_safe && text.ends_with("let another node join\n"), "{text}");
+        assert!(!is_safe && text.ends_with("add another node\n"), "{text}");
         let (is_safe, text) = told(&["up", "silent", "down"]);
         assert!(!is_safe && text.starts_with("no quorum") && text.ends_with("start n2, n3\n"), "{text}");
-        assert!(told(&["up", "up", "up", "up", "up"]).1.starts_with("any 2 of them"));
+        assert!(told(&["up", "up", "up", "up", "up"]).1.starts_with("any 2 nodes"));
         assert!(!told(&[]).0);
     }
 }

@@ -97,10 +97,10 @@ impl Server {
     /// `Refused` when there is no terminal.
     pub(crate) fn ask_password(&mut self) -> Result<(), CliError> {
         if self.password.as_deref() == Some("") {
-            let asked = rpassword::prompt_password(format!("Password of {}: ", self.user));
+            let asked = rpassword::prompt_password(format!("Password for {}: ", self.user));
             self.password = Some(asked.map_err(|cause| {
                 CliError::Usage(format!(
-                    "cannot ask for the password ({cause}); give it in MNEMON_PASSWORD, or as --password=TEXT"
+                    "cannot prompt for the password ({cause}); set MNEMON_PASSWORD or pass --password=TEXT"
                 ))
             })?);
         }

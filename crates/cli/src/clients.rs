@@ -134,7 +134,7 @@ impl ClientSettings {
             ("commands-per-turn", &self.commands_per_turn),
         ] {
             if let Some(text) = text {
-                bounds.set(name, text).expect("it was checked when it was read");
+                bounds.set(name, text).expect("validated while parsing the arguments");
             }
         }
         bounds.max_clients = self.max_clients.unwrap_or(bounds.max_clients);

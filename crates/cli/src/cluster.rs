@@ -102,7 +102,7 @@ fn discovery(text: &str) -> Result<String, String> {
         _ if text.strip_prefix("file:").is_some_and(|file| !file.is_empty()) => Ok(text.to_owned()),
         // The node validates the multicast group.
         _ if text == "multicast" || text.starts_with("multicast:") => Ok(text.to_owned()),
-        _ => Err("write dns:HOST:PORT, file:PATH or multicast".to_owned()),
+        _ => Err("expected dns:HOST:PORT, file:PATH or multicast".to_owned()),
     }
 }
 
@@ -115,13 +115,13 @@ impl ClusterFlags {
         let has_secret = self.secret.is_some() || self.secret_file.is_some();
         match self.cluster {
             Some(_) if is_in_ram => {
-                let cause = "--cluster needs a data directory, in which the node keeps what it has agreed to; leave out --ram";
+                let cause = "--cluster needs a data directory to store the node's Raft state; remove --ram";
                 Err(CliError::Usage(cause.to_owned()))
             }
             Some(address) if !has_secret && !address.ip().to_canonical().is_loopback() => {
                 Err(CliError::Usage(format!(
-                    "--cluster {address} can be reached from other machines; set MNEMON_SECRET, the same for all nodes \
-                     (`mnemon secret` makes one), or listen on a loopback address"
+                    "--cluster {address} can be reached from other machines; set MNEMON_SECRET to the same \
+                     value on all nodes (`mnemon secret` generates one), or listen on a loopback address"
                 )))
             }
             _ => Ok(()),
@@ -161,7 +161,7 @@ impl ClusterFlags {
             (None, Some(secret)) => node.secret(secret),
             (None, None) => {
                 tracing::info!(
-                    "the cluster has no secret: any program on this machine can join it; `mnemon secret` makes one"
+                    "the cluster has no secret: any program on this machine can join it; `mnemon secret` generates one"
                 );
                 node
             }

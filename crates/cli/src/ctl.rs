@@ -149,7 +149,7 @@ pub(crate) fn run(ctl: &Ctl) -> Result<(), CliError> {
         Question::Forget { name, options: Options { output, target } } => {
             let path = format!("/api/v1/nodes/{}/forget", escaped(name));
             let gone: LetGo = target.understand(&target.post(&path, b"{}")?)?;
-            show(*output, &gone, |gone| format!("{} is no member of the cluster any more\n", gone.name));
+            show(*output, &gone, |gone| format!("{} is no longer a member of the cluster\n", gone.name));
         }
         Question::Recover(recovering) => recovering.run()?,
         Question::Alarms(listing) => alarms::list(listing)?,
@@ -279,17 +279,17 @@ fn facts_of_disc(disc: &Disc) -> Vec<(&'static str, String)> {
     let group = disc.synced_entries as f64 / disc.syncs.max(1) as f64;
     let checkpoint = match (disc.checkpoint_age_s, disc.checkpoint_ms) {
         (Some(age_s), Some(ms)) => format!("{} ago, took {ms} ms", human_seconds(age_s)),
-        _ => "none since the start".to_owned(),
+        _ => "none since startup".to_owned(),
     };
     vec![
         ("data directory", disc.directory.clone()),
-        ("log on disc", human_bytes(disc.log_bytes)),
+        ("log on disk", human_bytes(disc.log_bytes)),
         ("syncs", disc.syncs.to_string()),
         (
             "sync duration",
             format!("{} us on average, {} us at most", disc.sync_mean_us, disc.sync_longest_us),
         ),
-        ("commits a sync", format!("{group:.1} on average, {} at most", disc.largest_group)),
+        ("commits per sync", format!("{group:.1} on average, {} at most", disc.largest_group)),
         ("tables loaded in", disc.load_ms.map_or_else(|| "(loading)".to_owned(), |ms| format!("{ms} ms"))),
         ("log entries replayed", disc.replayed_entries.to_string()),
         ("last checkpoint", checkpoint),
@@ -306,7 +306,7 @@ fn facts_of_backups(backups: &BackupStatus) -> Vec<(&'static str, String)> {
     }
     pairs.push(("backups", format!("{} taken, {} failed", backups.taken, backups.failed)));
     pairs.extend(backups.failure.clone().map(|failure| ("backup failure", failure)));
-    pairs.extend(backups.running.clone().map(|running| ("under way", running)));
+    pairs.extend(backups.running.clone().map(|running| ("in progress", running)));
     pairs
 }
 
@@ -342,9 +342,9 @@ fn list_changes(changes: &[Change]) -> String {
 
 fn told_of_cancel(cancelled: &Cancelled) -> &'static str {
     match (cancelled.cancelled, cancelled.ended) {
-        (true, true) => "cancelled: the table is as it was\n",
-        (true, false) => "cancelled: it is being taken back; `mnemon ctl changes` shows until when\n",
-        (false, _) => "too late: the change has been made\n",
+        (true, true) => "cancelled: the table is unchanged\n",
+        (true, false) => "cancelled: the rollback is in progress; follow it with `mnemon ctl changes`\n",
+        (false, _) => "too late: the change has already completed\n",
     }
 }
 
@@ -363,8 +363,8 @@ fn facts_of_table(found: &Table) -> String {
         ("access", found.access.clone()),
         ("storage", found.storage.clone()),
         ("ttl (ms)", bound(found.ttl_ms)),
-        ("most entries", bound(found.max_entries)),
-        ("most bytes", bound(found.max_bytes)),
+        ("max entries", bound(found.max_entries)),
+        ("max bytes", bound(found.max_bytes)),
         ("schema version", found.schema_version.to_string()),
         ("rows", found.summary.rows.to_string()),
         ("bytes", human_bytes(found.summary.bytes)),

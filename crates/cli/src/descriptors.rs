@@ -15,7 +15,7 @@ pub(crate) fn provide_for(node: NodeBuilder, settings: &Settings) -> NodeBuilder
     let limit = match rlimit::increase_nofile_limit(u64::MAX) {
         Ok(limit) => usize::try_from(limit).unwrap_or(usize::MAX),
         Err(cause) => {
-            tracing::warn!(%cause, "the limit of open files cannot be read or raised");
+            tracing::warn!(%cause, "cannot read or raise the open file limit");
             return node;
         }
     };

@@ -68,7 +68,7 @@ impl ErlangFlags {
         if !self.erlang_listen.ip().to_canonical().is_loopback() {
             tracing::warn!(
                 address = %self.erlang_listen,
-                "other machines can reach the listener for Erlang nodes, and what is said there is not encrypted"
+                "other machines can reach the listener for Erlang nodes, and its traffic is not encrypted"
             );
         }
         let config = ErlangConfig {

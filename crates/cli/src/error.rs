@@ -16,15 +16,16 @@ pub(crate) enum CliError {
     Usage(String),
     /// A listener is reachable from other machines and has no password.
     #[error(
-        "{0} can be reached from other machines and no password is set; set one (MNEMON_PASSWORD), listen on a loopback \
-         address such as 127.0.0.1:{port}, or say --unprotected if the network itself is trusted", port = .0.port()
+        "{0} can be reached from other machines and no password is set; set one (MNEMON_PASSWORD), listen \
+         on a loopback address such as 127.0.0.1:{port}, or pass --unprotected if the network itself is \
+         trusted", port = .0.port()
     )]
     Unprotected(SocketAddr),
     /// The node's processes have failed permanently.
-    #[error("the node has failed: {0}; what was acknowledged is in its data directory")]
+    #[error("the node has failed: {0}; acknowledged writes are in its data directory")]
     Failed(String),
     /// The log filter is invalid.
-    #[error("bad setting {from}: {cause}; write for example info or mnemon_resp=debug")]
+    #[error("bad setting {from}: {cause}; use, for example, info or mnemon_resp=debug")]
     LogFilter {
         /// The setting or variable that supplied the filter.
         from: &'static str,
@@ -41,7 +42,7 @@ pub(crate) enum CliError {
     },
     /// The node's HTTP listener is unreachable.
     #[error(
-        "cannot ask {url}: {cause}; is the node running, and is this its address? Say it with --connect or MNEMON_CONNECT_HTTP"
+        "cannot reach {url}: {cause}; check that the node is running, or set its HTTP address with --connect or MNEMON_CONNECT_HTTP"
     )]
     Unreachable {
         /// The URL that was tried.
@@ -51,7 +52,8 @@ pub(crate) enum CliError {
     },
     /// The node's RESP listener is unreachable.
     #[error(
-        "cannot ask {url}: {cause}; is the node running, and is this its address for Redis clients? Say it with --connect or MNEMON_CONNECT"
+        "cannot reach {url}: {cause}; check that the node is running, or set its address for Redis clients \
+         with --connect or MNEMON_CONNECT"
     )]
     UnreachableResp {
         /// The address that was tried.
@@ -64,7 +66,7 @@ pub(crate) enum CliError {
     NoStore(String),
     /// The source Redis server cannot be read.
     #[error(
-        "cannot read from {url}: {cause}; does a Redis server run there, and may others be its replicas?"
+        "cannot read from {url}: {cause}; check that a Redis server is running there and accepts replicas"
     )]
     Source {
         /// The address that was tried.
@@ -74,7 +76,8 @@ pub(crate) enum CliError {
     },
     /// An Erlang node is unreachable.
     #[error(
-        "cannot connect to the Erlang node {node}: {cause}; does it run, is this its cookie, and does EPMD listen at --epmd-port there?"
+        "cannot connect to the Erlang node {node}: {cause}; check that it is running, that the cookie \
+         matches, and that EPMD listens on --epmd-port"
     )]
     ErlangNode {
         /// The node name.
@@ -83,7 +86,7 @@ pub(crate) enum CliError {
         cause: String,
     },
     /// No trusted certificates could be loaded.
-    #[error("cannot tell whom to trust from {place}: {cause}; give a PEM file with certificates by --ca")]
+    #[error("cannot load trusted certificates from {place}: {cause}; pass a PEM file with --ca")]
     Trust {
         /// The source of the certificates.
         place: String,
@@ -108,7 +111,7 @@ pub(crate) enum CliError {
     #[error(transparent)]
     Node(#[from] NodeError),
     /// An I/O error, such as a failure to create the runtime or its signal handlers.
-    #[error("cannot start: {0}; raise the process's limits")]
+    #[error("operating system error: {0}")]
     System(#[from] io::Error),
 }
 

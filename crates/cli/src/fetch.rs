@@ -136,7 +136,7 @@ async fn fetch_all(fetch: Fetch) -> Result<ExitCode, CliError> {
         node.shutdown().await;
     }
     if let Some(cause) = failure.get() {
-        return Err(CliError::Refused(format!("the node may not have kept all answers: {cause}")));
+        return Err(CliError::Refused(format!("the node may not have cached all responses: {cause}")));
     }
     Ok(if have_all { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -157,7 +157,7 @@ impl Fetch {
             urls.extend(lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned));
         }
         if urls.is_empty() {
-            return Err(CliError::Usage("there is no address to fetch".to_owned()));
+            return Err(CliError::Usage("no URL to fetch".to_owned()));
         }
         Ok(urls)
     }
@@ -180,7 +180,8 @@ impl Fetch {
         }
         let kind = self.store.unwrap_or(StoreKind::Disc);
         if kind.needs_cluster() {
-            let cause = format!("--store {kind} is one of a cluster; --connect ADDR names one of its nodes");
+            let cause =
+                format!("--store {kind} requires a cluster; specify one of its nodes with --connect ADDR");
             return Err(CliError::Usage(cause));
         }
         if let Some(directory) = cache_directory().filter(|_| kind == StoreKind::Disc) {
@@ -191,12 +192,12 @@ impl Fetch {
                 }
                 Err(cause) if cause.to_string().contains("is in use by another node") => {
                     output::note(&format!(
-                        "nothing is kept this time: another `mnemon fetch` is using {}; commands that run at once can share a node with --connect",
+                        "responses will not be saved: another `mnemon fetch` is using {}; concurrent commands can share a node with --connect",
                         directory.display()
                     ));
                 }
                 Err(cause) => {
-                    output::note(&format!("nothing is kept this time: {cause}"));
+                    output::note(&format!("responses will not be saved: {cause}"));
                 }
             }
         }
@@ -212,7 +213,7 @@ fn headers(lines: &[String]) -> Result<HeaderMap, CliError> {
         Some((name.trim().parse::<HeaderName>().ok()?, value.trim().parse::<HeaderValue>().ok()?))
     };
     let bad = |line: &String| {
-        CliError::Usage(format!("{line:?} is no header; write it as \"Accept-Language: de\""))
+        CliError::Usage(format!("{line:?} is not a valid header; use the form \"Accept-Language: de\""))
     };
     lines.iter().map(|line| read(line).ok_or_else(|| bad(line))).collect()
 }

@@ -24,20 +24,20 @@ use crate::output::{print, table};
 use crate::signals::Signals;
 
 const HELP: &str = "\
-stat                the nodes, and how many keys each has
-fill N COUNT        writes so many new keys through node N
-watch [SECONDS]     writes through all nodes, and shows each second what came of it
+stat                lists the nodes and their key counts
+fill N COUNT        writes COUNT new keys through node N
+watch [SECONDS]     writes through all nodes and shows the results every second
 settle              waits until all running nodes have the same keys
-kill N...           ends nodes at once, as kill -9 does
-stop N...           stops nodes in good order
-freeze N...         holds nodes still; thaw lets them go on
-start N...          starts nodes again
+kill N...           kills nodes immediately, like kill -9
+stop N...           stops nodes gracefully
+freeze N...         suspends nodes; thaw resumes them
+start N...          restarts nodes
 add                 starts one more node
-partition COPIES    keeps keys in partitions from now on, each on so many nodes and in RAM only
+partition COPIES    switches to a partitioned database in RAM, with COPIES replicas per partition
 cut N... | N...     cuts the network between two groups of nodes
-heal                mends it
-on N COMMAND        sends a command of Redis or Mnemon to node N
-quit                ends all nodes and removes their data
+heal                restores the network
+on N COMMAND        sends a Redis or Mnemon command to node N
+quit                stops all nodes and removes their data
 ";
 
 /// How long to wait for nodes.
@@ -153,7 +153,7 @@ fn run_script(cluster: &Mutex<Cluster>, script: &mut dyn BufRead) -> Result<(), 
 fn converse(cluster: &Mutex<Cluster>) -> Result<(), CliError> {
     let failed = |cause: ReadlineError| CliError::Terminal(cause.to_string());
     let mut editor = rustyline::DefaultEditor::new().map_err(failed)?;
-    print("help lists the commands, quit ends the lab\n");
+    print("type help to list the commands, or quit to exit\n");
     loop {
         let line = match editor.readline("lab> ") {
             Ok(line) => line,
@@ -240,7 +240,7 @@ impl Cluster {
                 let text = self.machine(of)?.ask(&words)?;
                 print(&text);
             }
-            other => return refuse(format!("there is no command {other:?}; help lists them")),
+            other => return refuse(format!("unknown command {other:?}; type help to list the commands")),
         }
         Ok(true)
     }
@@ -255,7 +255,7 @@ impl Cluster {
             Some(unknown) => {
                 refuse(format!("there is no node {unknown}; the nodes are 1 to {}", self.machines.len()))
             }
-            None if numbers.is_empty() => refuse("which node? Give its number"),
+            None if numbers.is_empty() => refuse("specify a node by its number"),
             None => Ok(numbers),
         }
     }
@@ -296,13 +296,13 @@ impl Cluster {
     fn partition(&mut self, copies: u64) -> Result<(), CliError> {
         if self.copies.is_some() {
             return refuse(
-                "the keys are in partitions already; start another lab for another number of copies",
+                "the keys are already partitioned; start a new lab to change the number of copies",
             );
         }
         let running = self.machines.iter().find(|machine| machine.state == State::Running);
         let copies_text = copies.to_string();
         let place = ["T.PLACE", PARTITIONED, "PARTITIONS", "64", "COPIES", &copies_text, "STORAGE", "ram"];
-        let said = running.map_or_else(|| refuse("no node runs"), |machine| machine.ask(&place))?;
+        let said = running.map_or_else(|| refuse("no node is running"), |machine| machine.ask(&place))?;
         if said.trim() != "OK" {
             return refuse(said);
         }
@@ -329,7 +329,7 @@ impl Cluster {
     /// Partitions the network between two groups of nodes.
     fn cut(&mut self, groups: &str) -> Result<(), CliError> {
         let Some((one, other)) = groups.split_once('|') else {
-            return refuse("between whom? For example: cut 1 | 2,3");
+            return refuse("specify two groups of nodes, for example: cut 1 | 2,3");
         };
         let (one, other) = (self.numbers(one)?, self.numbers(other)?);
         for (here, there) in [(&one, &other), (&other, &one)] {
@@ -383,7 +383,7 @@ impl Cluster {
 
     /// Waits until every partition has all its replicas and they are spread evenly across the nodes.
     fn settle_partitions(&self, copies: u64, began: Instant) -> Result<(), CliError> {
-        wait_until("the partitions to be where they belong", || {
+        wait_until("the partitions to be balanced", || {
             let running = self.machines.iter().filter(|machine| machine.state == State::Running);
             let counts: Vec<u64> = running.filter_map(|machine| machine.partitions().ok()).collect();
             let (least, most) = (counts.iter().min(), counts.iter().max());
@@ -391,10 +391,7 @@ impl Cluster {
             counts.iter().sum::<u64>() == wanted
                 && most.zip(least).is_some_and(|(most, least)| most - least <= 1)
         })?;
-        print(&format!(
-            "the partitions are where they belong, after {:.1} s\n",
-            began.elapsed().as_secs_f64()
-        ));
+        print(&format!("the partitions are balanced, after {:.1} s\n", began.elapsed().as_secs_f64()));
         Ok(())
     }
 
@@ -417,7 +414,7 @@ impl Cluster {
         if self.copies.is_some() {
             let counted = self.machines.iter().find_map(Machine::size);
             shown.push_str(&match counted {
-                Some(keys) => format!("{keys} keys in all\n"),
+                Some(keys) => format!("{keys} keys in total\n"),
                 None => "some partitions cannot be reached\n".to_owned(),
             });
         }
@@ -426,7 +423,7 @@ impl Cluster {
 }
 
 fn number(word: &str) -> Result<u64, CliError> {
-    word.parse().map_err(|_| CliError::Refused(format!("{word:?} is no number")))
+    word.parse().map_err(|_| CliError::Refused(format!("{word:?} is not a number")))
 }
 
 /// Polls until the condition holds.
@@ -434,7 +431,7 @@ fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) -> Result<(), CliErro
     let began = Instant::now();
     while !is_so() {
         if began.elapsed() > PATIENCE {
-            return refuse(format!("waited {} s for {what}, and it is not so", PATIENCE.as_secs()));
+            return refuse(format!("timed out after {} s waiting for {what}", PATIENCE.as_secs()));
         }
         std::thread::park_timeout(LOOK_EVERY);
     }

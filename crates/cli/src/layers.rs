@@ -195,7 +195,7 @@ fn read(file: &Path, target: &Command) -> Result<BTreeMap<String, Entry>, Resolv
     let size = std::fs::metadata(file).map_err(|cause| refuse(cause.to_string()))?.len();
     if size > FILE_MAX {
         return Err(refuse(format!(
-            "it has {size} bytes, at most {FILE_MAX} are read; is it the right file?"
+            "the file has {size} bytes, but the limit is {FILE_MAX}; is it the right file?"
         )));
     }
     let text = std::fs::read_to_string(file).map_err(|cause| refuse(cause.to_string()))?;
@@ -251,7 +251,7 @@ fn words_for(arg: &Arg, value: &Spanned<DeValue<'_>>) -> Result<Vec<OsString>, S
         DeValue::String(text) => Ok(OsString::from(format!("{flag}={text}"))),
         DeValue::Integer(number) => Ok(OsString::from(format!("{flag}={number}"))),
         DeValue::Float(number) => Ok(OsString::from(format!("{flag}={number}"))),
-        _ => Err("the value must be a text or a number".to_owned()),
+        _ => Err("the value must be a string or a number".to_owned()),
     };
     match value.get_ref() {
         DeValue::Boolean(on) if is_switch => Ok(if *on { vec![flag.into()] } else { Vec::new() }),

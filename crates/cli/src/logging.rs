@@ -49,7 +49,7 @@ fn levels(wanted: &str) -> Result<String, String> {
     match words.iter().find(|word| !has_level(word)) {
         None => Ok(words.join(",")),
         Some(word) => Err(format!(
-            "'{word}' is no level; they are off, error, warn, info, debug and trace, and a module's is MODULE=LEVEL"
+            "'{word}' is not a log level; use off, error, warn, info, debug or trace, or MODULE=LEVEL"
         )),
     }
 }

@@ -135,7 +135,7 @@ impl Target {
         match url.split_once("://") {
             Some(("http", _)) => {}
             Some(("https", _)) => config = config.tls_config(self.trust.for_http()?),
-            _ => return Err(self.failed("only http:// and https:// are spoken here".to_owned())),
+            _ => return Err(self.failed("only http:// and https:// are supported".to_owned())),
         }
         let agent = Agent::from(config.build());
         let url = format!("{url}{path}");
@@ -180,7 +180,7 @@ impl Target {
         }
         serde_json::from_str(&said.text).map_err(|cause| {
             CliError::Refused(format!(
-                "{} answers what is not understood ({cause}); is it a Mnemon node?",
+                "{} returned an invalid response ({cause}); is it a Mnemon node?",
                 self.url()
             ))
         })
@@ -190,11 +190,11 @@ impl Target {
         CliError::Refused(match serde_json::from_str::<Failure>(&said.text) {
             // The node's message is written for HTTP clients, so replace it.
             Ok(failure) if failure.error == "NOAUTH" && self.password.is_none() => {
-                "NOAUTH the node has a password: set MNEMON_PASSWORD, or say --password".to_owned()
+                "NOAUTH the node requires a password: set MNEMON_PASSWORD or pass --password".to_owned()
             }
             Ok(failure) => format!("{} {}", failure.error, failure.message),
             Err(_) => {
-                format!("{} answers with HTTP status {}; is it a Mnemon node?", self.url(), said.status)
+                format!("{} returned HTTP status {}; is it a Mnemon node?", self.url(), said.status)
             }
         })
     }

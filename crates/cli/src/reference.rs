@@ -14,13 +14,13 @@ use clap_mangen::roff::{Roff, roman};
 
 /// The exit statuses of the program.
 const STATUSES: [(&str, &str); 4] = [
-    ("0", "An orderly end; yes, of a question."),
-    ("1", "A running node refuses, or answers no."),
+    ("0", "Success, or a check passed."),
+    ("1", "A running node rejected the request, or a check failed."),
+    ("2", "The command line or a setting is invalid, an address cannot be bound, or a node is unreachable."),
     (
-        "2",
-        "The command line or a setting cannot be, an address cannot be listened on, or a node cannot be asked.",
+        "3",
+        "Only for `mnemon check alarms`: the node is unreachable. For this command, 1 is a warning and 2 is critical.",
     ),
-    ("3", "Of `mnemon check alarms` alone: the node cannot be asked. There, 1 is a warning and 2 critical."),
 ];
 
 /// The completion script for `program`. The fish script covers only two levels of subcommands, such as `ctl backup`.
@@ -39,7 +39,7 @@ pub(crate) fn page(program: Command) -> String {
     let mut program = terse(program).disable_help_flag(false);
     program.build();
     let mut text = Vec::new();
-    write_page(&program, &mut text).expect("memory can be written to");
+    write_page(&program, &mut text).expect("writing to a Vec cannot fail");
     String::from_utf8_lossy(&text).into_owned()
 }
 

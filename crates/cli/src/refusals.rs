@@ -20,8 +20,8 @@ const REDIS_FLAGS: [(&str, &str); 13] = [
     ("--maxclients", "--max-clients"),
     ("--appendonly", "--default-storage"),
     ("--appendfsync", "--default-durability"),
-    ("--save", "--backup-every SECONDS; each write is in the log anyway"),
-    ("--daemonize", "a unit for systemd instead"),
+    ("--save", "--backup-every SECONDS; every write is logged regardless"),
+    ("--daemonize", "a systemd unit"),
     ("--loglevel", "--log"),
     ("--timeout", "--client-timeout"),
     ("--replicaof", "--cluster and --join"),
@@ -75,8 +75,8 @@ pub(crate) fn first_paragraph(error: &clap::Error) -> String {
     let flag = error.get(ContextKind::InvalidArg).map(ToString::to_string);
     let of_redis = flag.and_then(|flag| REDIS_FLAGS.iter().find(|(known, _)| *known == flag));
     match (of_redis, error.get(ContextKind::SuggestedArg)) {
-        (Some((_, own)), _) => format!("{text} (there is {own})"),
-        (None, Some(similar)) => format!("{text} (there is {similar})"),
+        (Some((_, own)), _) => format!("{text} (try {own})"),
+        (None, Some(similar)) => format!("{text} (try {similar})"),
         (None, None) => text.to_owned(),
     }
 }

@@ -80,7 +80,7 @@ async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(),
             return Err(CliError::Failed(cause));
         }
         () = node.left() => {
-            tracing::info!("this node has left its cluster, and stops");
+            tracing::info!("this node has left its cluster and is stopping");
             node.shutdown().await;
             return Ok(());
         }
@@ -90,7 +90,7 @@ async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(),
         node.shutdown().await;
         return loaded.unwrap_or(Ok(())).map_err(CliError::from);
     };
-    tracing::info!(signal, "stopping; a second signal stops at once");
+    tracing::info!(signal, "stopping; a second signal forces an immediate exit");
     let stopped = async {
         node.drain();
         tokio::time::sleep(Duration::from_secs(settings.stop_delay)).await;
@@ -99,7 +99,7 @@ async fn serve(settings: Settings, relog: Reload, logs: LogBuffer) -> Result<(),
     tokio::select! {
         () = stopped => Ok(()),
         (signal, status) = signals.next() => {
-            tracing::warn!(signal, "stopped at once");
+            tracing::warn!(signal, "stopped without a graceful shutdown");
             std::process::exit(status)
         }
     }
@@ -110,7 +110,7 @@ fn reload(relog: &Reload) {
     let settings = match arguments::parse(std::env::args_os()) {
         Parsed::Serve(settings) => settings,
         Parsed::Refused(cause) => {
-            tracing::error!(%cause, "SIGHUP: the settings stay as they were");
+            tracing::error!(%cause, "SIGHUP: reload failed; the settings are unchanged");
             return;
         }
         _ => return,
@@ -118,11 +118,9 @@ fn reload(relog: &Reload) {
     match logging::filter(settings.log.as_deref()) {
         Ok(filter) => {
             relog(filter);
-            tracing::info!(
-                "SIGHUP: the level of the log was read again; other settings wait for the next start"
-            );
+            tracing::info!("SIGHUP: reloaded the log level; other settings take effect at the next start");
         }
-        Err(cause) => tracing::error!(%cause, "SIGHUP: the settings stay as they were"),
+        Err(cause) => tracing::error!(%cause, "SIGHUP: reload failed; the settings are unchanged"),
     }
 }
 
@@ -172,7 +170,7 @@ fn announce(name: &str, listeners: &Listeners) {
     let mut out = io::stdout().lock();
     let written = out.write_all(banner(name, listeners).as_bytes()).and_then(|()| out.flush());
     if let Err(cause) = written {
-        tracing::debug!(%cause, "nobody reads stdout");
+        tracing::debug!(%cause, "cannot write to stdout");
     }
 }
 
@@ -205,10 +203,10 @@ fn banner(name: &str, listeners: &Listeners) -> String {
     let Listeners { resp: address, http, .. } = *listeners;
     let loading = match listeners.loading {
         0 => String::new(),
-        loading => format!("; {loading} tables are still being loaded and answer LOADING"),
+        loading => format!("; {loading} tables are still loading and return LOADING"),
     };
     let data = match &listeners.data {
-        None => "in RAM only: it is lost when this process ends".to_owned(),
+        None => "in RAM only: it is lost when this process exits".to_owned(),
         Some(directory) => {
             let directory = std::path::absolute(directory).unwrap_or_else(|_| directory.clone());
             format!("in {}{loading}", directory.display())
@@ -319,7 +317,7 @@ mod tests {
                 awaits_cluster: false,
             },
         );
-        assert!(text.contains("data     in /d; 2 tables are still being loaded"), "{text}");
+        assert!(text.contains("data     in /d; 2 tables are still loading"), "{text}");
         assert!(
             text.contains("TLS      0.0.0.0:7070\n") && text.contains("cluster  127.0.0.1:7101\n"),
             "{text}"

@@ -124,7 +124,9 @@ impl Talk {
             Some(name) if name.eq_ignore_ascii_case(b"help") || name == b"?" => self.help(&words),
             Some(_) => match manner(&words) {
                 Manner::Silent => {
-                    self.complain("ERR the shell needs answers: CLIENT REPLY OFF and SKIP are not for it");
+                    self.complain(
+                        "ERR the shell needs replies, so CLIENT REPLY OFF and SKIP are not supported",
+                    );
                     Ok(())
                 }
                 manner => self.exchange(&words, &manner),
@@ -171,7 +173,7 @@ impl Talk {
     /// Prints messages until Ctrl-C is pressed, then ends the subscription.
     fn listen(&mut self, words: &Words) -> io::Result<()> {
         let Some(interrupt) = self.interrupt.take() else { return Ok(()) };
-        crate::output::print("(listening; Ctrl-C ends it)\n");
+        crate::output::print("(listening; press Ctrl-C to stop)\n");
         interrupt.begin();
         let listened = self.listen_until(words, &|| interrupt.is_asked());
         interrupt.end();
@@ -271,10 +273,7 @@ fn split(line: &[u8]) -> Result<Words, String> {
     match parser.advance(&line) {
         Ok(Progress::Command { .. }) => Ok(parser.args(&line).iter().map(<[u8]>::to_vec).collect()),
         Ok(Progress::Incomplete { .. }) => Ok(Words::new()),
-        Err(_) => {
-            Err("ERR unbalanced quotes, or a line that is too long: close each quote that was opened"
-                .to_owned())
-        }
+        Err(_) => Err("ERR unbalanced quotes, or the line is too long".to_owned()),
     }
 }
 

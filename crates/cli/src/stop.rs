@@ -21,7 +21,10 @@ impl Stop {
         let asked = stop.0.clone();
         Signals::handle_aside(async move |mut signals| {
             let (name, status) = signals.next().await;
-            drop(writeln!(io::stderr(), "mnemon: {name}: ends in order; a second signal ends at once"));
+            drop(writeln!(
+                io::stderr(),
+                "mnemon: {name}: stopping; a second signal forces an immediate exit"
+            ));
             // Only this thread sets the value, and only once.
             let _ = asked.set(u8::try_from(status).unwrap_or(1));
             let (_, status) = signals.next().await;

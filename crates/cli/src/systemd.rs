@@ -5,7 +5,7 @@
 pub(crate) fn ready() {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(cause) = send(&socket, "READY=1\n") {
-        tracing::warn!(%cause, ?socket, "systemd cannot be told that the node is ready");
+        tracing::warn!(%cause, ?socket, "cannot notify systemd that the node is ready");
     }
 }
 

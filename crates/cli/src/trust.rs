@@ -43,11 +43,13 @@ impl Trust {
             // Ignore unreadable files in the system's store, as long as some certificate loads.
             None => rustls_native_certs::load_native_certs().certs,
         };
-        if found.is_empty() { Err(refused("there is no certificate in it".to_owned())) } else { Ok(found) }
+        if found.is_empty() { Err(refused("no certificates found".to_owned())) } else { Ok(found) }
     }
 
     fn place(&self) -> String {
-        self.ca.as_ref().map_or_else(|| "this system's list".to_owned(), |file| file.display().to_string())
+        self.ca
+            .as_ref()
+            .map_or_else(|| "the system's trust store".to_owned(), |file| file.display().to_string())
     }
 
     /// A TLS client configuration that trusts these certificates.
@@ -59,7 +61,7 @@ impl Trust {
         let (usable, _) = roots.add_parsable_certificates(self.certificates()?);
         let refused = |cause: String| CliError::Trust { place: self.place(), cause };
         if usable == 0 {
-            return Err(refused("no certificate in it can be used".to_owned()));
+            return Err(refused("none of the certificates is usable".to_owned()));
         }
         let config = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()

@@ -8,7 +8,7 @@ use crate::arguments::ListenAddress;
 
 /// Parses an address, or resolves a host name with a port. Prefers IPv4, because clients try it first.
 pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
-    let form = "write HOST:PORT, for example 127.0.0.1:7070 or [::1]:7070";
+    let form = "expected HOST:PORT, for example 127.0.0.1:7070 or [::1]:7070";
     let found: Vec<SocketAddr> =
         text.to_socket_addrs().map_err(|cause| format!("{cause}; {form}"))?.collect();
     let best = found.iter().find(|address| address.is_ipv4()).or(found.first());
@@ -21,14 +21,14 @@ pub(crate) fn host_name(text: &str) -> Result<String, String> {
     if !text.is_empty() && text.chars().all(is_part) {
         Ok(text.to_owned())
     } else {
-        Err("write the name alone, for example shop1.internal".to_owned())
+        Err("expected only a host name, for example shop1.internal".to_owned())
     }
 }
 
 pub(crate) fn storage(text: &str) -> Result<Storage, String> {
     match text.parse() {
         Ok(storage @ (Storage::Ram | Storage::Disc)) => Ok(storage),
-        _ => Err("tables are kept in ram or disc by default".to_owned()),
+        _ => Err("the default storage must be ram or disc".to_owned()),
     }
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn bytes(text: &str) -> Result<u64, String> {
 
 /// Parses a non-zero size. A threshold of zero would trigger its action endlessly.
 pub(crate) fn some_bytes(text: &str) -> Result<u64, String> {
-    bytes(text).and_then(|bytes| if bytes > 0 { Ok(bytes) } else { Err("at least 1".to_owned()) })
+    bytes(text).and_then(|bytes| if bytes > 0 { Ok(bytes) } else { Err("must be at least 1".to_owned()) })
 }
 
 pub(crate) fn durability(text: &str) -> Result<Durability, String> {

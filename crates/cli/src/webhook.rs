@@ -27,7 +27,11 @@ pub(crate) fn url(text: &str) -> Result<String, String> {
     let is_web = parsed
         .as_ref()
         .is_some_and(|uri| uri.host().is_some() && matches!(uri.scheme_str(), Some("http" | "https")));
-    if is_web { Ok(text.to_owned()) } else { Err("write http://HOST/PATH or https://HOST/PATH".to_owned()) }
+    if is_web {
+        Ok(text.to_owned())
+    } else {
+        Err("expected http://HOST/PATH or https://HOST/PATH".to_owned())
+    }
 }
 
 /// Posts every alarm change from now until the node stops.
@@ -58,7 +62,7 @@ fn tell(agent: &Agent, url: &str, log: &Weak<AlarmLog>) {
             Ok(()) => (told, pause) = (last, LOOK_EVERY),
             Err(cause) => {
                 // Do not log the URL, whose path may contain a secret.
-                tracing::warn!(%cause, "the webhook for alarms was not told; it is tried again");
+                tracing::warn!(%cause, "cannot deliver an alarm to the webhook; retrying");
                 pause = (pause * 2).min(PAUSE_MAX);
             }
         }
@@ -75,7 +79,7 @@ fn post(agent: &Agent, url: &str, record: &AlarmRecord) -> Result<(), ureq::Erro
     match answer(status) {
         Answer::Taken => Ok(()),
         Answer::Refused => {
-            tracing::warn!(status, "the webhook refuses an alarm; it is told of the next one");
+            tracing::warn!(status, "the webhook rejected an alarm; skipping it");
             Ok(())
         }
         Answer::Failed => Err(ureq::Error::StatusCode(status)),

@@ -112,7 +112,7 @@ impl<R: Read> Backup<R> {
             self.by_name.get(name.as_str()).and_then(|place| Some((place, self.tables.get(*place)?)))
         else {
             return Err(damaged(format!(
-                "it is of table {:?}, which the backup does not define",
+                "it belongs to table {:?}, which the backup does not define",
                 name.as_str()
             )));
         };
@@ -137,13 +137,13 @@ impl<R: Read> Backup<R> {
         if !self.read()? {
             return Err(no_backup("it is an empty log"));
         }
-        let other = |_| no_backup("it is a log of something else");
+        let other = |_| no_backup("it is a different kind of log");
         let unpacked = unpack(&self.item, LIMITS).map_err(other)?;
         let mut reader = Reader::new(&unpacked.body, LIMITS);
         let arity = reader.tuple().map_err(other)?;
         let kind = [reader.atom().map_err(other)?, reader.atom().map_err(other)?];
         if arity < 3 || kind.each_ref().map(|name| name.as_str()) != ["log_header", "backup_log"] {
-            return Err(no_backup("it is a log of something else"));
+            return Err(no_backup("it is a different kind of log"));
         }
         // An Erlang string is a list of characters.
         let version = reader.term().map_err(other)?;

@@ -49,7 +49,7 @@ pub(crate) fn read(
     }
     if attributes != definition.attributes.len() {
         let expected = definition.attributes.len();
-        return Err(format!("it has {attributes} attributes, and its table {expected}"));
+        return Err(format!("it has {attributes} attributes, but its table has {expected}"));
     }
     let mut record = RecordBuilder::new();
     for attribute in 0..attributes {

@@ -73,7 +73,7 @@ impl Definition {
             let mut reader = Reader::new(property, limits);
             let invalid = |cause: mnemon_etf::Error| format!("a property of table {name:?}: {cause}");
             if reader.tuple().map_err(invalid)? != 2 {
-                return Err(format!("a property of table {name:?} is no pair"));
+                return Err(format!("a property of table {name:?} is not a pair"));
             }
             let key = reader.atom().map_err(invalid)?;
             match reader.term() {
@@ -112,7 +112,7 @@ impl Definition {
             ("local_content", _) => copies.have_local_content = value.view().as_bool() == Some(true),
             ("type", Term::Atom(kind)) => {
                 let known = Kind::ALL.into_iter().find(|known| known.as_str() == kind.as_str());
-                let unknown = || format!("table {:?} is a {}, which is unknown", self.name, kind.as_str());
+                let unknown = || format!("table {:?} has the unknown type {}", self.name, kind.as_str());
                 self.kind = known.ok_or_else(unknown)?;
             }
             ("attributes", _) => {
@@ -137,7 +137,7 @@ impl Definition {
             (_, Term::List(_)) if key.ends_with("_copies") => {
                 copies.disc |= !copies.ram;
                 self.unsupported
-                    .push(format!("{key}: a storage plug-in; the table is stored in RAM and on disc"));
+                    .push(format!("{key}: a storage plug-in; the table is stored in RAM and on disk"));
             }
             _ => self.add_unsupported(key),
         }
@@ -147,7 +147,7 @@ impl Definition {
     fn add_unsupported(&mut self, key: &str) {
         self.unsupported.push(match key {
             "snmp" => "snmp: Mnemon has no SNMP access".to_owned(),
-            "user_properties" => "user_properties: tables have no properties of their own".to_owned(),
+            "user_properties" => "user_properties: Mnemon tables have no user properties".to_owned(),
             "storage_properties" => "storage_properties: options of ETS and Dets".to_owned(),
             _ => format!("{key}: an unknown property"),
         });
@@ -199,7 +199,7 @@ impl Definition {
         let attribute = place.checked_sub(2).and_then(|place| usize::try_from(place).ok());
         let Some(attribute) = attribute.and_then(|place| self.attributes.get(place)) else {
             return Err(format!(
-                "table {:?} has an index on element {place}, which is no attribute",
+                "table {:?} has an index on element {place}, which is not an attribute",
                 self.name
             ));
         };

@@ -13,13 +13,13 @@ pub enum MnesiaError {
     #[error("it cannot be read: {0}")]
     Io(#[from] io::Error),
     /// The file is not a Mnesia backup.
-    #[error("it is no backup of Mnesia's: {0}; give a file that mnesia:backup/1 has written")]
+    #[error("it is not a Mnesia backup: {0}; use a file written by mnesia:backup/1")]
     NotBackup(String),
     /// The writer did not finish the file.
-    #[error("it was not closed: the backup was broken off, or is still being written; take it again")]
+    #[error("it was not closed: the backup was interrupted or is still being written; take it again")]
     NotClosed,
     /// The file ends in the middle of an item.
-    #[error("it ends at byte {offset}, within a record: it was not copied whole")]
+    #[error("it ends at byte {offset}, in the middle of a record: the copy is incomplete")]
     Truncated {
         /// The length of the file.
         offset: u64,

@@ -53,7 +53,7 @@ impl Events {
         let arity = reader.tuple().map_err(invalid)?;
         let label = reader.atom().map_err(invalid)?;
         if (label.as_str(), arity) != ("mnesia_table_event", 2) || reader.tuple().map_err(invalid)? != 3 {
-            return Err("the message is no event of a table".to_owned());
+            return Err("the message is not a table event".to_owned());
         }
         let operation = reader.atom().map_err(invalid)?;
         let elements = reader.tuple().map_err(invalid)?;

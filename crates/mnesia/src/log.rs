@@ -35,7 +35,7 @@ pub(crate) struct Log<R> {
 impl<R: Read> Log<R> {
     pub(crate) fn open(mut input: R) -> Result<Self> {
         let mut head = [0; 8];
-        let no_log = || MnesiaError::NotBackup("it does not begin as a log of Erlang's does".to_owned());
+        let no_log = || MnesiaError::NotBackup("it does not start with a disk_log header".to_owned());
         input.read_exact(&mut head).map_err(|cause| match cause.kind() {
             ErrorKind::UnexpectedEof => no_log(),
             _ => cause.into(),

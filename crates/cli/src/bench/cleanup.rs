@@ -41,7 +41,7 @@ pub(super) fn run(bench: &Bench, tests: &[(Test, Arc<Requests>)]) -> Result<(), 
                 let keys = part.iter().map(|number| key_name(kind, *number));
                 let words: Vec<Vec<u8>> = std::iter::once(b"DEL".to_vec()).chain(keys).collect();
                 if let Reply::Error(text) = server.ask(&words).map_err(lost)? {
-                    return Err(CliError::Refused(format!("the keys bench:{kind}:* stay: {text}")));
+                    return Err(CliError::Refused(format!("cannot delete the keys bench:{kind}:*: {text}")));
                 }
             }
             batch.clear();

@@ -81,7 +81,7 @@ pub(super) fn act(action: &Action) -> Result<(), CliError> {
 
 fn present(alarms: &[Alarm]) -> String {
     if alarms.is_empty() {
-        return "all is well\n".to_owned();
+        return "no active alarms\n".to_owned();
     }
     let rows = alarms.iter().map(|alarm| {
         let since = alarm.since_s.map_or_else(|| "-".to_owned(), human_seconds);
@@ -99,7 +99,7 @@ fn present(alarms: &[Alarm]) -> String {
         let (named, cure) = (named.trim_end(), &alarm.cure);
         let to_do = (!cure.is_empty()).then(|| format!("{named}: {cure} {}", alarm.command));
         let word = alarm.acknowledged.as_ref();
-        let seen = word.map(|word| format!("{named}: {} sees to it. {}", word.user, word.comment));
+        let seen = word.map(|word| format!("{named}: acknowledged by {}. {}", word.user, word.comment));
         let lines: Vec<String> = to_do.into_iter().chain(seen).collect();
         (!lines.is_empty())
             .then(|| lines.iter().map(|line| printable(line.trim_end()) + "\n").collect::<String>())
@@ -109,11 +109,11 @@ fn present(alarms: &[Alarm]) -> String {
 
 fn past(entries: &[AlarmEntry]) -> String {
     if entries.is_empty() {
-        return "no alarm was raised\n".to_owned();
+        return "no alarms have been raised\n".to_owned();
     }
     let rows = entries.iter().map(|entry| {
         let cleared = entry.cleared_ms.map_or_else(
-            || "goes on".to_owned(),
+            || "ongoing".to_owned(),
             |ms| human_seconds(ms.saturating_sub(entry.raised_ms) / 1_000),
         );
         let mut text = entry.text.clone();
@@ -153,14 +153,14 @@ mod tests {
         let text = present(&[alarm]);
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[1].starts_with("critical") && lines[1].contains("node_down"), "{text}");
-        assert_eq!(lines[2..], ["node_down n2: Start it.", "node_down n2: ada sees to it. on my way"]);
-        assert_eq!(present(&[]), "all is well\n");
+        assert_eq!(lines[2..], ["node_down n2: Start it.", "node_down n2: acknowledged by ada. on my way"]);
+        assert_eq!(present(&[]), "no active alarms\n");
     }
 
     #[test]
     fn the_past_says_how_long_each_alarm_lasted() {
         let entry = |cleared_ms| AlarmEntry { raised_ms: 1_000, cleared_ms, ..AlarmEntry::default() };
         let text = past(&[entry(Some(66_000)), entry(None)]);
-        assert!(text.contains("1m 5s") && text.contains("goes on"), "{text}");
+        assert!(text.contains("1m 5s") && text.contains("ongoing"), "{text}");
     }
 }

@@ -113,7 +113,7 @@ pub(super) fn restore(wanted: &Restoring) -> Result<(), CliError> {
     let Options { output, target } = &wanted.options;
     let Some(name) = wanted.name.as_ref().filter(|_| !wanted.cancel) else {
         let _: Imported = target.understand(&target.post("/api/v1/cancel-restore", b"")?)?;
-        return say(*output, "the next start restores nothing");
+        return say(*output, "no restore is scheduled for the next start");
     };
     let plan = match &wanted.tables {
         Some(tables) => RestorePlan::only(tables, wanted.mode),
@@ -125,7 +125,7 @@ pub(super) fn restore(wanted: &Restoring) -> Result<(), CliError> {
     let request = RestoreRequest { plan, at_next_start: wanted.at_next_start };
     if wanted.at_next_start {
         let _: bool = done(target, &path, &request)?;
-        return say(*output, "the backup is good; the node restores it at its next start");
+        return say(*output, "the backup is valid; the node will restore it at its next start");
     }
     let restored: Restored = done(target, &path, &request)?;
     show(*output, &restored, |restored| list_restored(restored, wanted.tables.as_deref()));

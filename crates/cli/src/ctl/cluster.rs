@@ -10,7 +10,8 @@ use crate::output::{human_seconds, table};
 
 pub(super) fn list_nodes(nodes: &[Node]) -> String {
     if nodes.is_empty() {
-        return "this node is in no cluster; `mnemon serve --cluster HOST:PORT` founds one\n".to_owned();
+        return "this node is not in a cluster; create one with `mnemon serve --cluster HOST:PORT`\n"
+            .to_owned();
     }
     let rows = nodes.iter().map(|node| {
         let name = if node.is_this { format!("{} (this node)", node.name) } else { node.name.clone() };
@@ -28,7 +29,7 @@ pub(super) fn list_groups(groups: &[Group]) -> String {
             group.nodes.iter().filter(|node| !group.up.contains(node)).map(String::as_str).collect();
         vec![shown(group.tables.iter()), group.nodes.join(", "), absent.join(", ")]
     });
-    table(&["tables", "nodes", "not reached"], rows) + &list_moves(groups)
+    table(&["tables", "nodes", "unreachable"], rows) + &list_moves(groups)
 }
 
 /// Lists the pending partition moves. Empty if there are none.
@@ -42,7 +43,7 @@ fn list_moves(groups: &[Group]) -> String {
     if rows.is_empty() {
         String::new()
     } else {
-        format!("\n{}", table(&["moves next", "from", "to"], rows.into_iter()))
+        format!("\n{}", table(&["pending move", "from", "to"], rows.into_iter()))
     }
 }
 
@@ -75,11 +76,11 @@ pub(super) fn list_remote(groups: &[Group], of_node: &[TableSummary]) -> String 
 
 pub(super) fn list_splits(splits: &[Split]) -> String {
     if splits.is_empty() {
-        return "no network split since the node has started\n".to_owned();
+        return "no network split since the node started\n".to_owned();
     }
     let rows = splits.iter().map(|split| {
         let lasted = format!("{:.1} s", split.lasted_ms as f64 / 1e3);
-        let state = if split.is_over { "over" } else { "goes on" };
+        let state = if split.is_over { "over" } else { "ongoing" };
         vec![
             split.nodes.join(", "),
             ago(split.began_ms),

@@ -110,9 +110,9 @@ fn parsed<T: std::str::FromStr<Err = BackupError>>(text: &str) -> Result<T, Stri
 fn delimiter(text: &str) -> Result<u8, String> {
     match text.as_bytes() {
         b"tab" | b"\\t" => Ok(b'\t'),
-        [b'"' | b'\n' | b'\r'] => Err("a quote or a line end parts no fields".to_owned()),
+        [b'"' | b'\n' | b'\r'] => Err("a quote or a line break cannot be the delimiter".to_owned()),
         [character] if character.is_ascii() => Ok(*character),
-        _ => Err("write one character, such as ; or |, or tab".to_owned()),
+        _ => Err("expected one character, such as ; or |, or tab".to_owned()),
     }
 }
 
@@ -129,7 +129,7 @@ pub(super) fn import(wanted: &Import) -> Result<(), CliError> {
         (Some(url), ..) => redis::follow(&wanted.target, url, present, (wanted.once, wanted.one_shard)),
         (None, Some(table), Some(file)) => import_text(wanted, table, file),
         (None, None, Some(file)) => redis::import_file(&wanted.target, file, present),
-        (None, _, None) => Err(CliError::Usage("say which file to read".to_owned())),
+        (None, _, None) => Err(CliError::Usage("specify the file to import".to_owned())),
     }
 }
 
@@ -175,7 +175,7 @@ fn import_text(wanted: &Import, table: &str, file: &Path) -> Result<(), CliError
                 count += 1;
             }
             Some(Err(cause)) => {
-                let there = format!("{cause}; {} before it went into the table", counted(done.records));
+                let there = format!("{cause}; imported {} before the error", counted(done.records));
                 return Err(CliError::Refused(there));
             }
             None => {
@@ -197,7 +197,7 @@ fn check_length(line: u64, bytes: usize) -> Result<(), BackupError> {
     }
     let (has, takes) = (human_bytes(bytes as u64), human_bytes(BODY_BYTES_MAX as u64));
     let cause = format!(
-        "the record has {has} of text, and a node takes {takes} at most; write it by the library or over RESP"
+        "the record is {has} of text, but a node accepts at most {takes}; write it through the library or over RESP"
     );
     Err(BackupError::Line { line, cause })
 }

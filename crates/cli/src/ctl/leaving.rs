@@ -35,7 +35,7 @@ pub(super) fn run(if_scaled_down: bool, Options { output, target }: &Options) ->
             return Ok(());
         }
     };
-    show(*output, &gone, |gone| format!("{} has left the cluster, and stops\n", gone.name));
+    show(*output, &gone, |gone| format!("{} has left the cluster and is stopping\n", gone.name));
     Ok(())
 }
 

@@ -50,7 +50,7 @@ pub(super) fn list(listing: &Listing) -> Result<(), CliError> {
         if found.missing != missing {
             missing = found.missing;
             missing.iter().for_each(|MissingNode { node, cause }| {
-                note(&printable(&format!("the lines of {node} are missing: {cause}")));
+                note(&printable(&format!("cannot get the log of {node}: {cause}")));
             });
         }
         let Some(newer) = found.newer.filter(|_| *follow) else { return Ok(()) };

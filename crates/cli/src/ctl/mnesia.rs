@@ -84,7 +84,7 @@ impl MnesiaImport {
             (None, Some(node), Some(cookie)) => {
                 live::copy(self, target, (node, cookie.as_path()), (replace, once))
             }
-            _ => Err(CliError::Usage("say by --cookie-file which cookie the Erlang node has".to_owned())),
+            _ => Err(CliError::Usage("specify the Erlang node's cookie with --cookie-file".to_owned())),
         }
     }
 
@@ -111,7 +111,7 @@ impl MnesiaImport {
         for (planned, done) in plan.tables.iter().zip(done) {
             let (there, here) = (done.records, records_of(target, planned)?);
             let reason = (here < there && planned.deletions > 0).then_some(
-                "it was written to during the backup, which therefore has several versions of some records",
+                "the table was written to during the backup, so the backup has several versions of some records",
             );
             counted.push(Count { table: planned.schema.name(), there, here, reason });
         }
@@ -137,7 +137,7 @@ impl MnesiaImport {
         if is_supported || self.skip_unsupported {
             return Ok(());
         }
-        let cause = "the tables have what Mnemon does not support, and nothing was changed; --skip-unsupported imports the rest";
+        let cause = "the tables contain features or values that Mnemon does not support; nothing was changed; --skip-unsupported imports the rest";
         Err(CliError::Refused(cause.to_owned()))
     }
 }
@@ -162,14 +162,14 @@ fn existing(target: &Target, plan: &Plan, replace: bool) -> Result<Vec<String>, 
     if !existing.is_empty() && !replace {
         let names = existing.join(", ");
         let cause = format!(
-            "the node has these tables already: {names}; --replace replaces them, --rename imports them under other names"
+            "these tables already exist on the node: {names}; --replace replaces them, --rename imports them under other names"
         );
         return Err(CliError::Refused(cause));
     }
     let status: Status = target.read("/api/v1/status")?;
     match plan.tables.iter().find(|planned| planned.schema.storage().is_on_disc()) {
         Some(TablePlan { source, .. }) if status.disc.is_none() => Err(CliError::Refused(format!(
-            "table {source} is kept on disc and this node has no data directory; start it with --data"
+            "table {source} is stored on disk, but this node has no data directory; start it with --data"
         ))),
         _ => Ok(existing),
     }

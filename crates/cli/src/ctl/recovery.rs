@@ -30,7 +30,7 @@ impl Recovering {
         let found: Recovery = self.target.read("/api/v1/recovery")?;
         print(&describe(&found, &self.keep));
         if !self.yes {
-            print(&format!("Type {} to go on with it: ", self.keep));
+            print(&format!("Type {} to recover the cluster from this node: ", self.keep));
             let mut answer = String::new();
             let read = io::stdout().flush().and_then(|()| io::stdin().lock().read_line(&mut answer));
             if read.is_err() || answer.trim() != self.keep {
@@ -39,7 +39,7 @@ impl Recovering {
         }
         let wanted = serde_json::to_vec(&Recover { keep: self.keep.clone() }).unwrap_or_default();
         let _: Recover = self.target.understand(&self.target.post("/api/v1/recover", &wanted)?)?;
-        print(&format!("{} goes on alone. Let new nodes join it.\n", self.keep));
+        print(&format!("{} is now the only member of the cluster. New nodes can join it.\n", self.keep));
         Ok(())
     }
 }
@@ -56,12 +56,13 @@ fn describe(found: &Recovery, keep: &str) -> String {
     let kept = found.members.iter().find(|member| member.name == keep).and_then(|member| member.last_entry);
     let newest = found.members.iter().max_by_key(|member| member.last_entry);
     if let Some(newest) = newest.filter(|newest| newest.last_entry > kept) {
-        text += &format!("{} has more than {keep}: go on with that one instead.\n", newest.name);
+        text += &format!("{} has a newer log than {keep}: recover from that node instead.\n", newest.name);
     }
-    text += "What only the lost nodes had agreed on is gone. All other nodes can join again as new ones only, with an empty directory.\n";
+    text += "Writes that were stored only on the lost nodes are gone. Other nodes can rejoin only as new nodes, \
+     with an empty data directory.\n";
     if !found.without_copy.is_empty() {
         text += &format!(
-            "The asked node has no copy of these tables, whose rows are lost; T.DROP removes their names: {}\n",
+            "This node has no copy of the following tables, so their rows are lost; remove them with T.DROP: {}\n",
             found.without_copy.join(", ")
         );
     }
@@ -83,7 +84,7 @@ mod tests {
         let found = Recovery { members, without_copy: vec!["carts".to_owned()] };
         let text = describe(&found, "n1");
         assert!(
-            text.contains("n2 has more than n1")
+            text.contains("n2 has a newer log than n1")
                 && text.contains("cannot be reached")
                 && text.contains("carts")
         );

@@ -53,7 +53,7 @@ pub(super) fn import_file(target: &Target, file: &Path, present: Present) -> Res
     };
     let refused = |cause: RdbError| match cause {
         RdbError::NotRdb => CliError::Refused(format!(
-            "{} is no dump of Redis's; to read a text into a table, say which: mnemon ctl import TABLE FILE",
+            "{} is not a Redis dump; to import a text file, name the table: mnemon ctl import TABLE FILE",
             file.display()
         )),
         cause => CliError::Refused(format!("{}: {cause}", file.display())),
@@ -65,7 +65,7 @@ pub(super) fn import_file(target: &Target, file: &Path, present: Present) -> Res
     bar.finish_and_clear();
     let there = taken.map_err(|failed| match failed {
         Failed::Reading(cause) => CliError::Refused(format!(
-            "{}: {cause}; {} keys before it were taken over",
+            "{}: {cause}; {} keys were imported before the error",
             file.display(),
             sink.keys()
         )),
@@ -115,8 +115,8 @@ fn take_over<R: Read>(
                 }
             }
             Item::StreamDatabase(number) => stream_database = Some(number),
-            Item::Functions => sink.leave_out("functions have no counterpart", "a library"),
-            Item::Module => sink.leave_out("there is no counterpart of modules", "data beside the keys"),
+            Item::Functions => sink.leave_out("Redis functions are not supported", "a function library"),
+            Item::Module => sink.leave_out("Redis modules are not supported", "auxiliary module data"),
             _ => {}
         }
     }

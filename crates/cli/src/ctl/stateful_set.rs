@@ -48,7 +48,7 @@ fn parts(pod: &str) -> Option<(&str, u64)> {
 }
 
 fn refuse<T>(cause: String) -> Result<T, CliError> {
-    Err(CliError::Refused(format!("cannot tell whether the StatefulSet was scaled down: {cause}")))
+    Err(CliError::Refused(format!("cannot determine whether the StatefulSet was scaled down: {cause}")))
 }
 
 fn read(name: &str) -> Result<String, CliError> {
@@ -77,7 +77,7 @@ impl StatefulSet {
     /// `Refused` if this is not such a pod or its account lacks permission; `Unreachable`.
     pub(super) fn of_pod(pod: &str) -> Result<Self, CliError> {
         let Some((name, _)) = parts(pod) else {
-            return refuse(format!("the node's name is {pod:?}, and not that of a pod, as mnemon-0"));
+            return refuse(format!("the node name {pod:?} is not a pod name such as mnemon-0"));
         };
         let Some(server) = server() else {
             return refuse("KUBERNETES_SERVICE_HOST is not set; is this a pod?".to_owned());
@@ -96,14 +96,13 @@ impl StatefulSet {
             Ok((answer.status().as_u16(), text))
         });
         match answer {
-            Ok((200, text)) => {
-                serde_json::from_str(&text).or_else(|cause| refuse(format!("{url} answers {cause}")))
-            }
+            Ok((200, text)) => serde_json::from_str(&text)
+                .or_else(|cause| refuse(format!("invalid response from {url}: {cause}"))),
             Ok((403, _)) => {
-                refuse(format!("{url} answers 403: the pod's service account needs a role with `get` on it"))
+                refuse(format!("{url} returned 403: the pod's service account needs a role with `get` on it"))
             }
-            Ok((status @ 400..=428, _)) => refuse(format!("{url} answers {status}")),
-            Ok((status, _)) => Err(CliError::Unreachable { url, cause: format!("it answers {status}") }),
+            Ok((status @ 400..=428, _)) => refuse(format!("{url} returned {status}")),
+            Ok((status, _)) => Err(CliError::Unreachable { url, cause: format!("HTTP status {status}") }),
             Err(cause) => Err(CliError::Unreachable { url, cause: cause.to_string() }),
         }
     }
@@ -115,7 +114,7 @@ impl StatefulSet {
         if self.metadata.deletion_timestamp.is_some() {
             Some("its StatefulSet is being deleted, and its volume is kept".to_owned())
         } else if *replicas == 0 {
-            Some("all nodes stop, and their volumes are kept".to_owned())
+            Some("all nodes are stopping, and their volumes are kept".to_owned())
         } else {
             is_kept.then(|| format!("its StatefulSet has {replicas} replicas"))
         }

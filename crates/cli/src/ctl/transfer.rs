@@ -78,7 +78,7 @@ pub(super) fn export(wanted: &Transfer) -> Result<(), CliError> {
     match written {
         Ok(bytes) => {
             let (table, file) = (&wanted.table, wanted.file.display());
-            print(&format!("{table} is in {file}, {}\n", human_bytes(bytes)));
+            print(&format!("exported {table} to {file}, {}\n", human_bytes(bytes)));
             Ok(())
         }
         Err(cause) => {

@@ -67,10 +67,10 @@ impl FetchHosts {
     pub(crate) fn check(&self, is_in_cluster: bool, has_data: bool) -> Result<(), CliError> {
         let cause = match self.fetch_store {
             Some(store) if store.needs_cluster() && !is_in_cluster => {
-                format!("--fetch-store {store} is one of a cluster; --cluster ADDR founds or joins one")
+                format!("--fetch-store {store} requires a cluster; create or join one with --cluster ADDR")
             }
             Some(store @ StoreKind::Disc) if !has_data => {
-                format!("--fetch-store {store} needs a data directory; leave out --ram")
+                format!("--fetch-store {store} needs a data directory; remove --ram")
             }
             _ => return Ok(()),
         };
@@ -84,11 +84,11 @@ impl FetchHosts {
     pub(crate) fn endpoint(&self) -> Result<Option<Arc<Endpoint>>, CliError> {
         if self.fetch_host.is_empty() && self.fetch_private_host.is_empty() {
             if self.fetch_follow.is_some() {
-                let cause = "--fetch-follow: nothing is fetched; --fetch-host NAME allows a host";
+                let cause = "--fetch-follow requires an allowed host; add one with --fetch-host NAME";
                 return Err(CliError::Usage(cause.to_owned()));
             }
             if self.fetch_store.is_some() {
-                let cause = "--fetch-store: nothing is fetched; --fetch-host NAME allows a host";
+                let cause = "--fetch-store requires an allowed host; add one with --fetch-host NAME";
                 return Err(CliError::Usage(cause.to_owned()));
             }
             return Ok(None);

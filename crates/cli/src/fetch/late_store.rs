@@ -29,7 +29,7 @@ impl LateStore {
                         return;
                     }
                     Err(cause) => {
-                        tracing::warn!(%cause, "the store of --fetch-store cannot be opened; trying again")
+                        tracing::warn!(%cause, "cannot open the store of --fetch-store; retrying")
                     }
                 }
                 tokio::time::sleep(wait).await;

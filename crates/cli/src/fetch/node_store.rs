@@ -81,7 +81,7 @@ impl Connection {
         let reply = client.ask(&["PING"]).map_err(|cause| CliError::Lost { url: url.clone(), cause })?;
         if matches!(reply, Reply::Error(text) if text.starts_with("NOAUTH")) {
             return Err(CliError::NoStore(format!(
-                "{url} needs a password; give it with --password or MNEMON_PASSWORD"
+                "{url} needs a password; pass --password or set MNEMON_PASSWORD"
             )));
         }
         Ok(Self { server, client: Arc::new(Mutex::new(Some(client))) })
@@ -217,7 +217,7 @@ fn page(reply: Reply) -> Result<(Vec<u8>, Words), FetchError> {
         Some([cursor, Reply::Array(keys)]) => {
             Ok((bytes(cursor).unwrap_or_default(), keys.into_iter().filter_map(bytes).collect()))
         }
-        _ => Err(FetchError::Store("SCAN answers something else".to_owned())),
+        _ => Err(FetchError::Store("unexpected reply to SCAN".to_owned())),
     }
 }
 

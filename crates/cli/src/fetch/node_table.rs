@@ -46,7 +46,7 @@ impl NodeTable {
     /// `Store` if they cannot be created.
     pub(crate) async fn open(connection: Connection, kind: StoreKind) -> Result<Self, FetchError> {
         let Some(options) = options(kind) else {
-            let cause = format!("the store {kind} is in a program's own memory; leave out --connect");
+            let cause = format!("the store {kind} exists only in a program's own memory; remove --connect");
             return Err(FetchError::Store(cause));
         };
         let answers = kind.table();

@@ -84,7 +84,7 @@ impl Head {
             }
             lines.push(line);
         }
-        Err(io::Error::new(io::ErrorKind::InvalidData, "the head is too long, or broke off"))
+        Err(io::Error::new(io::ErrorKind::InvalidData, "the request head is too long or incomplete"))
     }
 
     /// Method and path.
@@ -139,7 +139,7 @@ fn answer(client: TcpStream, board: &Mutex<Board>, cluster: &Weak<Mutex<Cluster>
         if let Some((kind, text)) = console_file(path) {
             return send(&client, "200 OK", kind, text);
         }
-        let message = "no node of the lab runs; start one";
+        let message = "no node of the lab is running; start one";
         return say(&client, "503 Service Unavailable", &json!({ "error": "NONODE", "message": message }));
     };
     hand_on(client, from, &head, node)
@@ -184,7 +184,7 @@ fn send(mut client: &TcpStream, status: &str, kind: &str, body: &str) -> io::Res
 fn lab(head: &Head, board: &Mutex<Board>, cluster: &Weak<Mutex<Cluster>>) -> (&'static str, Value) {
     let refuse = |status, error: &str, message: &str| (status, json!({ "error": error, "message": message }));
     if !head.is_own() {
-        return refuse("403 Forbidden", "NOPERM", "only the console of this lab may ask this");
+        return refuse("403 Forbidden", "NOPERM", "only this lab's console may send this request");
     }
     let (method, path) = head.asked();
     if (method, path) == ("GET", OWN) {
@@ -197,7 +197,11 @@ fn lab(head: &Head, board: &Mutex<Board>, cluster: &Weak<Mutex<Cluster>>) -> (&'
     let (&["nodes", name, verb @ ("kill" | "start" | "restart")], "POST", Some(cluster)) =
         (&words[..], method, cluster.upgrade())
     else {
-        return refuse("404 Not Found", "NOPATH", "the lab lists its nodes, kills, starts and restarts them");
+        return refuse(
+            "404 Not Found",
+            "NOPATH",
+            "unknown path; the lab can only list, kill, start and restart nodes",
+        );
     };
     let run = |verb: &str| cluster.lock().run(&format!("{verb} {name}"));
     let done = if verb == "restart" { run("stop").and_then(|_| run("start")) } else { run(verb) };

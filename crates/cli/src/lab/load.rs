@@ -38,9 +38,10 @@ pub(super) fn fill(machine: &Machine, first: u64, count: u64) -> Result<String, 
         next = end;
     }
     let seconds = began.elapsed().as_secs_f64();
-    let refused: String = refused.iter().map(|(word, count)| format!(", {count} answered {word}")).collect();
+    let refused: String =
+        refused.iter().map(|(word, count)| format!(", {count} failed with {word}")).collect();
     Ok(format!(
-        "{written} keys written in {seconds:.2} s, {:.0} a second{refused}\n",
+        "{written} keys written in {seconds:.2} s, {:.0} per second{refused}\n",
         written as f64 / seconds
     ))
 }

@@ -91,7 +91,10 @@ impl Machine {
     /// Starts the process on its previous addresses and waits until it is listening.
     pub(super) fn start(&mut self, join: &[String]) -> Result<(), CliError> {
         if self.process.is_some() {
-            return Err(CliError::Refused(format!("n{} runs already; it is {}", self.number, self.state)));
+            return Err(CliError::Refused(format!(
+                "n{} is already started; it is {}",
+                self.number, self.state
+            )));
         }
         let mut command = Command::new(std::env::current_exe()?);
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("MNEMON_"))
@@ -134,8 +137,8 @@ impl Machine {
             }
         }
         let log = std::fs::read_to_string(self.data.join("log")).unwrap_or_default();
-        let last = log.lines().last().unwrap_or("its log says nothing").to_owned();
-        Err(CliError::Refused(format!("n{} has not started: {last}", self.number)))
+        let last = log.lines().last().unwrap_or("its log is empty").to_owned();
+        Err(CliError::Refused(format!("n{} failed to start: {last}", self.number)))
     }
 
     pub(super) fn pid(&self) -> Option<u32> {
@@ -146,7 +149,7 @@ impl Machine {
         let (number, state) = (self.number, self.state);
         self.process
             .as_mut()
-            .ok_or_else(|| CliError::Refused(format!("n{number} does not run; it was {state}")))
+            .ok_or_else(|| CliError::Refused(format!("n{number} is not running; it was {state}")))
     }
 
     pub(super) fn kill(&mut self) -> Result<(), CliError> {
@@ -181,11 +184,7 @@ impl Machine {
     fn signal(&mut self, name: &str) -> Result<(), CliError> {
         let process = self.process()?.id().to_string();
         let sent = Command::new("kill").args([&format!("-{name}"), &process]).status()?;
-        if sent.success() {
-            Ok(())
-        } else {
-            Err(CliError::Refused(format!("kill -{name} {process} has failed")))
-        }
+        if sent.success() { Ok(()) } else { Err(CliError::Refused(format!("kill -{name} {process} failed"))) }
     }
 
     /// Sends the node the current list of nodes that it is cut off from.

@@ -19,12 +19,12 @@ pub(super) struct Entry {
 
 /// The text that `help` prints.
 const HELP: &str = "\
-help COMMAND     what a command takes and does; help T. lists those on tables, help H those that begin with H
-Tab              completes commands, and tables behind commands that begin with T.
-Up, Ctrl-R       earlier lines, and a search in them; a line that begins with a blank is not kept
-Ctrl-C           forgets the line, or ends listening
-exit, Ctrl-D     ends the shell
-Quote as for redis-cli: T.WRITE users '{\"id\":1}'. Each command is explained in docs/commands.md.
+help COMMAND     describes a command; help T. lists the table commands, help H all commands starting with H
+Tab              completes command names, and table names after T. commands
+Up, Ctrl-R       browses and searches the history; lines that start with a space are not saved
+Ctrl-C           discards the line, or stops listening
+exit, Ctrl-D     exits the shell
+Quote arguments as in redis-cli: T.WRITE users '{\"id\":1}'. Each command is explained in docs/commands.md.
 ";
 
 /// The server's commands and tables.
@@ -94,7 +94,7 @@ impl Guide {
     /// The output of `help` or `help COMMAND`.
     pub(super) fn help(&self, topic: Option<&str>) -> String {
         let Some(topic) = topic else {
-            return format!("{HELP}{} commands are known to this server\n", self.commands.len());
+            return format!("{HELP}This server supports {} commands.\n", self.commands.len());
         };
         let fits = |entry: &&Entry| {
             entry.name.get(..topic.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(topic))
@@ -104,7 +104,11 @@ impl Guide {
             return line(entry);
         }
         let found: String = self.commands.iter().filter(fits).map(line).collect();
-        if found.is_empty() { format!("no command begins with {topic}; help explains\n") } else { found }
+        if found.is_empty() {
+            format!("no command begins with {topic}; type help for usage\n")
+        } else {
+            found
+        }
     }
 
     fn describe(&self, entry: &Entry, typed: usize) -> String {

@@ -68,7 +68,7 @@ pub(super) fn run(talk: &mut Talk) -> Result<(), CliError> {
         drop(editor.load_history(file));
     }
     learn(talk, &mut editor);
-    print("help explains, Tab completes, exit ends\n");
+    print("type help for help, Tab to complete, exit to quit\n");
     let prompt = format!("{}> ", crate::output::printable(talk.client.address()));
     loop {
         talk.width = editor.dimensions().map(|(columns, _)| columns);
@@ -120,7 +120,7 @@ fn answer(talk: &mut Talk, line: &str) {
         match Client::connect(&talk.server) {
             Ok(client) => {
                 talk.client = client;
-                print("(connected again; MULTI, WATCH, SELECT and subscriptions are forgotten)\n");
+                print("(reconnected; MULTI, WATCH, SELECT and subscriptions were reset)\n");
             }
             Err(cause) => {
                 talk.complain(&cause.to_string());

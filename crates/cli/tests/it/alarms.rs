@@ -160,7 +160,7 @@ fn operators_acknowledge_and_clear_alarms_and_scripts_get_their_severity_as_a_st
     assert!(status == Some(2) && text.starts_with("CRITICAL: many_processes mnemon: "), "{text}");
     assert_eq!(ctl(&node, &["ctl", "alarm", "acknowledge", "nonsense"]).0, Some(1));
     ctl(&node, &["ctl", "alarm", "acknowledge", "many_processes", "--comment", "<b>mine</b>"]);
-    assert!(ctl(&node, &["ctl", "alarms"]).1.contains("default sees to it. <b>mine</b>"));
+    assert!(ctl(&node, &["ctl", "alarms"]).1.contains("acknowledged by default. <b>mine</b>"));
     assert_eq!(ctl(&node, &["ctl", "alarm", "clear", "many_processes"]).0, Some(0));
     let (status, text) = ctl(&node, &["check", "alarms"]);
     assert!(!text.contains("many_processes"), "{status:?} {text}");

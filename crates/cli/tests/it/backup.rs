@@ -95,7 +95,7 @@ fn a_restore_at_the_next_start_is_done_before_anybody_is_served() {
     node.connect().ask("GET k", "$3\r\nold\r\n");
     assert!(!data.join("restore-pending").exists());
     assert!(done(&node, &["ctl", "restore", "kept", "--at-next-start"]).contains("next start"));
-    assert!(done(&node, &["ctl", "restore", "--cancel"]).contains("nothing"));
+    assert!(done(&node, &["ctl", "restore", "--cancel"]).contains("no restore is scheduled"));
     node.connect().ask("SET k newer", "+OK\r\n");
     node.signal("TERM");
     assert_eq!(node.end().0.code(), Some(0));

@@ -288,7 +288,7 @@ fn a_node_leaves_in_good_order_and_one_that_is_gone_is_forgotten() {
     let (ended, log) = cluster.nodes[0].take().unwrap().end();
     assert_eq!(ended.code(), Some(0), "{log}");
     let (status, text) = operator(cluster.node(1), &["check", "quorum"]);
-    assert!(status == Some(1) && text.contains("let another node join"), "{text}");
+    assert!(status == Some(1) && text.contains("add another node"), "{text}");
 
     // Its directory can be reused for a new member.
     let again = start(&cluster.place.join("n1"), "n1", "127.0.0.1:0", &["--join", &cluster.addresses[1]]);
@@ -389,7 +389,7 @@ fn show_cache(nodes: usize, copies: usize, left: Range<usize>) {
     let lab = finished(binary().args(["lab", &nodes.to_string(), "--script"]).arg(&script));
     let text = String::from_utf8_lossy(&[lab.stdout, lab.stderr].concat()).into_owned();
     assert!(lab.status.success(), "{text}");
-    let sizes = text.lines().filter_map(|line| line.strip_suffix(" keys in all")?.parse::<usize>().ok());
+    let sizes = text.lines().filter_map(|line| line.strip_suffix(" keys in total")?.parse::<usize>().ok());
     let sizes: Vec<usize> = sizes.collect();
     assert!(sizes.len() == 3 && left.contains(&sizes[1]), "{copies} copies: {text}");
     assert_eq!((sizes[0], sizes[2]), (5_000, 5_000), "{copies} copies: {text}");

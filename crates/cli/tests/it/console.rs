@@ -221,10 +221,7 @@ fn any_node_shows_the_log_lines_of_all_and_names_those_it_cannot_ask() {
     assert!(logs(cluster.node(0), &["--node", "n2"]).0.lines().all(|line| line.contains(" n2 ")));
     cluster.kill(other);
     let (lines, missing) = logs(cluster.node(0), &started);
-    assert!(
-        lines.lines().count() == 1 && missing.contains("the lines of n2 are missing"),
-        "{lines}{missing}"
-    );
+    assert!(lines.lines().count() == 1 && missing.contains("cannot get the log of n2"), "{lines}{missing}");
 }
 
 /// The JSON response of the API, whatever its status.
@@ -368,7 +365,7 @@ fn three_copies_in_a_cluster_of_five_have_one_node_to_spare() {
         let output = finished(binary().args(["check", "quorum", "--connect", &cluster.node(0).http()]));
         output.status.code() == Some(status) && String::from_utf8_lossy(&output.stdout).contains(text)
     };
-    wait_until(|| check(&cluster, 0, "which have three, 1 may fail"));
+    wait_until(|| check(&cluster, 0, "which store three, 1 may fail"));
     cluster.kill(2);
     wait_until(|| check(&cluster, 1, "n1, n2 must not fail"));
     cluster.kill(1);

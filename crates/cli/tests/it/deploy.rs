@@ -63,7 +63,7 @@ fn the_service_starts_reloads_and_stops_as_its_unit_says() {
     node.signal("TERM");
     let (status, log) = node.end();
     assert_eq!(status.code(), Some(0), "{log}");
-    assert!(log.contains("was read again"), "{log}");
+    assert!(log.contains("reloaded the log level"), "{log}");
 }
 
 #[cfg(target_os = "linux")]
@@ -129,7 +129,7 @@ fn a_node_that_is_no_pod_does_not_leave_because_of_a_scale() {
     leave.args(["ctl", "leave", "--if-scaled-down", "--connect", &node.http()]);
     let refused = finished(&mut leave);
     let told = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(refused.status.code() == Some(1) && told.contains("not that of a pod"), "{told}");
+    assert!(refused.status.code() == Some(1) && told.contains("is not a pod name"), "{told}");
     node.connect().ask("PING", "+PONG\r\n");
 }
 

@@ -296,7 +296,7 @@ fn a_node_that_cannot_keep_answers_fails_the_command() {
     };
     check(&[], 2, "MNEMON_PASSWORD");
     check(&["--password=wrong"], 2, "WRONGPASS");
-    check(&["--password=pw", "--store", "process"], 2, "leave out --connect");
+    check(&["--password=pw", "--store", "process"], 2, "remove --connect");
     check(&["--password=pw", "--store", "disc"], 2, "nothing was fetched");
     check(&["--password=pw", "--user", "ada"], 1, "NOPERM");
     check(&["--password=pw"], 0, "");

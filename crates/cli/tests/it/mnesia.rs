@@ -153,7 +153,7 @@ fn tables_of_a_mnesia_arrive_whole() {
     refused(
         &node,
         &import(&file, &["--tables", "users,lost"]),
-        "already: lost, users; --replace replaces them",
+        "already exist on the node: lost, users; --replace replaces them",
     );
     client.ask("T.WRITE users [99,1,1,1]", "+OK\r\n");
     done(&node, &import(&file, &["--skip-unsupported", "--replace"]));
@@ -233,10 +233,10 @@ fn what_cannot_be_imported_is_refused_before_anything_is_changed() {
     let middle = damaged.len() / 2;
     damaged[middle..middle + 64].fill(0);
     for (path, cause) in [
-        (write("cut", &whole[..whole.len() - 1]), "was not copied whole"),
+        (write("cut", &whole[..whole.len() - 1]), "the copy is incomplete"),
         (write("open", &open), "was not closed"),
         (write("damaged", &damaged), "is damaged at byte"),
-        (write("text", b"id,name\n1,Ada\n"), "is no backup of Mnesia's"),
+        (write("text", b"id,name\n1,Ada\n"), "is not a Mnesia backup"),
         (data.join("nowhere"), "nowhere"),
     ] {
         refused(&node, &import(&path, &["--skip-unsupported"]), cause);
@@ -246,7 +246,7 @@ fn what_cannot_be_imported_is_refused_before_anything_is_changed() {
         (&["--tables", "orders_frag2"], "is a fragment"),
         (&["--rename", "users=db3"], "numbered database"),
         (&["--rename", "users=a b"], "\"a b\" is no table name"),
-        (&["--rename", "users=visits"], "would have one name"),
+        (&["--rename", "users=visits"], "would have the same name"),
     ] {
         refused(&node, &import(&file, &[words, &["--skip-unsupported"]].concat()), cause);
     }

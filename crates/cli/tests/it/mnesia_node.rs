@@ -135,7 +135,7 @@ fn check_equal(theirs: &mut Node, ours: &Running) {
 /// Checks that the import's final report shows equal counts for every table.
 #[track_caller]
 fn check_counts(printed: &str) {
-    let (_, counts) = printed.rsplit_once("RECORDS HERE").expect("the counts are printed");
+    let (_, counts) = printed.rsplit_once("IMPORTED RECORDS").expect("the counts are printed");
     for table in TABLES {
         let line = counts.lines().find(|line| line.split_whitespace().next() == Some(table));
         let numbers: Vec<&str> = line.expect("each table has a line").split_whitespace().skip(1).collect();
@@ -177,7 +177,7 @@ fn a_running_mnesia_is_copied_and_followed_while_it_is_written_to() {
     follower.signal("INT");
     let (status, log) = follower.end();
     assert!(status.success(), "{log}");
-    assert!(log.contains("in step with shop@127.0.0.1"), "{log}");
+    assert!(log.contains("in sync with shop@127.0.0.1"), "{log}");
     check_equal(&mut theirs, &ours);
 
     // Existing tables are replaced only with `--replace`, and are then complete.
@@ -200,7 +200,7 @@ fn a_mnesia_that_cannot_be_copied_whole_is_refused_before_anything_is_changed() 
     let (mut shop, mut other) = (erlang.node("shop"), erlang.node("other"));
     let import = |node: &str, more: &[&str]| erlang.import(node, &[&["--once"], more].concat());
     assert_eq!(shop.evaluate("node()"), "'shop@127.0.0.1'");
-    refused(&ours, &words(&import("shop@127.0.0.1", &[])), "Mnesia does not run on shop@127.0.0.1");
+    refused(&ours, &words(&import("shop@127.0.0.1", &[])), "Mnesia is not running on shop@127.0.0.1");
 
     shop.does("fill()");
     other.does("mnesia:start()");

@@ -92,7 +92,7 @@ fn a_file_of_redis_is_read_into_the_databases() {
     node.stop();
     let node = start(&data);
     assert_eq!(client_of(&node).hget::<_, _, String>("hash-long", "o").unwrap(), "w");
-    refused(&node, &["ctl", "import", env!("CARGO_MANIFEST_PATH")], "no dump of Redis's");
+    refused(&node, &["ctl", "import", env!("CARGO_MANIFEST_PATH")], "not a Redis dump");
 }
 
 #[cfg(unix)]
@@ -145,7 +145,7 @@ fn what_has_no_counterpart_is_told() {
     let library = "#!lua name=library\nredis.register_function('f', function() return 1 end)";
     redis::cmd("FUNCTION").arg("LOAD").arg(library).exec(&mut theirs).unwrap();
     theirs.set::<_, _, ()>("key", 1).unwrap();
-    refused(&node, &["ctl", "import", "--once", "--from", &redis.url()], "functions have no counterpart");
+    refused(&node, &["ctl", "import", "--once", "--from", &redis.url()], "functions are not supported");
     assert_eq!(client_of(&node).get::<_, i64>("key").unwrap(), 1, "the others are there");
 }
 

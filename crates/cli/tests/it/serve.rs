@@ -222,7 +222,11 @@ fn a_second_signal_ends_it_at_once() {
     node.signal("INT");
     let (status, log) = node.end();
     assert!([Some(143), Some(130)].contains(&status.code()), "{status}: {log}");
-    assert!(log.contains("a second signal stops at once") && log.contains("stopped at once"), "{log}");
+    assert!(
+        log.contains("a second signal forces an immediate exit")
+            && log.contains("stopped without a graceful shutdown"),
+        "{log}"
+    );
 }
 
 #[cfg(unix)]
@@ -273,7 +277,10 @@ fn the_level_of_the_log_is_a_setting() {
     assert!(!start("error", "info").contains("node started"));
     refused(binary().args(["--resp", "127.0.0.1:0", "--log", "=loud=="]), &["log", "mnemon_resp=debug"]);
     // The typo must not be parsed as a module name, which would silence all other modules.
-    refused(binary().args(["--resp", "127.0.0.1:0", "--log", "inof"]), &["'inof' is no level", "info"]);
+    refused(
+        binary().args(["--resp", "127.0.0.1:0", "--log", "inof"]),
+        &["'inof' is not a log level", "info"],
+    );
 }
 
 /// Programs that clear a cache send all its keys at once.

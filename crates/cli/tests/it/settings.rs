@@ -68,7 +68,7 @@ fn a_node_starts_with_its_file() {
 fn a_file_that_cannot_be_is_refused_with_the_line() {
     for (number, (text, causes)) in [
         ("name = \"a\"\n\nrsp = \"x\"\n", &["line 3", "no setting \"rsp\"", "resp,"][..]),
-        ("[resp]\naddress = 1\n", &["line 1", "resp", "a text or a number"]),
+        ("[resp]\naddress = 1\n", &["line 1", "resp", "a string or a number"]),
         ("resp = \"nonsense\"\n", &["line 1", "nonsense", "HOST:PORT"]),
         ("\nmax_clients = -1\n", &["line 2", "-1"]),
         ("unprotected = \"yes\"\n", &["line 1", "true or false"]),
@@ -79,8 +79,8 @@ fn a_file_that_cannot_be_is_refused_with_the_line() {
         ("resp_threads = 0\n", &["resp_threads", "at least one"]),
         ("resp = \"0.0.0.0:1\"\n", &["0.0.0.0:1", "--unprotected"]),
         ("log = \"=loud==\"\n", &["log"]),
-        ("log = \"inof\"\n", &["log", "'inof' is no level"]),
-        ("log = \"warn, info=\"\n", &["log", "'info=' is no level"]),
+        ("log = \"inof\"\n", &["log", "'inof' is not a log level"]),
+        ("log = \"warn, info=\"\n", &["log", "'info=' is not a log level"]),
         ("checkpoint_bytes = \"0\"\n", &["checkpoint_bytes", "at least 1"]),
     ]
     .into_iter()
@@ -147,7 +147,7 @@ fn a_hangup_reads_the_level_of_the_log_again_and_ends_nothing() {
     node.connect().ask("PING", "+PONG\r\n");
     node.signal("TERM");
     let (status, log) = node.end();
-    assert!(status.success() && log.contains("SIGHUP: the level of the log was read again"), "{log}");
+    assert!(status.success() && log.contains("SIGHUP: reloaded the log level"), "{log}");
 }
 
 #[test]
@@ -215,5 +215,5 @@ fn http_may_be_asked_by_the_names_that_are_set() {
     let twice = ["config", "effective", "--http-host", "a", "--http-host", "b"];
     assert_eq!(told(binary().args(twice)), "a, b");
     let said = refusal(&finished(binary().args(["config", "check", "--http-host", "shop1:7072"])));
-    assert!(said.contains("--http-host") && said.contains("the name alone"), "{said}");
+    assert!(said.contains("--http-host") && said.contains("only a host name"), "{said}");
 }

@@ -200,7 +200,7 @@ mod terminal {
             [("SUBSCRIBE news", "news"), ("PSUBSCRIBE n*", "n*"), ("T.SUBSCRIBE users", "users")]
         {
             shell.press(&format!("{command}\r"));
-            shell.sees("(listening; Ctrl-C ends it)");
+            shell.sees("(listening; press Ctrl-C to stop)");
             shell.sees(answer);
             shell.press(CTRL_C);
             // The connection is the same, so the selected database is unchanged.

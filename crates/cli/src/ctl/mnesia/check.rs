@@ -61,7 +61,7 @@ pub(super) fn exceeded_limit(
 ) -> Option<&'static str> {
     if schema.check(record).is_err() {
         // The attributes have the type `any`, so nothing else can be wrong.
-        return Some("a key, or an indexed value, that is too long for a table on disc only");
+        return Some("a key or indexed value that is too long for a disc_only table");
     }
     if record.as_bytes().len() < BODY_BYTES_MAX / TEXT_FACTOR {
         return None;

@@ -46,7 +46,7 @@ pub(super) fn copy(
     let existing = if wanted.dry_run { Vec::new() } else { existing(target, &plan, replace)? };
     let tables: Vec<&str> = sources(&plan).map(|(name, _)| name).collect();
     if tables.is_empty() {
-        return Err(CliError::Refused(format!("the Mnesia of {name} has no tables")));
+        return Err(CliError::Refused(format!("Mnesia on {name} has no tables")));
     }
     check_places(&node, &tables)?;
     if !wanted.dry_run {
@@ -55,7 +55,7 @@ pub(super) fn copy(
     }
     let bar = ProgressBar::new_spinner();
     bar.enable_steady_tick(Duration::from_millis(200));
-    bar.set_message(format!("{name} writes its tables to a file"));
+    bar.set_message(format!("{name} is writing a backup of its tables"));
     let backup = RemoteBackup::make(&node, &tables);
     bar.disable_steady_tick();
     let backup = backup?;
@@ -70,7 +70,7 @@ pub(super) fn copy(
     drop(backup);
     let records: u64 = done.iter().map(|done| done.records).sum();
     if !once {
-        tell(&bar, &format!("{records} records are there; now what changes"));
+        tell(&bar, &format!("{records} records copied; now following changes"));
     }
     bar.enable_steady_tick(Duration::from_millis(200));
     let mut following = Following::new(&node, &spool, &plan, target, wanted);
@@ -82,10 +82,10 @@ pub(super) fn copy(
         counted.push(count((&node, &spool, target), &mut following, (&plan, place, planned))?);
     }
     make_read_only(target, &plan)?;
-    let compared = counts::report(&["table", "records there", "records here"], &counted);
+    let compared = counts::report(&["table", "source records", "imported records"], &counted);
     match following.left_out() {
         left_out if left_out.is_empty() || wanted.skip_unsupported => compared,
-        left_out => Err(CliError::Refused(format!("what was left out of the changes:{}", left_out.lines()))),
+        left_out => Err(CliError::Refused(format!("some changes were left out:{}", left_out.lines()))),
     }
 }
 
@@ -102,7 +102,9 @@ fn check_places(node: &ErlangNode, tables: &[&str]) -> Result<(), CliError> {
     for table in tables {
         match node.others_with(table)? {
             None => {}
-            Some(others) if others.is_empty() => elsewhere.push(format!("{table} is on no running node")),
+            Some(others) if others.is_empty() => {
+                elsewhere.push(format!("{table} is not on any running node"))
+            }
             Some(others) => elsewhere.push(format!("{table} is on {}", others.join(", "))),
         }
     }
@@ -111,7 +113,8 @@ fn check_places(node: &ErlangNode, tables: &[&str]) -> Result<(), CliError> {
     }
     let (name, elsewhere) = (node.name(), elsewhere.join("; "));
     Err(CliError::Refused(format!(
-        "{name} has not all of the tables: {elsewhere}; import them from there, and choose those of {name} by --tables"
+        "{name} does not store all of the tables: {elsewhere}; import those from their nodes, and select \
+         the tables of {name} with --tables"
     )))
 }
 

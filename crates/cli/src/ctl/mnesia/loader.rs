@@ -41,7 +41,7 @@ pub(super) fn load(
         Err(cause) => {
             let sent: u64 = done.iter().map(|done| done.records).sum();
             Err(CliError::Refused(format!(
-                "{cause}; the tables have a part of their records, {sent} in all: import them again with --replace"
+                "{cause}; the tables are partially loaded ({sent} records in total); import them again with --replace"
             )))
         }
     }

@@ -88,7 +88,9 @@ impl Plan {
             let next = TablePlan::new(definition, renamed)?;
             if let Some(other) = tables.iter().find(|table| table.schema.name() == next.schema.name()) {
                 let (one, two) = (&other.source, &next.source);
-                return refused(format!("{one} and {two} would have one name; give one another by --rename"));
+                return refused(format!(
+                    "{one} and {two} would have the same name; rename one with --rename"
+                ));
             }
             planned.insert(place, tables.len());
             tables.push(next);
@@ -103,7 +105,9 @@ impl TablePlan {
         let source = &definition.name;
         let name = renamed.iter().find(|(table, _)| table == source).map_or(source, |(_, name)| name);
         if database_number(name).is_some() {
-            return refused(format!("{name} is a numbered database here; say --rename {source}=NAME"));
+            return refused(format!(
+                "{name} is reserved for a numbered database; pass --rename {source}=NAME"
+            ));
         }
         let attributes = definition.attributes.iter().map(|name| Attribute::new(name, AttributeType::Any));
         let schema = Schema::builder(name)
@@ -113,7 +117,7 @@ impl TablePlan {
             .load_order(definition.load_order);
         let schema = definition.indexes.iter().fold(schema, |schema, name| schema.index(name)).build();
         let schema = schema.or_else(|cause| {
-            refused(format!("table {source:?} cannot be made: {cause}; another name is given by --rename"))
+            refused(format!("cannot create table {source:?}: {cause}; use --rename to choose another name"))
         })?;
         Ok(Self {
             source: source.clone(),

@@ -75,7 +75,7 @@ pub(super) fn each(
     let mut backup = open(source)?;
     if backup.tables() != tables {
         return Err(CliError::Refused(format!(
-            "{} was replaced while it was read; try again",
+            "{} was replaced while it was being read; retry the import",
             source.name()
         )));
     }

@@ -30,25 +30,27 @@ const IN_STEP_GRACE_MS: u64 = 3 * 60_000;
 
 /// Parses `redis://[[user]:password@]host[:port]`, or `rediss://` for TLS.
 fn server_of(url: &str) -> Result<Server, CliError> {
-    let wrong =
-        |what: &str| CliError::Usage(format!("--from: {what}; write redis://[[USER]:PASSWORD@]HOST[:PORT]"));
+    let wrong = |what: &str| {
+        CliError::Usage(format!("--from: {what}; expected redis://[[USER]:PASSWORD@]HOST[:PORT]"))
+    };
     let (scheme, rest) = url.split_once("://").ok_or_else(|| wrong("no URL"))?;
     let is_secure = match scheme {
         "redis" => false,
         "rediss" => true,
-        _ => return Err(wrong("only redis:// and rediss:// are known")),
+        _ => return Err(wrong("only redis:// and rediss:// are supported")),
     };
     let (login, place) = rest.rsplit_once('@').map_or((None, rest), |(login, place)| (Some(login), place));
     let place = place.trim_end_matches('/');
     if place.is_empty() || place.contains('/') {
-        return Err(wrong("all databases are copied, so none is named behind the host"));
+        return Err(wrong("the URL must not name a database, because all databases are copied"));
     }
     let has_port = place.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     let mut server = Server::at(if has_port { place.to_owned() } else { format!("{place}:6379") });
     server.tls = is_secure;
     if let Some(login) = login {
         let (user, password) = login.split_once(':').unwrap_or(("", login));
-        let plain = |text| decoded(text).ok_or_else(|| wrong("a % has no two digits behind it"));
+        let plain =
+            |text| decoded(text).ok_or_else(|| wrong("a % must be followed by two hexadecimal digits"));
         server.password = Some(plain(password)?);
         if !user.is_empty() {
             server.user = plain(user)?;
@@ -150,7 +152,7 @@ fn copy(
         })?;
         source = snapshot.into_inner();
         source.end_snapshot(*length).map_err(|cause| lost(&url, &cause))?;
-        tell(bar, &format!("{} keys are there; now what changes", sink.keys()));
+        tell(bar, &format!("{} keys copied; now following changes", sink.keys()));
     }
     // Before this point, a signal terminates the process immediately.
     let stop = Stop::on_signals()?;
@@ -169,7 +171,7 @@ fn copy(
                 // The reader of the replication stream handles brief outages.
                 let Ok((offset, _)) = watch.state() else { continue };
                 let behind = offset.saturating_sub(source.place().offset);
-                bar.set_message(format!("{behind} bytes behind; Ctrl-C ends it"));
+                bar.set_message(format!("{behind} bytes behind; press Ctrl-C to stop"));
                 if behind == 0 && !std::mem::replace(&mut was_in_step, true) {
                     // The next read detects a lost connection.
                     sink.set_grace(IN_STEP_GRACE_MS, || drop(source.say()))?;
@@ -179,7 +181,7 @@ fn copy(
             Ok(Step::Applied) => {}
             Err(Failed::Writing(cause)) => return Err(cause),
             Err(Failed::Reading(cause)) => {
-                tell(bar, &format!("lost the connection to {}: {cause}; trying again", source.url()));
+                tell(bar, &format!("lost the connection to {}: {cause}; reconnecting", source.url()));
                 source = again(server, &source)?;
             }
         }

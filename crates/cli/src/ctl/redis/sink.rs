@@ -69,7 +69,7 @@ impl Sink {
         sink.before = sink.sizes()?;
         match sink.before.iter().find(|(_, keys)| **keys > 0) {
             Some((database, keys)) if present == Present::Refused => Err(CliError::Refused(format!(
-                "the node has keys already ({keys} in db{database}); --replace lets those of the same name be replaced"
+                "the node already has keys ({keys} in db{database}); pass --replace to overwrite keys with the same name"
             ))),
             _ => Ok(sink),
         }
@@ -133,7 +133,7 @@ impl Sink {
     pub(super) fn select(&mut self, number: u64) -> Result<(), CliError> {
         if number >= DATABASES as u64 {
             return Err(CliError::Refused(format!(
-                "there are keys in database {number}, and a node has the databases 0 to {}",
+                "the source has keys in database {number}, but Mnemon has only databases 0 to {}",
                 DATABASES - 1
             )));
         }
@@ -150,7 +150,7 @@ impl Sink {
         payload: &[u8],
     ) -> Result<(), CliError> {
         if payload.len() > VALUE_MAX {
-            self.leave_out("a value takes more than 512 MiB", &shown(key));
+            self.leave_out("a value is larger than 512 MiB", &shown(key));
             return Ok(());
         }
         let expiry =
@@ -222,7 +222,7 @@ impl Sink {
                 let is_passing = ["ERR ", "WRONGTYPE ", "EXECABORT ", "BUSYGROUP ", "NOGROUP ", "CROSSSLOT "];
                 if !is_passing.iter().any(|code| text.starts_with(code)) {
                     return Err(CliError::Refused(format!(
-                        "{about}: {text}; {} keys were taken over until then",
+                        "{about}: {text}; {} keys were imported before the error",
                         self.keys
                     )));
                 }
@@ -271,7 +271,7 @@ impl Sink {
         if self.left_out.is_empty() {
             return Ok(());
         }
-        Err(CliError::Refused(format!("what was left out:{}", self.left_out.lines())))
+        Err(CliError::Refused(format!("some data was left out:{}", self.left_out.lines())))
     }
 }
 
@@ -291,7 +291,7 @@ pub(super) fn text_of(reply: Reply) -> Result<String, CliError> {
         Reply::Bulk(text) => Ok(String::from_utf8_lossy(&text).into_owned()),
         Reply::Verbatim { text, .. } => Ok(text),
         Reply::Error(text) => Err(CliError::Refused(text.into_owned())),
-        other => Err(CliError::Refused(format!("the answer makes no sense: {other:?}"))),
+        other => Err(CliError::Refused(format!("unexpected reply: {other:?}"))),
     }
 }
 
@@ -299,7 +299,7 @@ pub(super) fn text_of(reply: Reply) -> Result<String, CliError> {
 fn time_ms(client: &mut Client) -> Result<u64, CliError> {
     let reply = client.ask(&["TIME"]).map_err(|cause| lost(client, cause))?;
     let Reply::Array(parts) = reply else {
-        return Err(CliError::Refused(format!("the node refuses TIME: {}", text_of(reply)?)));
+        return Err(CliError::Refused(format!("the node rejected TIME: {}", text_of(reply)?)));
     };
     let mut numbers = parts.into_iter().filter_map(|part| text_of(part).ok()?.parse::<u64>().ok());
     Ok(numbers.next().unwrap_or(0).saturating_mul(1_000) + numbers.next().unwrap_or(0) / 1_000)

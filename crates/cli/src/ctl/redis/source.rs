@@ -120,11 +120,11 @@ impl Source {
                 self.stage = Stage::Changes;
                 Ok(Ok(Begun::Changes))
             }
-            ["+FULLRESYNC", ..] => {
-                Ok(Err("the server no longer knows what has changed since the connection was lost; \
-                empty the node with FLUSHALL and copy again"
-                    .to_owned()))
-            }
+            ["+FULLRESYNC", ..] => Ok(Err(
+                "the server no longer has the changes made since the connection was lost; empty the node \
+                 with FLUSHALL and import again"
+                    .to_owned(),
+            )),
             _ => Ok(Err(answer.replacen('-', "", 1))),
         }
     }
@@ -146,7 +146,7 @@ impl Source {
             match byte {
                 [b'\n'] if !line.is_empty() => return Ok(String::from_utf8_lossy(&line).into_owned()),
                 [b'\n' | b'\r'] => {}
-                _ if line.len() > 4_096 => return Err(senseless("a line without end")),
+                _ if line.len() > 4_096 => return Err(senseless("an unterminated line")),
                 [byte] => line.push(byte),
             }
         }
@@ -222,7 +222,7 @@ impl Source {
         else {
             return Ok(None);
         };
-        let Reply::Array(words) = command else { return Err(senseless("a command that is none")) };
+        let Reply::Array(words) = command else { return Err(senseless("a command that is not an array")) };
         let done = each(unread.get(..length).unwrap_or_default(), &words);
         self.taken += length;
         self.place.offset += length as u64;
@@ -258,5 +258,5 @@ pub(super) fn of_source(cause: CliError) -> CliError {
 }
 
 fn senseless(answer: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("the server's answer makes no sense: {answer}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("unexpected reply from the server: {answer}"))
 }

@@ -57,8 +57,8 @@ impl<'t, W> SizeCheck<'t, W> {
                 printable(&String::from_utf8_lossy(self.record.get(..SHOWN_BYTES).unwrap_or_default()));
             let (line, limit) = (self.line, human_bytes(BODY_BYTES_MAX as u64));
             note(&format!(
-                "line {line}: the record {shown}… is exported, but `ctl import` takes {limit} of text at most; move it by a backup, \
-                 the library or RESP"
+                "line {line}: the record {shown}… was exported, but `ctl import` accepts at most {limit} \
+                 per record; transfer it with a backup, the library or RESP"
             ));
         }
         self.record.clear();

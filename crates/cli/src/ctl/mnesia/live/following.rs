@@ -90,7 +90,7 @@ impl<'a> Following<'a> {
             let taken = self.spool.taken();
             if !has_more || taken.is_multiple_of(SHOW_EVERY) {
                 let behind = self.spool.added() - taken;
-                bar.set_message(format!("{taken} changes, {behind} behind; Ctrl-C ends it"));
+                bar.set_message(format!("{taken} changes, {behind} behind; press Ctrl-C to stop"));
             }
             if !has_more {
                 self.send()?;
@@ -159,10 +159,10 @@ impl<'a> Following<'a> {
                 if sources == 1 {
                     return table.clear();
                 }
-                (source, "was cleared, and is one of several fragments")
+                (source, "(one of several fragments) was cleared")
             }
             Event::Dropped(source) => (source, "was deleted"),
-            Event::Redefined(source) => (source, "has other attributes or fragments now"),
+            Event::Redefined(source) => (source, "changed its attributes or fragments"),
             _ => return Ok(()),
         };
         if self.plan.destinations.get(source).copied().flatten().is_none() {
@@ -171,7 +171,7 @@ impl<'a> Following<'a> {
         let name = self.plan.definitions.get(source).map_or("a table", |table| table.name.as_str());
         let node = self.node.name();
         Err(CliError::Refused(format!(
-            "{name} {what} on {node}, which cannot be followed: begin anew with --replace"
+            "{name} {what} on {node}, which cannot be replicated; restart the import with --replace"
         )))
     }
 

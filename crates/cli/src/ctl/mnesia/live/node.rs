@@ -63,7 +63,7 @@ impl ErlangNode {
         let node = Self { client, runtime: handle, name: name.clone(), label, _serving: serving };
         if !node.call("mnesia", "system_info", [Encoded::atom("is_running")])?.is_atom("yes") {
             return Err(CliError::Refused(format!(
-                "Mnesia does not run on {name}; start it with mnesia:start()"
+                "Mnesia is not running on {name}; start it with mnesia:start()"
             )));
         }
         Ok(node)
@@ -129,7 +129,7 @@ impl ErlangNode {
 
     fn lost(&self, cause: &str) -> CliError {
         CliError::Refused(format!(
-            "lost the connection to {}: {cause}; what has changed there since then is not known: begin anew with --replace",
+            "lost the connection to {}: {cause}; later changes were missed; restart the import with --replace",
             self.name
         ))
     }
