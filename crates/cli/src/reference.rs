@@ -1,6 +1,6 @@
-//! Texts made from the command line's grammar: the manual page, and what shells complete commands and flags by.
+//! Generates the manual page and shell completions from the command-line grammar.
 //!
-//! Both hold all of the grammar and nothing else, so that a new flag is in them without another line.
+//! Both are derived entirely from the grammar, so new flags appear in them automatically.
 
 #[cfg(test)]
 mod settings;
@@ -12,20 +12,20 @@ use clap_complete::Shell;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 
-/// The statuses that the program ends with.
+/// The exit statuses of the program.
 const STATUSES: [(&str, &str); 4] = [
-    ("0", "An orderly end; yes, of a question."),
-    ("1", "A running node refuses, or answers no."),
+    ("0", "Success, or a check passed."),
+    ("1", "A running node rejected the request, or a check failed."),
+    ("2", "The command line or a setting is invalid, an address cannot be bound, or a node is unreachable."),
     (
-        "2",
-        "The command line or a setting cannot be, an address cannot be listened on, or a node cannot be asked.",
+        "3",
+        "Only for `mnemon check alarms`: the node is unreachable. For this command, 1 is a warning and 2 is critical.",
     ),
-    ("3", "Of `mnemon check alarms` alone: the node cannot be asked. There, 1 is a warning and 2 critical."),
 ];
 
-/// The script by which a shell completes the words of `program`. That of fish ends at `ctl backup` and knows nothing behind it.
+/// The completion script for `program`. The fish script covers only two levels of subcommands, such as `ctl backup`.
 pub(crate) fn completions(program: Command, shell: Shell) -> String {
-    // `serve` may be left out, so its flags stand behind the program's name, too.
+    // `serve` is optional, so its flags can also follow the program name directly.
     let settings: Vec<Arg> =
         program.find_subcommand("serve").into_iter().flat_map(Command::get_arguments).cloned().collect();
     let name = program.get_name().to_owned();
@@ -39,7 +39,7 @@ pub(crate) fn page(program: Command) -> String {
     let mut program = terse(program).disable_help_flag(false);
     program.build();
     let mut text = Vec::new();
-    write_page(&program, &mut text).expect("memory can be written to");
+    write_page(&program, &mut text).expect("writing to a Vec cannot fail");
     String::from_utf8_lossy(&text).into_owned()
 }
 
@@ -63,7 +63,7 @@ fn write_page(program: &Command, out: &mut Vec<u8>) -> io::Result<()> {
     statuses.to_writer(out)
 }
 
-/// A section for each command below this one that can be run.
+/// Writes a section for each leaf command below this one.
 fn write_commands(above: &Command, out: &mut Vec<u8>) -> io::Result<()> {
     for command in above.get_subcommands() {
         if command.has_subcommands() {
@@ -79,7 +79,7 @@ fn write_commands(above: &Command, out: &mut Vec<u8>) -> io::Result<()> {
         if command.get_arguments().next().is_some() {
             page.render_options_section(&mut section)?;
         }
-        // They are parts of this section. A line of text never begins with a full stop: it would be escaped.
+        // Demote the headings to subsections. Text lines cannot match, because a leading full stop is escaped.
         let section = String::from_utf8_lossy(&section).replace("\n.SH ", "\n.SS ");
         out.extend_from_slice(section.as_bytes());
     }

@@ -1,4 +1,4 @@
-//! `mnemon ctl alarms` and `mnemon ctl alarm`: what is wrong, what was, and what operators say to it.
+//! `mnemon ctl alarms` and `mnemon ctl alarm`: list, acknowledge and clear alarms.
 
 use clap::{Args, Subcommand};
 use mnemon_http::api::{Alarm, AlarmAction, AlarmEntry, AlarmHistory, Alarms};
@@ -7,13 +7,13 @@ use super::{Options, show};
 use crate::error::CliError;
 use crate::output::{human_seconds, printable, table};
 
-/// Which alarms are asked for.
+/// The options of `ctl alarms`.
 #[derive(Debug, Args)]
 pub(super) struct Listing {
-    /// Those that were raised and cleared as well, of all nodes, the latest last.
+    /// Shows the alarm history of all nodes, including cleared alarms, newest last.
     #[arg(long)]
     history: bool,
-    /// The most entries of the history.
+    /// Maximum number of history entries.
     #[arg(long, value_name = "N", default_value = "50", value_parser = clap::value_parser!(u16).range(1..=1_000), requires = "history")]
     limit: u16,
     #[command(flatten)]
@@ -22,21 +22,22 @@ pub(super) struct Listing {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Action {
-    /// Says that you see to an alarm. It stays until its cause has gone.
+    /// Acknowledges an alarm. It stays active until its cause is resolved.
     Acknowledge(Meant),
-    /// Clears an alarm by hand, as one of a node that is gone. It is raised again when its cause has ended and comes back, or becomes worse.
+    /// Clears an alarm manually, for example for a node that is gone. It is raised again if its cause recurs
+    /// or gets worse.
     Clear(Meant),
 }
 
-/// An alarm that goes on.
+/// Identifies an active alarm.
 #[derive(Debug, Args)]
 pub(super) struct Meant {
-    /// Its name, as node_down.
+    /// The name of the alarm, such as node_down.
     name: String,
-    /// What it is about, as the name of a node, where `ctl alarms` shows that.
+    /// The subject of the alarm, such as a node name, if `ctl alarms` shows one.
     #[arg(default_value = "")]
     subject: String,
-    /// What to say, for those who look later.
+    /// A comment to store with the alarm.
     #[arg(long, value_name = "TEXT", default_value = "")]
     comment: String,
     #[command(flatten)]
@@ -59,7 +60,7 @@ pub(super) fn list(listing: &Listing) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Has something done to an alarm.
+/// Acknowledges or clears an alarm.
 ///
 /// # Errors
 /// `Unreachable`, `Refused`.
@@ -80,7 +81,7 @@ pub(super) fn act(action: &Action) -> Result<(), CliError> {
 
 fn present(alarms: &[Alarm]) -> String {
     if alarms.is_empty() {
-        return "all is well\n".to_owned();
+        return "no active alarms\n".to_owned();
     }
     let rows = alarms.iter().map(|alarm| {
         let since = alarm.since_s.map_or_else(|| "-".to_owned(), human_seconds);
@@ -98,7 +99,7 @@ fn present(alarms: &[Alarm]) -> String {
         let (named, cure) = (named.trim_end(), &alarm.cure);
         let to_do = (!cure.is_empty()).then(|| format!("{named}: {cure} {}", alarm.command));
         let word = alarm.acknowledged.as_ref();
-        let seen = word.map(|word| format!("{named}: {} sees to it. {}", word.user, word.comment));
+        let seen = word.map(|word| format!("{named}: acknowledged by {}. {}", word.user, word.comment));
         let lines: Vec<String> = to_do.into_iter().chain(seen).collect();
         (!lines.is_empty())
             .then(|| lines.iter().map(|line| printable(line.trim_end()) + "\n").collect::<String>())
@@ -108,11 +109,11 @@ fn present(alarms: &[Alarm]) -> String {
 
 fn past(entries: &[AlarmEntry]) -> String {
     if entries.is_empty() {
-        return "no alarm was raised\n".to_owned();
+        return "no alarms have been raised\n".to_owned();
     }
     let rows = entries.iter().map(|entry| {
         let cleared = entry.cleared_ms.map_or_else(
-            || "goes on".to_owned(),
+            || "ongoing".to_owned(),
             |ms| human_seconds(ms.saturating_sub(entry.raised_ms) / 1_000),
         );
         let mut text = entry.text.clone();
@@ -152,14 +153,14 @@ mod tests {
         let text = present(&[alarm]);
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[1].starts_with("critical") && lines[1].contains("node_down"), "{text}");
-        assert_eq!(lines[2..], ["node_down n2: Start it.", "node_down n2: ada sees to it. on my way"]);
-        assert_eq!(present(&[]), "all is well\n");
+        assert_eq!(lines[2..], ["node_down n2: Start it.", "node_down n2: acknowledged by ada. on my way"]);
+        assert_eq!(present(&[]), "no active alarms\n");
     }
 
     #[test]
     fn the_past_says_how_long_each_alarm_lasted() {
         let entry = |cleared_ms| AlarmEntry { raised_ms: 1_000, cleared_ms, ..AlarmEntry::default() };
         let text = past(&[entry(Some(66_000)), entry(None)]);
-        assert!(text.contains("1m 5s") && text.contains("goes on"), "{text}");
+        assert!(text.contains("1m 5s") && text.contains("ongoing"), "{text}");
     }
 }

@@ -1,4 +1,4 @@
-//! What Kubernetes says of the StatefulSet that a pod belongs to, asked from within the pod, as the pod's account may.
+//! Reads a pod's StatefulSet from the Kubernetes API, using the pod's service account.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,11 +9,11 @@ use ureq::Agent;
 use crate::error::CliError;
 use crate::trust::Trust;
 
-/// Where a pod finds who it is, and whom to trust.
+/// The directory with the pod's token, namespace and CA certificate.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// What matters of it here.
+/// The fields of a StatefulSet that are used here.
 #[derive(Debug, Deserialize)]
 pub(super) struct StatefulSet {
     #[serde(default)]
@@ -48,7 +48,7 @@ fn parts(pod: &str) -> Option<(&str, u64)> {
 }
 
 fn refuse<T>(cause: String) -> Result<T, CliError> {
-    Err(CliError::Refused(format!("cannot tell whether the StatefulSet was scaled down: {cause}")))
+    Err(CliError::Refused(format!("cannot determine whether the StatefulSet was scaled down: {cause}")))
 }
 
 fn read(name: &str) -> Result<String, CliError> {
@@ -59,7 +59,7 @@ fn read(name: &str) -> Result<String, CliError> {
     }
 }
 
-/// Where Kubernetes answers, as every pod is told.
+/// The URL of the Kubernetes API, from the variables that every pod has.
 fn server() -> Option<String> {
     let [host, port] = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"].map(std::env::var);
     let (host, port) = host.ok().zip(port.ok())?;
@@ -71,13 +71,13 @@ fn server() -> Option<String> {
 }
 
 impl StatefulSet {
-    /// Asks for that of the pod with this name, in which this program runs.
+    /// Fetches the StatefulSet of `pod`, the pod in which this program runs.
     ///
     /// # Errors
-    /// `Refused`: this is no such pod, or its account may not ask; `Unreachable`.
+    /// `Refused` if this is not such a pod or its account lacks permission; `Unreachable`.
     pub(super) fn of_pod(pod: &str) -> Result<Self, CliError> {
         let Some((name, _)) = parts(pod) else {
-            return refuse(format!("the node's name is {pod:?}, and not that of a pod, as mnemon-0"));
+            return refuse(format!("the node name {pod:?} is not a pod name such as mnemon-0"));
         };
         let Some(server) = server() else {
             return refuse("KUBERNETES_SERVICE_HOST is not set; is this a pod?".to_owned());
@@ -96,26 +96,25 @@ impl StatefulSet {
             Ok((answer.status().as_u16(), text))
         });
         match answer {
-            Ok((200, text)) => {
-                serde_json::from_str(&text).or_else(|cause| refuse(format!("{url} answers {cause}")))
-            }
+            Ok((200, text)) => serde_json::from_str(&text)
+                .or_else(|cause| refuse(format!("invalid response from {url}: {cause}"))),
             Ok((403, _)) => {
-                refuse(format!("{url} answers 403: the pod's service account needs a role with `get` on it"))
+                refuse(format!("{url} returned 403: the pod's service account needs a role with `get` on it"))
             }
-            Ok((status @ 400..=428, _)) => refuse(format!("{url} answers {status}")),
-            Ok((status, _)) => Err(CliError::Unreachable { url, cause: format!("it answers {status}") }),
+            Ok((status @ 400..=428, _)) => refuse(format!("{url} returned {status}")),
+            Ok((status, _)) => Err(CliError::Unreachable { url, cause: format!("HTTP status {status}") }),
             Err(cause) => Err(CliError::Unreachable { url, cause: cause.to_string() }),
         }
     }
 
-    /// Why this pod will be started again, or keeps what it has; `None`: it is one too many.
+    /// The reason why this pod will restart or keep its data, or `None` if it was scaled down.
     pub(super) fn keeps(&self, pod: &str) -> Option<String> {
         let Spec { replicas, ordinals } = &self.spec;
         let is_kept = parts(pod).is_none_or(|(_, number)| number < ordinals.start.saturating_add(*replicas));
         if self.metadata.deletion_timestamp.is_some() {
             Some("its StatefulSet is being deleted, and its volume is kept".to_owned())
         } else if *replicas == 0 {
-            Some("all nodes stop, and their volumes are kept".to_owned())
+            Some("all nodes are stopping, and their volumes are kept".to_owned())
         } else {
             is_kept.then(|| format!("its StatefulSet has {replicas} replicas"))
         }

@@ -1,4 +1,5 @@
-//! Copying a running Mnesia: a backup that its node makes for that, then all that changes, until the programs that write have moved over.
+//! Copies a running Mnesia: first a backup taken for the purpose, then all changes until the writers have
+//! switched over.
 
 mod backup;
 mod changes;
@@ -26,10 +27,12 @@ use crate::progress::tell;
 
 const RECOUNT_AFTER: Duration = Duration::from_millis(500);
 
-/// Copies the tables of a node into `target` and goes on with each change until a signal, or, `once`, until all is there that was in them.
+/// Copies the tables of an Erlang node into `target` and applies changes until a signal arrives or, with
+/// `once`, until the copy has caught up.
 ///
 /// # Errors
-/// `ErlangNode`, `Usage`, `Unreachable`; `Refused` with the table, with what was left out, or when the final counts differ.
+/// `ErlangNode`, `Usage`, `Unreachable`; `Refused` for a table that cannot be copied, for skipped changes, or
+/// if the final counts differ.
 pub(super) fn copy(
     wanted: &MnesiaImport,
     target: &Target,
@@ -43,16 +46,16 @@ pub(super) fn copy(
     let existing = if wanted.dry_run { Vec::new() } else { existing(target, &plan, replace)? };
     let tables: Vec<&str> = sources(&plan).map(|(name, _)| name).collect();
     if tables.is_empty() {
-        return Err(CliError::Refused(format!("the Mnesia of {name} has no tables")));
+        return Err(CliError::Refused(format!("Mnesia on {name} has no tables")));
     }
     check_places(&node, &tables)?;
     if !wanted.dry_run {
-        // Before the backup begins, so that no change is missed.
+        // Subscribe before the backup begins, so that no change is missed.
         ["schema"].iter().chain(&tables).try_for_each(|table| node.subscribe(table))?;
     }
     let bar = ProgressBar::new_spinner();
     bar.enable_steady_tick(Duration::from_millis(200));
-    bar.set_message(format!("{name} writes its tables to a file"));
+    bar.set_message(format!("{name} is writing a backup of its tables"));
     let backup = RemoteBackup::make(&node, &tables);
     bar.disable_steady_tick();
     let backup = backup?;
@@ -63,11 +66,11 @@ pub(super) fn copy(
     }
     create(target, &plan, &existing)?;
     let done = loader::load(target, &plan, &backup, wanted.undefined_as_null)?;
-    // The file takes room there.
+    // Release the file's disk space on the Erlang node.
     drop(backup);
     let records: u64 = done.iter().map(|done| done.records).sum();
     if !once {
-        tell(&bar, &format!("{records} records are there; now what changes"));
+        tell(&bar, &format!("{records} records copied; now following changes"));
     }
     bar.enable_steady_tick(Duration::from_millis(200));
     let mut following = Following::new(&node, &spool, &plan, target, wanted);
@@ -79,27 +82,29 @@ pub(super) fn copy(
         counted.push(count((&node, &spool, target), &mut following, (&plan, place, planned))?);
     }
     make_read_only(target, &plan)?;
-    let compared = counts::report(&["table", "records there", "records here"], &counted);
+    let compared = counts::report(&["table", "source records", "imported records"], &counted);
     match following.left_out() {
         left_out if left_out.is_empty() || wanted.skip_unsupported => compared,
-        left_out => Err(CliError::Refused(format!("what was left out of the changes:{}", left_out.lines()))),
+        left_out => Err(CliError::Refused(format!("some changes were left out:{}", left_out.lines()))),
     }
 }
 
-/// The tables of Mnesia that are copied, by their names, and the place of the table that gets their records.
+/// The names of the copied Mnesia tables, each with the index of its destination table.
 fn sources(plan: &Plan) -> impl Iterator<Item = (&str, usize)> {
     let definitions = plan.definitions.iter().zip(&plan.destinations);
     definitions.filter_map(|(definition, destination)| Some((definition.name.as_str(), (*destination)?)))
 }
 
 /// # Errors
-/// `Refused` with the nodes that have the tables, if this one has not all of them.
+/// `Refused` if the node does not store all of the tables. The message names the nodes that do.
 fn check_places(node: &ErlangNode, tables: &[&str]) -> Result<(), CliError> {
     let mut elsewhere = Vec::new();
     for table in tables {
         match node.others_with(table)? {
             None => {}
-            Some(others) if others.is_empty() => elsewhere.push(format!("{table} is on no running node")),
+            Some(others) if others.is_empty() => {
+                elsewhere.push(format!("{table} is not on any running node"))
+            }
             Some(others) => elsewhere.push(format!("{table} is on {}", others.join(", "))),
         }
     }
@@ -108,7 +113,8 @@ fn check_places(node: &ErlangNode, tables: &[&str]) -> Result<(), CliError> {
     }
     let (name, elsewhere) = (node.name(), elsewhere.join("; "));
     Err(CliError::Refused(format!(
-        "{name} has not all of the tables: {elsewhere}; import them from there, and choose those of {name} by --tables"
+        "{name} does not store all of the tables: {elsewhere}; import those from their nodes, and select \
+         the tables of {name} with --tables"
     )))
 }
 
