@@ -155,7 +155,13 @@ impl GroupController {
         let replica: Arc<dyn Group> = self.open(group, directory, (store, clock), true).await?;
         if is_founder && (is_founded || registry.generation > 1) {
             tracing::warn!(group, "all replicas of a group of RAM tables were lost, so the tables are empty");
-            self.catalog.make_tables_again(group, &replica).await.map_err(|cause| cause.to_string())?;
+            if let Err(cause) = self.catalog.make_tables_again(group, &replica).await {
+                // No other replica has joined yet. The next round founds the group again.
+                if let Some(copy) = self.copies.get(group) {
+                    self.end(&copy).await?;
+                }
+                return Err(cause.to_string());
+            }
         }
         Ok(())
     }
@@ -168,7 +174,15 @@ impl GroupController {
     ) -> Result<(), String> {
         let (group, registry) = (copy.links.group(), &placed.registry);
         let last_member = copy.member.status().borrow().last_member;
-        if is_unknown(main, group, last_member).await? || self.needs_recovery(copy, registry).await? {
+        let needs_recovery = match self.needs_recovery(copy, registry).await {
+            Ok(needs_recovery) => needs_recovery,
+            Err(blocked) => {
+                // One of two voters has every acknowledged write, so it need not wait for the other replicas.
+                let now = copy.member.status().borrow().clone();
+                return self.go_on_alone(main, copy, &now, placed).await.and(Err(blocked));
+            }
+        };
+        if needs_recovery || is_unknown(main, group, last_member).await? {
             let fence = RegistryChange::Fence { generation: registry.generation, last_member };
             return propose(main, group, fence).await.map(drop);
         }

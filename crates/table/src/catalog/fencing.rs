@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use mnemon_store::{Fence, GuardedChange, Replica, StoreError, TableId};
 
-use super::Catalog;
+use super::{Catalog, table_of_partition};
 use crate::error::TableError;
 use crate::remote::Reply;
 use crate::row_transfer::random_number;
@@ -69,6 +69,27 @@ impl Catalog {
         check_current(handle)?;
         Ok(fences)
     }
+
+    /// Aborts any move of a table, or of the table that it is a partition of. Call this before recreating a RAM
+    /// table whose replicas were lost, because its fence was lost with them.
+    ///
+    /// Returns `false` if the move has completed, so the table must not be recreated.
+    pub(super) async fn abort_moves(&self, name: &str) -> Result<bool, TableError> {
+        let main = self.main_group(name)?;
+        main.read().await?;
+        let whole = table_of_partition(name);
+        let placeholder = |name| self.places.lock().placeholders.get(name).map(|placeholder| placeholder.id);
+        let placeholders = [placeholder(name), whole.and_then(placeholder)];
+        for (table, fence) in
+            main.fences().into_iter().filter(|(table, _)| placeholders.contains(&Some(*table)))
+        {
+            match main.change_guarded(GuardedChange::Unfence { table, fence: fence.id }).await {
+                Err(StoreError::NoTable(_)) => return Ok(false),
+                aborted => aborted?,
+            }
+        }
+        Ok(whole.is_none_or(|whole| !self.tables_with_remains().contains(whole)))
+    }
 }
 
 /// Checks that the first version of this handle is still where the table's rows are.
@@ -106,7 +127,7 @@ impl MoveFences {
                 TableError::NoTable(self.name.clone())
             }
             StoreError::Cancelled => TableError::NoQuorum(StoreError::NoQuorum(format!(
-                "the change of table {:?} was aborted because this node was unreachable; the table is unchanged, retry the change",
+                "the change of table {:?} was aborted because this node was unreachable or a replica was lost; the table is unchanged, retry the change",
                 self.name
             ))),
             other => other.into(),
@@ -129,8 +150,7 @@ impl Drop for MoveFences {
 }
 
 impl TableVersion {
-    /// Fences this partition for a move that another node runs. Returns the schema version, which stays the
-    /// same for as long as the fence stands.
+    /// Fences this partition for a move that another node runs.
     pub(crate) async fn fence_partition(&self, fence: Fence) -> Result<Reply, TableError> {
         // The request names the partition. If it was delayed, the name may belong to a newer table.
         self.moves.agreed().await?;
@@ -138,7 +158,7 @@ impl TableVersion {
             return Err(TableError::NoTable(self.name()));
         }
         self.change_guarded(GuardedChange::Fence { table: self.id(), fence }).await?;
-        Ok(Reply::Count(i64::try_from(self.copy().schema_version()).unwrap_or(i64::MAX)))
+        Ok(Reply::Changed(true))
     }
 
     /// Lifts the fence of a move that was aborted.

@@ -348,6 +348,9 @@ impl Catalog {
             Some(of) => of.partition_layout.schema(name, placement)?,
             None => self.schema_of_partition(name, placement)?,
         };
+        if !self.abort_moves(name).await? {
+            return Ok(());
+        }
         match self.drop_name(name).await {
             // `NoTable` means that an earlier attempt already dropped it.
             Ok(()) | Err(TableError::NoTable(_)) => {}

@@ -221,8 +221,10 @@ impl Catalog {
     /// `NoQuorum`, `OutcomeUnknown`.
     pub async fn make_tables_again(&self, number: u32, group: &Arc<dyn Group>) -> Result<(), TableError> {
         for name in self.tables_of_group(number) {
-            let main = self.main_group(&name)?;
-            let Some(Placeholder { id, .. }) = self.places.lock().placeholders.get(&name).copied() else {
+            let (main, is_needed) = (self.main_group(&name)?, self.abort_moves(&name).await?);
+            let placeholder = self.places.lock().placeholders.get(&name).copied();
+            let Some(Placeholder { id, .. }) = placeholder.filter(|of| is_needed && of.group == number)
+            else {
                 continue;
             };
             let located = serde_json::from_slice::<Located<Schema>>(&main.store().copy(id)?.definition());

@@ -97,13 +97,14 @@ impl FencedPartitions {
         bulk_load: &mut BulkLoad<'_>,
         listed: &Listed<'_>,
     ) -> Result<(), TableError> {
-        let versions = self.fence().await?;
+        for fenced in self.ask_all(Request::Fence(self.fence)).await {
+            fenced?;
+        }
         listed.job().enter("copying records", table.count_rows().await?);
         for partition in 0..self.of.names().len() {
             self.copy(partition, bulk_load, listed).await?;
         }
-        // A partition in RAM that has lost all its replicas restarts without the fence.
-        if self.fence().await? == versions { Ok(()) } else { Err(TableError::Transforming(table.name())) }
+        Ok(())
     }
 
     async fn ask(&self, partition: usize, request: Request) -> Result<Reply, TableError> {
@@ -120,11 +121,6 @@ impl FencedPartitions {
             replies.push(reply.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string()))));
         }
         replies
-    }
-
-    /// Fences all partitions and returns their schema versions. Idempotent.
-    async fn fence(&self) -> Result<Vec<i64>, TableError> {
-        self.ask_all(Request::Fence(self.fence)).await.into_iter().map(|reply| reply?.count()).collect()
     }
 
     /// Lifts the fences after an abort. `cleanup.rs` lifts any that this misses.
