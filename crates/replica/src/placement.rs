@@ -92,8 +92,11 @@ impl Groups {
                     return Err(StoreError::Cancelled);
                 }
                 if placed.registry.generation != generation {
-                    // An excluded member may become the survivor.
-                    placed.excluded.clear();
+                    // The other voter has continued without these members, so they must not survive.
+                    let generation = placed.registry.generation;
+                    for member in std::mem::take(&mut placed.excluded) {
+                        placed.registry.apply(RegistryChange::Release { generation, member }, &placed.nodes);
+                    }
                 }
                 Ok(group)
             }
@@ -325,6 +328,25 @@ mod tests {
             address: String::new(),
         };
         numbers.iter().map(|number| (*number, member(number))).collect()
+    }
+
+    #[test]
+    fn an_excluded_ram_replica_never_survives_a_recovery() {
+        let mut groups = Groups::default();
+        let registry = |change| GroupChange::Registry { group: 1, change };
+        let changes = [
+            GroupChange::MakeInRam { nodes: vec![10, 20], copies: None },
+            registry(RegistryChange::Register(10)),
+            registry(RegistryChange::Register(20)),
+            GroupChange::Exclude { group: 1, member: 2, by: 1 },
+            // The first member acknowledges writes alone, and then its node restarts.
+            registry(RegistryChange::Release { generation: 1, member: 1 }),
+            registry(RegistryChange::Fence { generation: 1, last_member: 2 }),
+        ];
+        for change in changes {
+            groups.change(change, &members(&[])).unwrap();
+        }
+        assert_eq!(groups.placed[&1].registry.phase(2), None);
     }
 
     #[test]

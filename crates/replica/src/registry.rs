@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //! 1. A replica is registered before it is opened, under an ID that is never used again. Each ID is opened at most once.
-//! 2. A replica is released only when it no longer runs, holds no rows, or was removed by its own group. Every replica that can vote or hold an
+//! 2. A replica is released only when it no longer runs, holds no rows, or was removed or excluded by its own group. Every replica that can vote or hold an
 //!    acknowledged write is therefore registered, learners included. The exception is a node that the operator removes from the cluster.
 //! 3. A recovery fences every registered replica. A fenced replica takes no part in Raft and has no lease, so the log position that it reports is
 //!    final. No replica is registered during a recovery.
