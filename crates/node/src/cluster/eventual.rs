@@ -168,6 +168,11 @@ impl GroupController {
             }
             sleep(PAUSE / 20).await;
         }
+        if !everywhere.lagging().is_empty() {
+            // After a failed leave, the members may have removed this node without its noticing.
+            let members = self.copies.members();
+            drop(timeout(TELL_ALL_WITHIN, hand_over_after_removal(&self.peers, &members)).await);
+        }
     }
 
     /// Waits until this node has the rows of all members that can be reached.
