@@ -181,7 +181,7 @@ impl Store {
                 0 => return Ok(report),
                 fewer if fewer < left => left = fewer,
                 _ => {
-                    let tables = published.left;
+                    let tables: Vec<u32> = published.left.iter().map(|table| table.0).collect();
                     return Err(StoreError::DiscFull(format!(
                         "not enough space for a checkpoint of tables {tables:?}"
                     )));

@@ -236,3 +236,19 @@ fn a_drop_or_flush_that_took_effect_does_not_return_noquorum() {
     create(&cluster, "orders", &["COPIES", "n1,n4,n5"]);
     assert_eq!(size(&mut client, "orders"), Some(0));
 }
+
+#[test]
+fn a_node_with_an_unreadable_replica_becomes_ready() {
+    let mut cluster = cluster("unreadable_replica", 3);
+    create(&cluster, "orders", &["COPIES", "n1,n2,n3"]);
+    cluster.stop(2);
+    for file in std::fs::read_dir(cluster.data(2).join("cluster/groups/1")).unwrap() {
+        let file = file.unwrap();
+        if file.file_name().to_string_lossy().starts_with("manifest") {
+            std::fs::write(file.path(), "damaged").unwrap();
+        }
+    }
+    cluster.restart(2);
+    create(&cluster, "other", &["COPIES", "all"]);
+    write(&mut cluster.client(2), "other", 0).unwrap();
+}

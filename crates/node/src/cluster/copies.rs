@@ -1,6 +1,6 @@
 //! This node's copies of the Raft groups, by group number.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -18,6 +18,8 @@ pub(crate) struct Copies {
     /// Where those of some nodes are.
     place: PathBuf,
     copies: RwLock<BTreeMap<u32, GroupCopy>>,
+    /// The disk groups whose replica could not be opened at the last attempt.
+    pub(super) unreadable: RwLock<BTreeSet<u32>>,
     is_closed: AtomicBool,
 }
 
@@ -25,7 +27,12 @@ impl Copies {
     /// Those in the directory of the cluster.
     pub(super) fn new(cluster: &Path) -> Self {
         let place = cluster.join(DIRECTORY);
-        Self { place, copies: RwLock::default(), is_closed: AtomicBool::new(false) }
+        Self {
+            place,
+            copies: RwLock::default(),
+            unreadable: RwLock::default(),
+            is_closed: AtomicBool::new(false),
+        }
     }
 
     pub(super) fn directory(&self, group: u32) -> PathBuf {

@@ -171,7 +171,11 @@ impl GroupController {
             }
         }
         let path = self.copies.directory(group);
-        let mut directory = blocking(move || GroupDirectory::open(&path, random_uuid)).await?;
+        let note_unreadable = |_: &String| {
+            self.copies.unreadable.write().insert(group);
+        };
+        let mut directory =
+            blocking(move || GroupDirectory::open(&path, random_uuid)).await.inspect_err(note_unreadable)?;
         let (store, clock) = self.new_store();
         if directory.membership().is_none() {
             if !placed.nodes.contains(&self.peers.own().0) {
@@ -190,7 +194,9 @@ impl GroupController {
                 return Err("its first node has not founded it yet".to_owned());
             }
         }
-        self.open(group, directory, (store, clock), false).await.map(drop)
+        self.open(group, directory, (store, clock), false).await.inspect_err(note_unreadable)?;
+        self.copies.unreadable.write().remove(&group);
+        Ok(())
     }
 
     /// An empty store for a replica, and its clock.

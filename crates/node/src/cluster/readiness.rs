@@ -92,6 +92,9 @@ impl GroupController {
 
     /// Whether the replica has all committed entries, and votes unless enough others do. A disc replica that has failed is not loaded again.
     async fn has_finished_loading(&self, group: u32, placed: &Placed) -> bool {
+        if self.copies.unreadable.read().contains(&group) {
+            return true;
+        }
         let Some(copy) = self.copies.get(group) else { return false };
         if copy.member.closed().is_some() {
             return !placed.in_ram;
