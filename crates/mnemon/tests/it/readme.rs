@@ -11,6 +11,7 @@ const EXAMPLES: &[&str] = &[
     include_str!("../../examples/upgrade.rs"),
     include_str!("../../examples/leaderboard.rs"),
     include_str!("../../examples/jobs.rs"),
+    include_str!("../../examples/counter.rs"),
 ];
 
 /// Marks lines of the example that a page omits.
