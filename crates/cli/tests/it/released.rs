@@ -10,7 +10,7 @@ use redis::{Connection, Value};
 use crate::backup::{done, start};
 use crate::crash::connect;
 use crate::data::place;
-use crate::process::{Running, binary, binary_on, finished, wait_until};
+use crate::process::{DEADLINE, Running, binary, binary_on, finished, wait_until};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 const PHASES: [u64; 2] = [1, 2];
@@ -118,10 +118,11 @@ fn flatten(reply: Value) -> Vec<String> {
 /// Runs a command. Errors are retried, because groups may still be electing their leaders.
 fn ask(client: &mut Connection, command: &str) -> Vec<String> {
     let words: Vec<&str> = command.split(' ').collect();
-    let mut reply = None;
+    let (mut reply, began) = (None, tokio::time::Instant::now());
     wait_until(|| {
         let asked = redis::cmd(words[0]).arg(&words[1..]).query(client);
-        reply = asked.inspect_err(|cause| println!("{command}: {cause}")).ok();
+        // An error may take seconds to arrive, which `wait_until` does not count.
+        reply = asked.inspect_err(|cause| assert!(began.elapsed() < DEADLINE, "{command}: {cause}")).ok();
         reply.is_some()
     });
     flatten(reply.expect("it was awaited"))
