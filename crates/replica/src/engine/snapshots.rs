@@ -19,7 +19,8 @@ impl Engine {
         match done {
             Done::Sent { to, has_arrived } => {
                 self.member.report_snapshot(to, has_arrived);
-                if has_arrived && self.journal.is_in_ram() {
+                // The removal would also delete the files of an unpublished snapshot for another member.
+                if has_arrived && self.journal.is_in_ram() && matches!(self.writing, SnapshotState::None) {
                     self.remove_snapshot();
                 }
             }
