@@ -1,4 +1,4 @@
-//! Looks once a second for what is wrong with the node, and tells the other nodes of it.
+//! Checks the node's alarm conditions once per second and sends alarms to the other nodes.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ use crate::node_monitor::NodeMonitor;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 impl NodeBuilder {
-    /// From which values on the node raises an alarm. Default: see `docs/alarms.md` of the repository.
+    /// Sets the threshold of an alarm. Default: see `docs/alarms.md` in the repository.
     #[must_use]
     pub fn alarm(mut self, limit: AlarmLimit) -> Self {
         self.servers.operators.alarms.push(limit);
@@ -24,10 +24,10 @@ impl NodeBuilder {
     }
 }
 
-/// What was raised before, where there is a data directory.
+/// Opens the alarm log, loading earlier alarms if there is a data directory.
 ///
 /// # Errors
-/// `Data`, only when this program has failed.
+/// `Data`, only on an internal error.
 pub(crate) async fn open(
     directory: Option<PathBuf>,
     set: &[AlarmLimit],
@@ -38,9 +38,9 @@ pub(crate) async fn open(
     opened.map(Arc::new).map_err(|stopped| NodeError::Data(stopped.to_string()))
 }
 
-/// The process that does it.
+/// The process that checks and shares alarms.
 pub(crate) fn child(monitor: &Arc<NodeMonitor>) -> ChildSpec {
-    // Does not keep a node alive that was dropped.
+    // A weak reference, so that the process does not keep a dropped node alive.
     let monitor = Arc::downgrade(monitor);
     let work = move |_| {
         let (looking, telling) = (look(monitor.clone()), tell(monitor.clone()));
@@ -57,14 +57,14 @@ async fn look(monitor: Weak<NodeMonitor>) {
     loop {
         ticks.tick().await;
         let Some(monitor) = monitor.upgrade() else { return };
-        // It asks the disc and writes to it, which the embedder's tasks must not wait for.
+        // The check does disk I/O, which must not block the embedding program's tasks.
         if let Err(stopped) = tokio::task::spawn_blocking(move || monitor.alarms.look(&*monitor)).await {
             tracing::error!(cause = %stopped, "alarms were not looked for; the next time they are");
         }
     }
 }
 
-/// Another node that is slow to listen does not hold up the looking.
+/// Runs separately from `look`, so that a slow peer does not delay the alarm checks.
 async fn tell(monitor: Weak<NodeMonitor>) {
     let mut heard = HashMap::new();
     let mut ticks = tokio::time::interval(LOOK_EVERY);

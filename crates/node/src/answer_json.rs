@@ -1,13 +1,13 @@
-//! Answers to commands as JSON, for operators.
+//! Converts command replies to JSON for the operator API.
 
 use mnemon_http::api::Failure;
 use mnemon_resp::protocol::Reply;
 use serde_json::{Map, Number, Value};
 
-/// Integers up to here are numbers in every reader of JSON; larger ones become text.
+/// The largest integer that every JSON parser represents exactly. Larger integers are sent as strings.
 const EXACT: i64 = 1 << 53;
 
-/// The answer; a refusal as what it says.
+/// Converts a reply to JSON, or an error reply to a `Failure`.
 pub(crate) fn answer_json(reply: Reply) -> Result<Value, Failure> {
     match reply {
         Reply::Error(text) => {
@@ -44,7 +44,7 @@ fn value(reply: Reply) -> Value {
         Reply::Array(all) | Reply::Set(all) | Reply::Push(all) => {
             Value::Array(all.into_iter().map(value).collect())
         }
-        // As pairs, since keys may be alike once they are text.
+        // Encoded as pairs, because distinct keys may convert to the same string.
         Reply::Map(pairs) | Reply::Pairs(pairs) => {
             let pair = |(key, of)| Value::Array(vec![value(key), value(of)]);
             Value::Array(pairs.into_iter().map(pair).collect())

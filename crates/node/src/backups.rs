@@ -1,4 +1,4 @@
-//! The node's backups: where they are, when they are due, and what a start has to finish before it opens its listeners.
+//! Backup location and schedule, and the pending restore that runs before the listeners open.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use crate::disc::Disc;
 use crate::error::NodeError;
 use crate::node::Node;
 
-/// The directory of backups in a data directory, unless another one is named.
+/// Default backup directory, relative to the data directory.
 const DIRECTORY: &str = "backups";
-/// Scheduled backups that stay unless said otherwise.
+/// Default number of scheduled backups to retain.
 const KEEP: usize = 7;
 
-/// What a node is told about its backups.
+/// Backup settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BackupSettings {
     directory: Option<PathBuf>,
@@ -53,24 +53,25 @@ impl BackupSettings {
 }
 
 impl NodeBuilder {
-    /// The directory of backups; made when it is first needed. Nodes may share one. Default: `backups` in the data
-    /// directory; none without one.
+    /// The backup directory, created on first use. Several nodes may share it. Default: `backups` in the data
+    /// directory, or none if the node has no data directory.
     #[must_use]
     pub fn backup_dir(mut self, directory: impl Into<PathBuf>) -> Self {
         self.backups.directory = Some(directory.into());
         self
     }
 
-    /// Takes a backup of all tables at this interval. The first one is due when the newest backup of the node is older than
-    /// that. A shorter interval loses less and costs more reading and space. Default, and zero: none.
+    /// Backs up all tables at this interval. The first backup is due when the node's newest backup is older
+    /// than the interval. A shorter interval limits data loss but costs more I/O and space. Zero, the
+    /// default, disables scheduled backups.
     #[must_use]
     pub fn backup_every(mut self, interval: Duration) -> Self {
         self.backups.every = Some(interval).filter(|interval| !interval.is_zero());
         self
     }
 
-    /// Scheduled backups that stay; the oldest beyond go after a new one was taken. Named backups are never removed, and
-    /// backups that lack a table never displace complete ones. Default: 7.
+    /// Number of scheduled backups to retain. Older ones are deleted after each new backup. Named backups are
+    /// never deleted, and backups that lack a table never displace complete ones. Default: 7.
     #[must_use]
     pub fn backup_keep(mut self, count: usize) -> Self {
         self.backups.keep = count;
@@ -85,7 +86,7 @@ pub(crate) struct NodeBackups {
 }
 
 impl NodeBackups {
-    /// Opens the backups, and finishes a restore that this start was to do.
+    /// Opens the backups and completes a pending restore, if any.
     ///
     /// # Errors
     /// `Backup`, `Data`.
@@ -108,7 +109,8 @@ impl NodeBackups {
             tracing::warn!("a restore is noted in the data directory; it is done before anybody is served");
             tokio::select! {
                 done = backups.finish_pending() => drop(done?),
-                // The process that does it comes later, and tables on disc only wait until their rows are written.
+                // The flush process starts later, and restoring a disk-only table waits for its rows to be
+                // flushed.
                 () = disc.clone().write_rows() => {}
             }
         }
@@ -135,13 +137,13 @@ impl NodeBackups {
         &self.backups
     }
 
-    /// Gives up a backup that is under way, waits for a restore.
+    /// Cancels a running backup, and waits for a running restore.
     pub(crate) async fn shutdown(&self) {
         self.abort();
         self.backups.shutdown().await;
     }
 
-    /// Ends the schedule.
+    /// Stops the schedule.
     pub(crate) fn abort(&self) {
         if let Some(schedule) = &self.schedule {
             schedule.abort();
@@ -150,13 +152,13 @@ impl NodeBackups {
 }
 
 impl Node {
-    /// The node's backups: listing, verifying, restoring at the next start, figures.
+    /// The node's backups, for listing, verifying, scheduling a restore at the next start, and statistics.
     #[must_use]
     pub fn backups(&self) -> &Arc<Backups> {
         self.own_backups().backups()
     }
 
-    /// Takes a backup of these tables, or of all, as of one moment, while everybody goes on.
+    /// Takes a point-in-time backup of the given tables, or of all tables, without blocking clients.
     ///
     /// # Errors
     /// As [`Backups::create`].
@@ -169,7 +171,7 @@ impl Node {
         self.backups().create(name.map(str::to_owned), tables).await
     }
 
-    /// Restores a backup from the node's directory of backups.
+    /// Restores a backup from the node's backup directory.
     ///
     /// # Errors
     /// As [`Backups::restore`].
@@ -177,7 +179,7 @@ impl Node {
         self.backups().restore(name, plan).await
     }
 
-    /// Restores a backup from a file anywhere.
+    /// Restores a backup from any file path.
     ///
     /// # Errors
     /// As [`Backups::restore_file`].

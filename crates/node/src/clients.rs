@@ -1,4 +1,4 @@
-//! The server for Redis clients, and who knows the node's users.
+//! The RESP server and the node's user accounts.
 
 use std::sync::Arc;
 
@@ -12,16 +12,16 @@ use crate::config::RespSettings;
 use crate::error::NodeError;
 
 pub(crate) struct Clients {
-    /// Taken out to be shut down.
+    /// `None` after shutdown, or if no server is configured.
     server: Mutex<Option<Server>>,
-    /// What the server shares; stays when the server goes, so that a password holds until the last moment.
+    /// The server's shared state. It outlives the server, so passwords are enforced throughout shutdown.
     host: Option<Arc<Host>>,
-    /// Who knows the users and their passwords: `host`, where there is one.
+    /// Holds the users and passwords. Same as `host` if there is a server.
     accounts: Arc<Host>,
 }
 
 impl Clients {
-    /// Opens the server, if one was asked for. The nodes of a cluster serve each other's clients.
+    /// Opens the server, if configured. In a cluster, also connects it to the other nodes.
     ///
     /// # Errors
     /// `Resp`.
@@ -73,7 +73,7 @@ impl Clients {
         self.server().as_ref().map(Server::child)
     }
 
-    /// Ends the connections that are there, once nobody takes new ones.
+    /// Closes the open connections. Call it after the acceptor has stopped.
     pub(crate) async fn shutdown(&self) {
         let server = self.server().take();
         if let Some(server) = server

@@ -1,7 +1,8 @@
-//! This node as a member of a cluster: how it gets in, and what it does for the others.
+//! Cluster membership of this node: joining the cluster and serving the other nodes.
 //!
-//! What must stay true: a node that was ever a member goes on as that one, whatever it is told at its start; nothing but the directory
-//! `cluster` in the data directory says who it is. The members agree on who they are, and no node takes another one's word for it.
+//! Invariants: a node that has been a member keeps that identity regardless of its startup settings, and only
+//! the `cluster` directory inside the data directory defines it. Membership is decided by consensus, never by
+//! the claim of a single node.
 
 mod alarms;
 mod balancing;
@@ -66,10 +67,10 @@ use processes::ProcessNetwork;
 use splits::{Moment, Splits};
 pub(crate) use status::ClusterStatus;
 
-/// How long a node that stops waits for another one to lead.
+/// How long a stopping node waits for a leadership transfer.
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(1);
 
-/// How often it is noted which members can be reached.
+/// How often member reachability is updated.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 async fn look(
@@ -98,7 +99,7 @@ async fn look(
     }
 }
 
-/// Keeps the groups of some nodes from when this one is a member, and hands partitions on.
+/// Runs the group controller's tasks, including rebalancing, once this node is a member.
 async fn keep_groups(controller: GroupController, mut member: watch::Receiver<Option<Arc<RaftReplica>>>) {
     let main = match member.wait_for(Option::is_some).await {
         Ok(main) => main.clone(),
@@ -123,7 +124,7 @@ async fn clean_up(catalog: Arc<Catalog>) {
     }
 }
 
-/// Has another member lead, if this one does, so that nobody misses it.
+/// If this node is the leader, transfers leadership so that the group avoids an election timeout.
 async fn hand_over(copy: &GroupCopy) {
     let member = &copy.member;
     let own = member.membership().member;
@@ -142,7 +143,7 @@ async fn hand_over(copy: &GroupCopy) {
     }
 }
 
-/// Refuses to start a member of a cluster without it: its share of the cluster's tables would be missing without a word.
+/// Refuses to start a cluster member as a standalone node, which would silently lack the cluster's tables.
 ///
 /// # Errors
 /// `Cluster`; `Data` when the directory cannot be read.
@@ -158,22 +159,22 @@ fn check_alone(path: &Path) -> Result<(), NodeError> {
     }
 }
 
-/// How far a node is with its cluster.
+/// The node's membership state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// It is not in yet, and why.
+    /// Still joining, with the reason for the wait.
     Entering(String),
-    /// It is a member, and its tables are here.
+    /// The node is a member and has loaded its tables.
     In,
-    /// It will not get in.
+    /// Joining failed permanently.
     Refused(String),
-    /// The others have let it go while it was away.
+    /// The node was removed while it was down or unreachable.
     Removed(String),
-    /// It has left.
+    /// The node has left the cluster.
     Left,
 }
 
-/// Notes how far the node is. What is final stays.
+/// Publishes a new state. `Removed` and `Left` are final and are never overwritten.
 fn announce(tell: &watch::Sender<State>, state: State) {
     tell.send_if_modified(|known| {
         let is_new = !matches!(known, State::Removed(_) | State::Left) && *known != state;
@@ -184,7 +185,7 @@ fn announce(tell: &watch::Sender<State>, state: State) {
     });
 }
 
-/// A node's part in a cluster.
+/// The cluster subsystem of a node.
 pub(crate) struct Cluster {
     links: Links,
     status: ClusterStatus,
@@ -192,15 +193,15 @@ pub(crate) struct Cluster {
     tables: Arc<ClusterTables>,
     tasks: Vec<JoinHandle<()>>,
     address: SocketAddr,
-    /// Where its copies are.
+    /// The directory that holds the node's replicas.
     path: PathBuf,
 }
 
 impl Cluster {
-    /// Opens the listener for other nodes and begins to get in: [`Cluster::entered`] tells when that is so.
+    /// Opens the cluster listener and starts joining. Use [`Cluster::entered`] to wait for the result.
     ///
     /// # Errors
-    /// `Data`, `Cluster`: the address cannot be had, or would let anybody in.
+    /// `Data`, `Cluster`: the address cannot be bound, or would allow unauthenticated access.
     pub(crate) async fn start(
         settings: ClusterSettings,
         name: &str,
@@ -294,10 +295,10 @@ impl Cluster {
         self.address
     }
 
-    /// Waits until the node is a member and its tables are here.
+    /// Waits until the node is a member and has loaded its tables.
     ///
     /// # Errors
-    /// `Cluster`: the others do not take it.
+    /// `Cluster`: the cluster rejected the node.
     pub(crate) fn entered(&self) -> impl Future<Output = Result<(), NodeError>> + Send + use<> {
         let mut state = self.status.state.clone();
         async move {
@@ -310,10 +311,10 @@ impl Cluster {
         }
     }
 
-    /// Lets clients of all nodes hear each other's messages. `port`: where clients of Redis Cluster connect.
+    /// Relays pub/sub messages between the clients of all nodes. `port` is the Redis Cluster client port.
     pub(crate) fn connect_clients(&mut self, host: &Arc<Host>, port: Option<u16>) {
         if let Some(port) = port {
-            // It is set here only.
+            // Cannot fail: this is the only place that sets it.
             let _ = self.status.peers.client_ports.own.set(port);
             self.tasks.push(tokio::spawn(client_ports::follow(Arc::downgrade(&self.status.peers))));
         }
@@ -322,7 +323,7 @@ impl Cluster {
         host.set_relay(relay);
     }
 
-    /// Lets the processes of this node, which has this name, and of the others call each other.
+    /// Enables calls between the processes of this node, called `name`, and those of other nodes.
     pub(crate) fn connect_processes(&mut self, name: &str, system: &System) -> Processes {
         let (peers, copies) = (Arc::downgrade(&self.status.peers), Arc::downgrade(&self.status.copies));
         let names = Arc::new(ClusterNames { own: name.to_owned(), copies: copies.clone() });
@@ -334,17 +335,17 @@ impl Cluster {
         processes
     }
 
-    /// What operators see of it.
+    /// The handle used by the operator API.
     pub(crate) fn status(&self) -> ClusterStatus {
         self.status.clone()
     }
 
-    /// Waits until the others have removed this node, and says what that means. Without end where that never happens.
+    /// Waits until this node is removed from the cluster and returns an explanation. May never complete.
     pub(crate) fn removed(&self) -> impl Future<Output = String> + Send + use<> {
         self.state_is(|state| if let State::Removed(cause) = state { Some(cause.clone()) } else { None })
     }
 
-    /// Waits until the node has left. Without end where that never happens.
+    /// Waits until the node has left the cluster. May never complete.
     pub(crate) fn left(&self) -> impl Future<Output = ()> + Send + use<> {
         self.state_is(|state| (*state == State::Left).then_some(()))
     }
@@ -362,7 +363,7 @@ impl Cluster {
         }
     }
 
-    /// Gives other nodes what would end with this one, and has them lead where it does.
+    /// Moves data that would be lost with this node to other nodes, and transfers its leaderships.
     pub(crate) async fn hand_over(&self) {
         if *self.status.state.borrow() == State::In {
             self.status.controller.hand_on_only_copies().await;
@@ -374,7 +375,7 @@ impl Cluster {
         self.status.controller.finish_forwarded().await;
     }
 
-    /// Ends the node's part. The members go on without it.
+    /// Shuts down the cluster subsystem. The other members continue without this node.
     pub(crate) async fn shutdown(mut self) {
         self.status.controller.flush_eventual().await;
         self.tasks.iter().for_each(JoinHandle::abort);

@@ -1,4 +1,4 @@
-//! What a node is told of its cluster.
+//! Cluster settings of a node.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
@@ -12,23 +12,23 @@ use crate::error::NodeError;
 
 /// The part of the data directory that belongs to the cluster.
 pub(crate) const DIRECTORY: &str = "cluster";
-/// Why a node does not start alone that was a member of a cluster.
+/// The error for starting a cluster member as a standalone node.
 pub(crate) const FOREIGN_DIRECTORY: &str = "the data directory is that of a member of a cluster; start the node with --cluster and the address at which \
                                             the others reach it";
 
-/// Where nodes look for each other unless another group is named. No router passes it on.
+/// The default multicast group for discovery. Routers do not forward it.
 const GROUP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(239, 255, 71, 1), 7100);
 
-/// The multicast group that a word names; `None`: it stands for something else.
+/// Parses a join entry as a multicast group. Returns `None` for other kinds of entry.
 ///
 /// # Errors
-/// What is wrong with it.
+/// A description of why the group is invalid.
 pub(crate) fn multicast_group(word: &str) -> Option<Result<SocketAddrV4, String>> {
     let group = word.strip_prefix("multicast")?;
     if group.is_empty() {
         return Some(Ok(GROUP));
     }
-    // A host may have that name.
+    // `multicast:PORT` refers to a host named "multicast".
     let group = group.strip_prefix(':').filter(|group| group.parse::<u16>().is_err())?;
     let named = group.parse::<SocketAddrV4>().ok();
     let named = named.filter(|group| group.ip().is_multicast() && group.port() > 0);
@@ -37,41 +37,41 @@ pub(crate) fn multicast_group(word: &str) -> Option<Result<SocketAddrV4, String>
     }))
 }
 
-/// A new secret for the nodes of a cluster, for [`NodeBuilder::secret`](crate::NodeBuilder::secret).
+/// Generates a cluster secret for [`NodeBuilder::secret`](crate::NodeBuilder::secret).
 ///
 /// # Errors
-/// When the operating system gives no random bytes.
+/// Fails if the operating system cannot provide random bytes.
 #[cfg(feature = "cluster")]
 pub fn new_secret() -> Result<String, NodeError> {
     Secret::random_text()
         .map_err(|_| NodeError::Cluster("the operating system gives no random bytes".to_owned()))
 }
 
-/// What a node is told of its cluster.
+/// Cluster settings of a node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClusterSettings {
-    /// Where the other nodes reach this one.
+    /// The listen address for other nodes.
     pub(crate) address: Option<SocketAddr>,
-    /// What they are told of that, where it is another address for them.
+    /// The address advertised to other nodes, if it differs from the listen address.
     pub(crate) advertise: Option<String>,
     /// Nodes to ask for admission. Without any, the node founds a cluster.
     pub(crate) join: Vec<String>,
     /// How many nodes start together without a cluster.
     pub(crate) expect: Option<usize>,
     pub(crate) secret: Option<String>,
-    /// Where the node is: those of one zone may fail together.
+    /// The node's failure zone.
     pub(crate) zone: Option<String>,
     /// Operators may cut the node off from others.
     pub(crate) lab: bool,
-    /// Which nodes have tables whose makers say nothing of it.
+    /// Default placement of new tables.
     pub(crate) copies: Placement,
-    /// How long requests wait for a majority; `None`: as long as usual.
+    /// How long requests wait for a quorum. `None` uses the default.
     pub(crate) quorum_wait: Option<Duration>,
-    /// How long a node may be away before others get its copies of partitions; `None`: as long as usual.
+    /// How long a node may be absent before its partitions are reassigned. `None` uses the default.
     pub(crate) replace_after: Option<Duration>,
-    /// How long busy tables in RAM poll for the next message; `None`: as long as usual.
+    /// How long busy RAM groups poll for the next message. `None` uses the default.
     pub(crate) busy_poll: Option<Duration>,
-    /// The command that starts this node, for those who look for it when it is down.
+    /// The command that starts this node, shown to operators while it is down.
     pub(crate) start_command: String,
 }
 

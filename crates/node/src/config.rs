@@ -1,4 +1,4 @@
-//! What a node is started with.
+//! Node configuration.
 
 mod checking;
 #[cfg(feature = "cluster")]
@@ -33,7 +33,7 @@ pub(crate) use line::LineSettings;
 pub(crate) use resp::RespSettings;
 pub(crate) use servers::ServerSettings;
 
-/// Settings of a node, with their defaults. Made by [`Node::builder`].
+/// Node settings, initialized to their defaults. Created by [`Node::builder`].
 pub struct NodeBuilder {
     pub(crate) name: String,
     pub(crate) servers: ServerSettings,
@@ -76,64 +76,66 @@ impl NodeBuilder {
         self
     }
 
-    /// Keeps tables, and the databases `db0`…`db15`, in this directory as well as in RAM, unless they are made with `storage =
-    /// ram`. It is made if need be; one node at a time may use it. Default: none, everything ends with the process.
+    /// Persists tables and the databases `db0`…`db15` in this directory, except those with `storage = ram`.
+    /// The directory is created if necessary, and only one node may use it at a time. Default: none, so all
+    /// data is lost when the process exits.
     #[must_use]
     pub fn data(mut self, directory: impl Into<PathBuf>) -> Self {
         self.data = Some(directory.into());
         self
     }
 
-    /// Where new tables are kept that are made without a storage, and `db0`…`db15`, if there is a data directory: `Disc`, which
-    /// is the default, or `Ram`. Tables that exist, as the databases do from the first start on, stay as they are.
+    /// Storage for `db0`…`db15` and for new tables that specify none, if there is a data directory: `Disc`
+    /// (the default) or `Ram`. Existing tables are not affected. That includes the databases after the first
+    /// start.
     #[must_use]
     pub fn default_storage(mut self, storage: Storage) -> Self {
         self.default_storage = storage;
         self
     }
 
-    /// When commits on such tables are synced. Default: within a second, as Redis's `everysec`.
+    /// When commits to tables with the default storage are synced. Default: within a second, like Redis's
+    /// `everysec`.
     #[must_use]
     pub fn default_durability(mut self, durability: Durability) -> Self {
         self.default_durability = durability;
         self
     }
 
-    /// Whether [`NodeBuilder::start`] returns while tables are still being loaded from the data directory. Until a table is
-    /// there it answers `Loading`; [`Node::loaded`] and [`Node::wait_for_tables`] wait for it. The listeners for clients are open
-    /// meanwhile in either case. Default: no, all tables are there.
+    /// Whether [`NodeBuilder::start`] returns while tables are still loading from the data directory. A table
+    /// returns `Loading` until it is loaded; use [`Node::loaded`] or [`Node::wait_for_tables`] to wait.
+    /// Client listeners are open during loading either way. Default: false.
     #[must_use]
     pub fn load_in_background(mut self, in_background: bool) -> Self {
         self.load_in_background = in_background;
         self
     }
 
-    /// Bytes of log after which a checkpoint of the changed tables is made and the log before it is freed. More of them make
-    /// fewer checkpoints and a longer start after a crash. Default: 64 MiB; zero is refused.
+    /// Log size in bytes that triggers a checkpoint of the changed tables, which frees the log before it. A
+    /// larger value means fewer checkpoints but slower crash recovery. Must not be zero. Default: 64 MiB.
     #[must_use]
     pub fn checkpoint_bytes(mut self, bytes: u64) -> Self {
         self.checkpoint_bytes = bytes;
         self
     }
 
-    /// Bytes of memory for tables made with `storage = disc_only`, all together: half of them for blocks that were read from the
-    /// disc, the other half for changes that are not written there yet. More of them make fewer reads and fewer, larger writes.
-    /// Default: 64 MiB.
+    /// Total memory in bytes for tables with `storage = disc_only`. Half is a block cache, and half buffers
+    /// unflushed changes. A larger value means fewer reads and fewer, larger writes. Default: 64 MiB.
     #[must_use]
     pub fn disc_cache_bytes(mut self, bytes: u64) -> Self {
         self.disc_cache_bytes = bytes;
         self
     }
 
-    /// Where the time comes from. Default: the system's clock. A test gives one that it moves itself.
+    /// The time source. Tests can pass a manual clock. Default: the system clock.
     #[must_use]
     pub fn clock(mut self, clock: impl Clock) -> Self {
         self.clock = Box::new(clock);
         self
     }
 
-    /// How often expired rows are deleted and overdue snapshots closed. Readers never see an expired row, whatever
-    /// this is: it decides how soon memory comes back and `expired` events arrive. Default: 100 ms.
+    /// How often expired rows are deleted and overdue snapshots are closed. Readers never see expired rows;
+    /// the interval only determines how soon memory is freed and `expired` events arrive. Default: 100 ms.
     #[must_use]
     pub fn maintenance_interval(mut self, interval: Duration) -> Self {
         self.maintenance_interval = interval;

@@ -1,4 +1,4 @@
-//! The node's data directory: brought back at the start, kept small by checkpoints, closed in order at the end.
+//! The node's data directory: recovery at startup, checkpoints, and clean shutdown.
 
 mod rows;
 mod statistics;
@@ -24,58 +24,58 @@ pub(crate) use rows::DIRECTORY as ROWS_DIRECTORY;
 use rows::RowsWork;
 use statistics::History;
 
-/// How often the size of the log is looked at.
+/// How often the log size is checked.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// On a full disc a checkpoint is tried after this many looks even if nothing was deleted.
+/// On a full disk, a checkpoint is attempted after this many checks even if nothing was deleted.
 const LOOKS_A_TRY: u64 = 10;
-/// Room that is kept on the disc for checkpoints, which free some when it is full.
+/// Disk space reserved so that a checkpoint can run, and free space, when the disk is full.
 const RESERVE_BYTES: u64 = 4 << 20;
 /// Random bytes of a node's UUID.
 const UUID_LEN: usize = 16;
 
-/// Bytes after which the disc has work, or that it may hold.
+/// Size settings of the disk subsystem.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiscBytes {
-    /// Of log, after which a checkpoint is made.
+    /// Log size that triggers a checkpoint.
     pub(crate) checkpoint: u64,
-    /// Of memory for rows on disc only: blocks that were read, and changes that are not written yet.
+    /// Memory for disk-only tables: the block cache plus unflushed changes.
     pub(crate) cache: u64,
 }
 
 impl DiscBytes {
-    /// Of blocks that were read.
+    /// Size of the block cache.
     fn blocks(self) -> u64 {
         self.cache / 2
     }
 
-    /// Of changes, after which they are written. As many again may come while they are, so that all of it is half.
+    /// The flush threshold. As much again may accumulate during a flush, for a total of half the memory.
     fn changes(self) -> usize {
         usize::try_from(self.cache / 4).unwrap_or(usize::MAX)
     }
 }
 
-/// What of the disc runs beside the tables.
+/// The node's disk subsystem: data directory, log and background work.
 pub(crate) struct Disc {
     catalog: Arc<Catalog>,
     directory: Mutex<DataDirectory>,
     log: Log,
     workers: Mutex<Option<Workers>>,
-    /// Bytes of log after which a checkpoint is made.
+    /// Log size that triggers a checkpoint.
     checkpoint_bytes: u64,
     /// Bytes of log that the last checkpoint could not free.
     held_bytes: AtomicU64,
     rows: RowsWork,
-    /// Taken when the loading begins.
+    /// Taken when loading starts.
     loading: Mutex<Option<Loading>>,
     loads: OnceLock<Loads>,
     path: PathBuf,
-    /// Entries of the log that the start has read.
+    /// Number of log entries replayed at startup.
     replayed: u64,
     monotonic_clock: SystemMonotonicClock,
     history: Mutex<History>,
 }
 
-/// An error of the tables or of the disc on the way back.
+/// A table or store error during recovery.
 struct Failure(NodeError);
 
 impl From<TableError> for Failure {
@@ -91,11 +91,11 @@ impl From<StoreError> for Failure {
 }
 
 impl Disc {
-    /// Opens a data directory, reads its log and learns what tables there are. Their rows come with [`Disc::load`]. Blocks
-    /// for as long as that takes.
+    /// Opens a data directory, replays its log and recovers the table definitions. Rows are loaded later by
+    /// [`Disc::load`]. Blocks.
     ///
     /// # Errors
-    /// `Data`: another node uses the directory, it is damaged, or the disc fails.
+    /// `Data`: the directory is in use by another node or is damaged, or an I/O error occurred.
     pub(crate) fn open(
         path: &Path,
         clock: Box<dyn Clock>,
@@ -153,16 +153,16 @@ impl Disc {
         })
     }
 
-    /// Begins to bring back the rows. Must be called inside a tokio runtime; more than once, it does nothing more.
+    /// Starts loading the rows. Must be called inside a tokio runtime. Further calls do nothing.
     pub(crate) fn load(&self) {
         let mut loading = self.loading.lock();
         if let Some(loading) = loading.take() {
-            // Nobody else sets it, as nobody else has taken the loading.
+            // Cannot fail: only the caller that took `loading` sets it.
             let _ = self.loads.set(Loads::begin(loading, self.catalog.clone()));
         }
     }
 
-    /// Waits until all rows are there, and has them brought back if nobody has yet.
+    /// Waits until all rows are loaded, starting the load if necessary.
     ///
     /// # Errors
     /// `Data`.
@@ -174,16 +174,16 @@ impl Disc {
         }
     }
 
-    /// Ends the loading if it goes on.
+    /// Stops loading and waits for the loader to exit.
     pub(crate) async fn stop_loading(&self) {
         if let Some(loads) = self.loads.get() {
             loads.stop();
-            // Whether all of it is there is asked when the last checkpoint is made.
+            // `close` checks whether loading completed before it writes the final checkpoint.
             let _ = loads.ended().await;
         }
     }
 
-    /// The same without waiting.
+    /// Stops loading without waiting.
     pub(crate) fn abort_loading(&self) {
         if let Some(loads) = self.loads.get() {
             loads.stop();
@@ -198,28 +198,28 @@ impl Disc {
         &self.catalog
     }
 
-    /// Puts the committer to work; see [`Workers::take_committer`]. Blocks for a batch at most.
+    /// Starts the committer; see [`Workers::take_committer`]. Blocks for at most one batch.
     ///
     /// # Errors
-    /// `Closed`; why the log has failed.
+    /// `Closed`, or the error that failed the log.
     pub(crate) fn take_committer(&self) -> Result<WorkerRun, DiscError> {
         self.workers.lock().as_ref().ok_or(DiscError::Closed)?.take_committer()
     }
 
-    /// Puts the one who prepares segments to work; see [`Workers::take_preparer`]. Blocks for a file at most.
+    /// Starts the segment preparer; see [`Workers::take_preparer`]. Blocks for at most one file.
     ///
     /// # Errors
-    /// As [`Disc::take_committer`]; that no thread could be made.
+    /// As [`Disc::take_committer`], or if a thread cannot be spawned.
     pub(crate) fn take_preparer(&self) -> Result<WorkerRun, DiscError> {
         self.workers.lock().as_ref().ok_or(DiscError::Closed)?.take_preparer()
     }
 
-    /// Makes checkpoints whenever the log has grown enough, without end; on a full disc now and then, and after rows or
-    /// tables were deleted, because a checkpoint may free room.
+    /// Writes a checkpoint whenever the log reaches its threshold. On a full disk, also tries periodically
+    /// and after deletions, because a checkpoint may free space. Never returns.
     pub(crate) async fn checkpoints(self: Arc<Self>) {
         let mut ticks = tokio::time::interval(LOOK_EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // How much had been deleted at the last look, if the disc was full then.
+        // The deletion counter at the previous check, if the disk was full then.
         let mut deleted_before = None;
         for look in 1_u64.. {
             ticks.tick().await;
@@ -235,7 +235,7 @@ impl Disc {
             let may_free = deleted.is_some() && deleted != deleted_before;
             deleted_before = deleted;
             let is_due = may_free || status.bytes >= self.checkpoint_due();
-            // Who moves a table has the directory for a while.
+            // A table that is changing its storage holds the directory lock for a long time.
             let lacks_reserve = self.directory.try_lock().is_some_and(|directory| directory.lacks_reserve());
             if !is_due && !lacks_reserve {
                 continue;
@@ -248,7 +248,7 @@ impl Disc {
         }
     }
 
-    /// Bytes of log at which a checkpoint is made.
+    /// The log size at which the next checkpoint is due.
     fn checkpoint_due(&self) -> u64 {
         self.checkpoint_bytes.saturating_add(self.held_bytes.load(Ordering::Relaxed))
     }
@@ -262,7 +262,7 @@ impl Disc {
         let began_us = self.now_us();
         match self.catalog.local_store().checkpoint(&mut directory) {
             Ok(report) => {
-                // What stays for a damaged table brings the next one no nearer.
+                // Log retained for a damaged table does not count towards the next checkpoint.
                 let held = if report.holds_log { self.log.status().bytes } else { 0 };
                 self.held_bytes.store(held, Ordering::Relaxed);
                 self.note_checkpoint(began_us, Some(report));
@@ -273,7 +273,7 @@ impl Disc {
                     "checkpoint made"
                 );
             }
-            // The rewriting of a table ends with a checkpoint of its own.
+            // A table rewrite ends with its own checkpoint.
             Err(StoreError::WriteLocked(_)) => {}
             Err(cause) => {
                 self.note_checkpoint(began_us, None);
@@ -282,11 +282,11 @@ impl Disc {
         }
     }
 
-    /// Makes a last checkpoint and closes the log, so that the next start has nothing to replay. Tables that were not loaded
-    /// are as they were. Blocks.
+    /// Writes a final checkpoint and closes the log, so that the next start has nothing to replay. Tables
+    /// that were not loaded are left unchanged. Blocks.
     pub(crate) fn close(&self) {
-        // The committer's process has ended, and a checkpoint waits for what it syncs. A log that has failed or was closed
-        // keeps nobody waiting.
+        // The committer process has stopped, but the checkpoint needs a committer to sync the log. The error
+        // is ignored because a failed or closed log does not block the checkpoint.
         let worker_run = self.take_committer();
         if self.is_loaded() {
             self.checkpoint();
@@ -295,10 +295,10 @@ impl Disc {
         self.let_go();
     }
 
-    /// Closes the log and lets another node have the directory.
+    /// Closes the log and releases the directory lock.
     fn let_go(&self) {
         let Some(workers) = self.workers.lock().take() else { return };
-        // A process that was stopped may have left its work to a thread.
+        // A stopped process may have left a flush or compaction running on a thread.
         self.catalog.local_store().end_rows_work();
         if let Err(cause) = workers.close() {
             tracing::error!(%cause, "the log was not closed in order");
@@ -309,7 +309,7 @@ impl Disc {
 
 impl Drop for Disc {
     fn drop(&mut self) {
-        // Handles of tables may live on and hold the log.
+        // Table handles may outlive the node and keep the log open.
         self.let_go();
     }
 }
@@ -330,7 +330,7 @@ impl StorageController for Disc {
     }
 }
 
-/// Names, in the node's log, the tables whose rows have ended with the last process.
+/// Logs the RAM tables, whose rows were lost when the previous process exited.
 fn tell_emptied(catalog: &Catalog) {
     let tables = catalog.tables();
     let in_ram = tables.iter().filter(|table| table.schema().storage() == Storage::Ram);
@@ -353,7 +353,7 @@ fn data(cause: DiscError) -> NodeError {
     NodeError::Data(cause.to_string())
 }
 
-/// Random bytes from the keys that the standard library draws for its maps.
+/// Returns random bytes derived from the standard library's `RandomState` keys.
 pub(crate) fn random_uuid() -> [u8; UUID_LEN] {
     use std::hash::{BuildHasher, RandomState};
     let half = || RandomState::new().hash_one(0u8).to_le_bytes();

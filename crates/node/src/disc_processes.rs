@@ -1,9 +1,9 @@
-//! The processes of the disc: those that watch over the log's committer and its preparer, the one that watches the tables
-//! being loaded, the one that makes checkpoints, and those that write and compact rows on disc only.
+//! The supervised disk processes: log committer, segment preparer, table loading, checkpoints, and the
+//! flushing and compaction of disk-only tables.
 //!
-//! What must stay true: none owns anything of the log. Killed at any moment, nothing that was acknowledged is lost, and who
-//! waits for a sync or for room goes on waiting until the next process has put the worker to work again. A committer that
-//! panics fails the log, as what it has written is not known; a preparer that panics is replaced.
+//! Invariant: no process owns log state. Killing one loses no acknowledged write, and callers that wait for a
+//! sync or for space keep waiting until its replacement restarts the worker. A committer panic fails the log,
+//! because what it has written is unknown. A preparer that panics is replaced.
 
 use std::sync::Arc;
 
@@ -14,8 +14,8 @@ use mnemon_otp::{ChildSpec, ExitReason, Restart};
 use crate::disc::Disc;
 use crate::tree::supervisor;
 
-/// The processes. What ends orderly, as the loading does when all is there, or a worker of a log that has failed, is
-/// not started again.
+/// The disk supervisor. It does not restart a process that exits cleanly, such as the finished loader or a
+/// worker of a failed log.
 pub(crate) fn child(disc: &Arc<Disc>) -> ChildSpec {
     let spec = supervisor()
         .child(part("committer", "disc::Committer", disc, commit))
@@ -40,7 +40,7 @@ where
     ChildSpec::process(id, module, move |_| body(disc.clone())).restart(Restart::Transient)
 }
 
-/// Keeps the committer at work, and says when it will never be again.
+/// Runs the committer and logs an error if it exits abnormally.
 async fn commit(disc: Arc<Disc>) -> ExitReason {
     let reason = work(disc, Disc::take_committer).await;
     if reason != ExitReason::Normal {
@@ -49,7 +49,7 @@ async fn commit(disc: Arc<Disc>) -> ExitReason {
     reason
 }
 
-/// Keeps a worker of the log at work for as long as this process lives.
+/// Runs a log worker for as long as this process lives.
 async fn work(disc: Arc<Disc>, take: fn(&Disc) -> Result<WorkerRun, DiscError>) -> ExitReason {
     let taken = tokio::task::spawn_blocking(move || take(&disc)).await;
     match taken {
@@ -65,15 +65,15 @@ async fn work(disc: Arc<Disc>, take: fn(&Disc) -> Result<WorkerRun, DiscError>) 
     }
 }
 
-/// Begins to load the tables, unless that was done, and watches until all are there. Killed, the loading goes on, and the next
-/// process watches it.
+/// Starts loading the tables if necessary, and waits for completion. If this process is killed, loading
+/// continues and its replacement waits instead.
 fn load(disc: Arc<Disc>) -> impl Future<Output = ExitReason> {
-    // Before the process is there: from now on the caller that asks for the end waits for it.
+    // Start before the process runs, so that callers can wait for the load immediately.
     disc.load();
     async move {
         match disc.loaded().await {
             Ok(()) => ExitReason::Normal,
-            // Told to the caller that asks whether the node is ready. What could not be read once cannot be the next time.
+            // Readiness checks report the error. A restart would fail to read the same data again.
             Err(cause) => ExitReason::shutdown(cause.to_string()),
         }
     }

@@ -1,4 +1,4 @@
-//! Erlang nodes at the listener: what they may do is what a user of the node may.
+//! The listener for Erlang nodes, which act with the permissions of a configured user.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use mnemon_table::Catalog;
 use crate::config::ErlangSettings;
 use crate::error::NodeError;
 
-/// What Erlang nodes may do: what a user may, and nothing without one.
+/// The permissions of Erlang nodes: those of `user`, or none if it is not set.
 struct UserRights {
     accounts: Arc<Host>,
     user: Option<String>,
@@ -33,7 +33,7 @@ impl Rights for UserRights {
     }
 }
 
-/// The listener for Erlang nodes, if one was asked for.
+/// The listener for Erlang nodes, if configured.
 pub(crate) fn server(
     settings: ErlangSettings,
     catalog: &Arc<Catalog>,

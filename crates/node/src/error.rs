@@ -1,10 +1,10 @@
-//! What can go wrong when a node starts.
+//! Node startup errors.
 
-/// Why a node did not start. Nothing of it is left running.
+/// The reason why a node failed to start. No part of the node is left running.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
-    /// A setting that cannot be.
+    /// A setting is invalid.
     #[error("bad setting {setting}: {cause}")]
     BadSetting {
         /// The setting.
@@ -15,7 +15,7 @@ pub enum NodeError {
     /// The data directory cannot be used.
     #[error("cannot use the data directory: {0}")]
     Data(String),
-    /// A restore that this start was to do came to nothing.
+    /// A pending restore failed during startup.
     #[error(
         "the restore that this start was to do failed: {0}; to start without it, remove restore-pending from the data directory"
     )]
@@ -36,7 +36,7 @@ pub enum NodeError {
     #[cfg(feature = "erlang")]
     #[error(transparent)]
     Erlang(#[from] mnemon_erlang::ErlangError),
-    /// The node has no place in its cluster.
+    /// The node cannot join or rejoin its cluster.
     #[error("{0}")]
     Cluster(String),
     /// The listener for other nodes could not be opened.

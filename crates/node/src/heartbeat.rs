@@ -1,14 +1,14 @@
-//! Tells whether background work still goes on.
+//! Detects stalled background work.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long the background work may be silent, unless it is asked for more rarely still.
+/// Minimum time without a completed pass after which background work counts as stalled.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// When the background work last came to the end of a pass.
+/// When the background work last completed a pass.
 pub(crate) struct Heartbeat {
     started: Instant,
     last_ms: AtomicU64,
@@ -16,13 +16,14 @@ pub(crate) struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// For work that is done in this interval. A pass may take long, so ten intervals are no failure either.
+    /// Creates a heartbeat for work that runs every `interval`. A pass may be slow, so ten intervals are
+    /// allowed.
     pub(crate) fn new(interval: Duration) -> Self {
         let silence_max = interval.saturating_mul(10).max(SILENCE_MAX);
         Self { started: Instant::now(), last_ms: AtomicU64::new(0), silence_max }
     }
 
-    /// A pass has ended.
+    /// Records a completed pass.
     pub(crate) fn beat(&self) {
         self.last_ms.store(self.now_ms(), Relaxed);
     }
@@ -31,7 +32,7 @@ impl Heartbeat {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// How long ago that was, if it is too long.
+    /// The time since the last pass, if it exceeds the limit.
     pub(crate) fn silence(&self) -> Option<Duration> {
         let silence = Duration::from_millis(self.now_ms().saturating_sub(self.last_ms.load(Relaxed)));
         (silence > self.silence_max).then_some(silence)

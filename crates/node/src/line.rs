@@ -1,4 +1,4 @@
-//! The line protocol's listener, if one was asked for.
+//! The line protocol's listener, if configured.
 
 use mnemon_line::{Backing, LineConfig, LineServer};
 

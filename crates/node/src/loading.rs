@@ -1,7 +1,7 @@
-//! The rows of the data directory on their way into RAM, while the listeners are open already.
+//! Loads tables from the data directory into RAM while the listeners are already open.
 //!
-//! What must stay true: the caller that waits hears of the end, good or bad; a node that stops ends the loading first. Which table
-//! answers what meanwhile is the catalog's business.
+//! Invariants: waiting callers always receive the outcome, and a stopping node stops the load first. The
+//! catalog decides how each table responds in the meantime.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,20 +13,20 @@ use tokio::sync::watch;
 
 use crate::error::NodeError;
 
-/// How often the log is told how far the loading is.
+/// How often loading progress is logged.
 const TELL_EVERY: Duration = Duration::from_secs(2);
 
-/// How the loading ended, after how many microseconds; `None` while it goes on.
+/// The load duration in microseconds or the error. `None` while loading.
 type Ended = Option<Result<u64, String>>;
 
-/// The loading of a node's tables.
+/// A handle to the background load of a node's tables.
 pub(crate) struct Loads {
     ended: watch::Receiver<Ended>,
     stopper: StopLoading,
 }
 
 impl Loads {
-    /// Begins to load, on threads of its own. Must be called inside a tokio runtime.
+    /// Starts loading on separate threads. Must be called inside a tokio runtime.
     pub(crate) fn begin(loading: Loading, catalog: Arc<Catalog>) -> Self {
         let (end, ended) = watch::channel(None);
         let stopper = loading.stopper();
@@ -35,16 +35,16 @@ impl Loads {
             let monotonic_clock = SystemMonotonicClock::new();
             let outcome = caught(&catalog, || load(loading, &catalog, &monotonic_clock))
                 .map(|()| monotonic_clock.now_us());
-            // Nobody may wait any more.
+            // All receivers may be gone.
             drop(end.send(Some(outcome)));
         });
         Self { ended, stopper }
     }
 
-    /// Waits for the end.
+    /// Waits for the load to finish.
     ///
     /// # Errors
-    /// `Data` when the loading was stopped. A table that is damaged is none.
+    /// `Data` if the load was stopped. A damaged table is not an error.
     pub(crate) async fn ended(&self) -> Result<(), NodeError> {
         let mut ended = self.ended.clone();
         let lost = || Err("the loading ended without a word".to_owned());
@@ -55,25 +55,25 @@ impl Loads {
         outcome.map(drop).map_err(NodeError::Data)
     }
 
-    /// Whether all tables are there.
+    /// Whether all tables are loaded.
     pub(crate) fn is_complete(&self) -> bool {
         self.took_us().is_some()
     }
 
-    /// How long it took, once all tables are there.
+    /// The load duration, once all tables are loaded.
     pub(crate) fn took_us(&self) -> Option<u64> {
         self.ended.borrow().as_ref()?.as_ref().ok().copied()
     }
 
-    /// Ends the loading as soon as can be. [`Loads::ended`] tells when that is.
+    /// Requests the load to stop. Use [`Loads::ended`] to wait for it.
     pub(crate) fn stop(&self) {
         self.stopper.stop();
     }
 }
 
-/// A panic of `work` is told as any other failure: the tables that were not done stay closed, and the caller that waits hears of it.
+/// Converts a panic in `work` to a load failure: unfinished tables stay closed and waiters receive the error.
 fn caught(catalog: &Catalog, work: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
-    // The tables that it was at are not opened, so nobody sees what it has left half done.
+    // Unwind safe: unfinished tables are never opened, so their partial state is not visible.
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).unwrap_or_else(|_| {
         let cause = catalog.end_loading("the loading of the tables has panicked; see the log".to_owned());
         tracing::error!(%cause, "the loading has ended");
@@ -108,7 +108,7 @@ fn load(loading: Loading, catalog: &Catalog, monotonic_clock: &SystemMonotonicCl
     Ok(())
 }
 
-/// Tells the log how far the loading is, as long as it lasts.
+/// Logs the progress until loading finishes.
 fn tell_while(mut ended: watch::Receiver<Ended>, catalog: Arc<Catalog>) {
     tokio::spawn(async move {
         while tokio::time::timeout(TELL_EVERY, ended.wait_for(Option::is_some)).await.is_err() {

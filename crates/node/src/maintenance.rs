@@ -1,5 +1,5 @@
-//! The tables' background work, a process each: expired rows go and the time follows the system clock, forgotten subscriptions
-//! end, overdue snapshots are closed.
+//! Background table maintenance, with one process per job: deleting expired rows and following the system
+//! clock, ending abandoned subscriptions, and closing overdue snapshots.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +28,7 @@ fn expire(catalog: &Catalog) {
     catalog.follow_clock(rows);
 }
 
-/// The processes, and what tells whether they get on.
+/// The maintenance supervisor and the heartbeats of its processes.
 pub(crate) fn child(catalog: &Arc<Catalog>, interval: Duration) -> (ChildSpec, Vec<Arc<Heartbeat>>) {
     let (mut spec, mut heartbeats) = (supervisor(), Vec::new());
     for (id, module, pass) in WORK {
@@ -53,7 +53,7 @@ async fn work(
     loop {
         ticks.tick().await;
         let catalog = catalog.clone();
-        // Large batches take milliseconds, which the embedder's tasks must not wait for.
+        // Large batches take milliseconds, which must not block the embedding program's tasks.
         match tokio::task::spawn_blocking(move || pass(&catalog)).await {
             Ok(()) => heartbeat.beat(),
             Err(stopped) => {

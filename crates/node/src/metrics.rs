@@ -1,4 +1,4 @@
-//! Notes the node's metrics once a minute, so that operators see them back in time.
+//! Records the node's metrics once per minute for the metrics history.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
@@ -13,22 +13,22 @@ use crate::tree::Tree;
 
 const MINUTE_MS: u64 = 60_000;
 
-/// What was noted before, where there is a data directory.
+/// Opens the history, loading earlier samples if there is a data directory.
 ///
 /// # Errors
-/// `Data`, only when this program has failed.
+/// `Data`, only on an internal error.
 pub(crate) async fn open(directory: Option<PathBuf>) -> Result<Arc<History>, NodeError> {
     let opened = tokio::task::spawn_blocking(move || History::open(directory.as_deref())).await;
     opened.map(Arc::new).map_err(|stopped| NodeError::Data(stopped.to_string()))
 }
 
-/// The process that does it. From now on other nodes may ask what it has noted.
+/// The recording process. Also enables other nodes to query this node.
 pub(crate) fn child(monitor: &Arc<NodeMonitor>) -> ChildSpec {
     if let Some(cluster) = &monitor.cluster {
         let node: Weak<dyn MonitoredNode> = Arc::downgrade(monitor) as Weak<dyn MonitoredNode>;
         cluster.connect_questions(node);
     }
-    // Does not keep a node alive that was dropped.
+    // A weak reference, so that the process does not keep a dropped node alive.
     let monitor = Arc::downgrade(monitor);
     ChildSpec::process("metrics", "node::Metrics", move |_| work(monitor.clone()))
 }
@@ -36,20 +36,20 @@ pub(crate) fn child(monitor: &Arc<NodeMonitor>) -> ChildSpec {
 async fn work(monitor: Weak<NodeMonitor>) {
     while let Some(monitor) = monitor.upgrade() {
         note(&monitor, |monitor| monitor.history.record(monitor)).await;
-        // By the node's time, so that minutes of different nodes are the same ones.
+        // Align to the node's clock, so that all nodes sample the same minutes.
         let left_ms = MINUTE_MS - monitor.catalog().now_ms() % MINUTE_MS;
         drop(monitor);
         tokio::time::sleep(Duration::from_millis(left_ms)).await;
     }
 }
 
-/// Ends it, and keeps what was noted for the next start.
+/// Stops recording and saves the history for the next start.
 pub(crate) async fn stop(tree: &Tree, monitor: &Arc<NodeMonitor>) {
     tree.stop_part("metrics").await;
     note(monitor, |monitor| monitor.history.close(monitor)).await;
 }
 
-/// It looks at all tables and may write a file, which the embedder's tasks must not wait for.
+/// Runs `work` on a blocking thread, because it visits every table and may write a file.
 async fn note(monitor: &Arc<NodeMonitor>, work: fn(&NodeMonitor)) {
     let monitor = monitor.clone();
     if let Err(stopped) = tokio::task::spawn_blocking(move || work(&monitor)).await {

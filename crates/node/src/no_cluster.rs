@@ -1,4 +1,4 @@
-//! Stands in the place of the cluster where it is not built: without the feature, and on Apple Silicon, where its consensus library
+//! Stub for builds without cluster support: without the feature, or on Apple Silicon, where the Raft library
 //! needs `protoc`.
 
 #[cfg(feature = "http")]
@@ -23,16 +23,16 @@ use crate::cluster_settings::{ClusterSettings, DIRECTORY, FOREIGN_DIRECTORY};
 use crate::disc::Disc;
 use crate::error::NodeError;
 
-/// There is none.
+/// Uninhabited in this build.
 pub(crate) enum Cluster {}
 
-/// There is none.
+/// Uninhabited in this build.
 #[derive(Clone)]
 pub(crate) enum ClusterStatus {}
 
 impl Cluster {
     /// # Errors
-    /// `Cluster` for a node that is to be in one, or was.
+    /// `Cluster` if the node is configured for a cluster or was a member of one.
     pub(crate) async fn start(
         settings: ClusterSettings,
         _name: &str,

@@ -20,7 +20,8 @@ use crate::servers::Servers;
 use crate::tree::Tree;
 use crate::{disc_processes, maintenance};
 
-/// A running node. Dropping it stops its background work at once; [`Node::shutdown`] also waits for its clients.
+/// A running node. Dropping it stops its background work immediately; [`Node::shutdown`] also waits for its
+/// clients.
 pub struct Node {
     pub(crate) base: Base,
     pub(crate) servers: Servers,
@@ -29,7 +30,7 @@ pub struct Node {
     cluster: Option<Cluster>,
 }
 
-/// What the parts of a node share.
+/// State shared by the parts of a node.
 pub(crate) struct Base {
     pub(crate) name: String,
     pub(crate) data: Option<PathBuf>,
@@ -41,7 +42,7 @@ pub(crate) struct Base {
     pub(crate) processes: Processes,
 }
 
-/// The tables this node has for itself, of its data directory if it is given one.
+/// Opens the node's local tables, from the data directory if there is one.
 async fn open_tables(
     data: Option<PathBuf>,
     clock: Box<dyn Clock>,
@@ -106,11 +107,13 @@ impl Node {
         Ok(node)
     }
 
-    /// Waits until all tables are loaded from the data directory, and the node is a member of its cluster if it is to be one. One of which the file is damaged counts as loaded: it
-    /// answers `Damaged`, the others are used; [`Catalog::damaged`] names it.
+    /// Waits until all tables are loaded from the data directory and, if configured, the node has joined its
+    /// cluster. A damaged table counts as loaded: it returns `Damaged` and is listed by [`Catalog::damaged`],
+    /// while the other tables are usable.
     ///
     /// # Errors
-    /// `Cluster` when its nodes do not take this one; `Data` when the loading had to end. Tables that were not done stay closed; shut the node down and look at the directory.
+    /// `Cluster` if the cluster rejects this node. `Data` if loading was aborted; unfinished tables then stay
+    /// closed, so shut the node down and inspect the directory.
     pub async fn loaded(&self) -> Result<(), NodeError> {
         if let Some(disc) = &self.base.disc {
             disc.loaded().await?;
@@ -121,13 +124,13 @@ impl Node {
         }
     }
 
-    /// Where other nodes of the cluster reach this one; `None` when it is in none.
+    /// The address on which the node listens for other nodes, or `None` if it is standalone.
     #[must_use]
     pub fn cluster_addr(&self) -> Option<SocketAddr> {
         self.cluster.as_ref().map(Cluster::address)
     }
 
-    /// Waits until these tables can be used, Mnesia's `wait_for_tables`.
+    /// Waits until these tables are usable, like Mnesia's `wait_for_tables`.
     ///
     /// # Errors
     /// As [`Catalog::wait_for_tables`].
@@ -155,20 +158,20 @@ impl Node {
         &self.base.catalog
     }
 
-    /// The node's processes. A program may put its own beside them; they end with the node.
+    /// The node's process system. A program may add its own processes, which stop with the node.
     #[must_use]
     pub fn system(&self) -> &System {
         &self.base.system
     }
 
-    /// The nodes of its cluster, and what their processes may call here.
+    /// The cluster's nodes, and the local functions and servers that their processes can call.
     #[must_use]
     pub fn cluster(&self) -> &Processes {
         &self.base.processes
     }
 
-    /// Waits until the node cannot go on, and says why: its processes have ended more often than they are started again, or the other
-    /// nodes have removed it from their cluster. It is to be shut down then. Without end where that never happens.
+    /// Waits until the node fails and returns the reason: its processes exceeded their restart limit, or it
+    /// was removed from its cluster. The caller should then shut it down. May never complete.
     pub fn failed(&self) -> impl Future<Output = String> + Send + use<> {
         let (failed, removed) = (self.tree.failed(), self.cluster.as_ref().map(Cluster::removed));
         async move {
@@ -179,19 +182,19 @@ impl Node {
         }
     }
 
-    /// Waits until the node has left its cluster because an operator has asked it to. It is to be shut down then. Without end where that
-    /// never happens.
+    /// Waits until the node has left its cluster at an operator's request. The caller should then shut it
+    /// down. May never complete.
     pub fn left(&self) -> impl Future<Output = ()> + Send + use<> {
         or_never(self.cluster.as_ref().map(Cluster::left))
     }
 
-    /// Has `/readyz` say that clients are to be sent elsewhere. Those that come all the same are served until [`Node::shutdown`].
+    /// Makes `/readyz` report that the node is not ready. Clients are still served until [`Node::shutdown`].
     pub fn drain(&self) {
         self.servers.drain();
     }
 
-    /// Stops the node: `/readyz` says so, no new clients are taken, those there are closed, the background work ends,
-    /// HTTP goes last. The tables stay readable through handles that are still held.
+    /// Stops the node: fails `/readyz`, stops accepting clients, closes connections, stops background work,
+    /// and stops HTTP last. Tables remain readable through existing handles.
     pub async fn shutdown(mut self) {
         self.drain();
         self.tree.stop_others().await;
@@ -210,7 +213,7 @@ impl Node {
         }
         if let Some(disc) = self.base.disc.take() {
             disc.stop_loading().await;
-            // A checkpoint under way is waited for by the lock that it holds.
+            // `close` waits for a running checkpoint, which holds the directory lock.
             if let Err(stopped) = tokio::task::spawn_blocking(move || disc.close()).await {
                 tracing::error!(cause = %stopped, "the data directory was not closed in order");
             }
@@ -228,7 +231,7 @@ async fn or_never<T>(future: Option<impl Future<Output = T>>) -> T {
     }
 }
 
-/// Opens the data directory, where that holds up none of the embedder's tasks.
+/// Opens the data directory on a blocking thread.
 async fn open(
     path: PathBuf,
     clock: Box<dyn Clock>,

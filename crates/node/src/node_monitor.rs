@@ -1,4 +1,4 @@
-//! The node as its operators see it: what must hold for it to be well, and where its numbers come from.
+//! The operator's view of the node: health checks and the sources of its metrics.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -28,46 +28,46 @@ use crate::heartbeat::Heartbeat;
 use crate::node::Base;
 use crate::{alarms, metrics};
 
-/// Where the data directory keeps what was changed over HTTP.
+/// The file in the data directory that records changes made over HTTP.
 const AUDIT_FILE: &str = "audit.jsonl";
 
-/// Tables that `/readyz` names while they are loaded or as damaged; the others are counted.
+/// Maximum number of loading or damaged tables that `/readyz` names. The rest are only counted.
 const LOADING_SHOWN: usize = 8;
 
-/// What the node's listeners and its operators share.
+/// The node state exposed to the HTTP server.
 pub(crate) struct NodeMonitor {
     pub(crate) name: String,
     pub(crate) started_ms: u64,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) clients: Arc<Clients>,
-    /// What users may do over HTTP.
+    /// The users' roles for the HTTP API.
     pub(crate) roles: Vec<RoleSpec>,
     pub(crate) heartbeats: Vec<Arc<Heartbeat>>,
     /// The node's processes.
     pub(crate) system: System,
-    /// Why they have ended for good.
+    /// The reason why the supervision tree failed permanently.
     pub(crate) failure: OnceLock<watch::Receiver<Option<String>>>,
     pub(crate) is_stopping: AtomicBool,
     pub(crate) disc: Option<Arc<Disc>>,
     pub(crate) backups: Arc<Backups>,
     pub(crate) cluster: Option<ClusterStatus>,
-    /// What processes of other nodes see of it.
+    /// The cluster-wide process registry.
     pub(crate) processes: Processes,
     pub(crate) fetcher: Option<Arc<dyn Fetcher>>,
-    /// Its metrics with their past.
+    /// The metrics history.
     pub(crate) history: Arc<History>,
-    /// The last lines of its log.
+    /// The most recent log lines.
     pub(crate) logs: Option<LogBuffer>,
     /// Alarms that were raised.
     pub(crate) alarms: Arc<AlarmLog>,
-    /// What was changed over HTTP, here and on other nodes.
+    /// Changes made over HTTP on this and other nodes.
     audit: Arc<AuditLog>,
     /// For RESP and for HTTP.
     pub(crate) certificates: Vec<TlsSettings>,
 }
 
 impl NodeMonitor {
-    /// Opens what is noted of the node: its metrics with their past, and its alarms.
+    /// Opens the node's metrics history, alarm log and audit log.
     ///
     /// # Errors
     /// `Data`.
@@ -102,7 +102,7 @@ impl NodeMonitor {
         })
     }
 
-    /// The operators' server, if one was asked for.
+    /// The HTTP server, if configured.
     ///
     /// # Errors
     /// `Http`.
@@ -128,7 +128,7 @@ impl NodeMonitor {
             .then(|| "a thread that serves Redis clients has ended; restart the node".to_owned())
     }
 
-    /// What is still being loaded: table, rows and percent.
+    /// Describes the tables that are still loading, with row counts and percentages.
     fn loading(&self) -> Option<String> {
         if let Some(cause) = self.catalog.load_failure() {
             return Some(format!(
@@ -165,7 +165,7 @@ impl NodeMonitor {
         })
     }
 
-    /// A system clock that was set, or is wrong for a moment.
+    /// Reports a system clock that has jumped relative to the node's time.
     fn clock_difference(&self) -> Option<String> {
         let clock = self.catalog.clock_status();
         clock.is_apart.then(|| {
@@ -219,7 +219,7 @@ impl MonitoredNode for NodeMonitor {
     fn checks(&self) -> Vec<Check> {
         let check = |name, failure, weight| Check { name, failure, weight };
         let mut checks = vec![
-            // That this is answered is all it says.
+            // Always passes. It only shows that the node responds.
             check("ping", None, Weight::Vital),
             check("processes", self.tree_failure(), Weight::Vital),
             check("background", self.background_failure(), Weight::Vital),
@@ -431,7 +431,7 @@ impl MonitoredNode for NodeMonitor {
     }
 }
 
-/// How many of a list are not shown.
+/// The suffix that counts the list items not shown.
 fn more(all: usize, shown: usize) -> String {
     let more = all.saturating_sub(shown);
     if more > 0 { format!(" and {more} more") } else { String::new() }

@@ -1,7 +1,8 @@
-//! Repair of a data directory that no node uses: what is intact, what would be lost, and a directory with the intact part.
+//! Offline repair of a data directory: reports what is intact and what is lost, and rebuilds the directory
+//! from the intact data.
 //!
-//! What must stay true: without being told to, nothing is changed; the broken files are kept aside; the new directory counts
-//! only when it is complete, so a repair that is interrupted can be made again.
+//! Invariants: a dry run changes nothing, and damaged files are preserved. The new directory takes effect
+//! only when it is complete, so an interrupted repair can be rerun.
 
 mod exchange;
 
@@ -21,23 +22,23 @@ use mnemon_table::schema::Schema;
 use crate::disc::ROWS_DIRECTORY;
 use crate::error::NodeError;
 
-/// Memory for rows of tables on disc only.
+/// Cache size for disk-only tables.
 const ROWS_CACHE_BYTES: u64 = 32 << 20;
 const ROWS_PENDING_BYTES: usize = 32 << 20;
-/// Where the new directory is made, inside the old one.
+/// The subdirectory in which the new data directory is built.
 const DRAFT: &str = "repair.draft";
 const SYNC_WITHIN: Duration = Duration::from_secs(60);
 
-/// What is in a data directory, and what a repair keeps or has kept of it.
+/// The contents of a data directory, and how much of it a repair preserves.
 #[derive(Debug)]
 pub struct RepairReport {
     /// The files.
     pub directory_report: DirectoryReport,
-    /// The tables, with what is lost of each.
+    /// The tables and the losses of each.
     pub tables: Vec<TableReport>,
-    /// Entries of the log that are kept.
+    /// Number of log entries preserved.
     pub entries: u64,
-    /// Entries of the log that can be read, but stand behind damage and are not kept.
+    /// Number of readable log entries that are discarded because they follow the damage.
     pub entries_behind: u64,
     /// Where the log is damaged.
     pub log_damage: Option<String>,
@@ -48,18 +49,18 @@ pub struct RepairReport {
 /// A table in a [`RepairReport`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableReport {
-    /// Its name; its number if that is all that is known.
+    /// The table's name, or its ID if the name is unknown.
     pub name: String,
-    /// Rows that are kept, expired ones included.
+    /// Number of rows preserved, including expired rows.
     pub rows: u64,
-    /// Rows that cannot be read; `None`: nobody knows how many.
+    /// Number of unreadable rows, or `None` if unknown.
     pub lost_rows: Option<u64>,
     /// What is damaged.
     pub damage: Vec<String>,
 }
 
 impl RepairReport {
-    /// Whether the directory is as a node left it.
+    /// Whether no damage was found.
     #[must_use]
     pub fn is_intact(&self) -> bool {
         self.directory_report.is_intact()
@@ -68,12 +69,13 @@ impl RepairReport {
     }
 }
 
-/// Looks at a data directory, and, unless `dry_run`, makes it anew from what is intact; broken files are moved into a directory
-/// `broken-N` beside. An intact directory is left alone. The node must not run. Reads everything into memory, as a node does.
+/// Checks a data directory and, unless `dry_run` is set, rebuilds it from the intact data. The damaged files
+/// are moved to a subdirectory `broken-N`. An intact directory is not changed. The node must be stopped. Like
+/// a node, this reads all data into memory.
 ///
 /// # Errors
-/// `Data`: a node uses the directory, it is none, or the disc fails. Without `dry_run` the directory may then be in the middle of
-/// being exchanged; the message says where its files are.
+/// `Data`: the directory is in use or is not a data directory, or an I/O error occurred. Without `dry_run`,
+/// the files may then be partly replaced; the message says where they are.
 pub fn repair(path: &Path, dry_run: bool) -> Result<RepairReport, NodeError> {
     if !path.is_dir() {
         return Err(NodeError::Data(format!("{} is no directory", path.display())));
@@ -88,7 +90,7 @@ pub fn repair(path: &Path, dry_run: bool) -> Result<RepairReport, NodeError> {
     let store = Store::new(StoreConfig::new(Box::new(SystemClock)));
     let rows = path.join(ROWS_DIRECTORY);
     let trees = Arc::new(LsmTrees::new(&rows, ROWS_CACHE_BYTES).keeping_all());
-    // A look changes nothing.
+    // A dry run must never flush.
     store.set_rows(trees, if dry_run { usize::MAX } else { ROWS_PENDING_BYTES });
     let salvaged = store.salvage(&salvage).map_err(|cause| NodeError::Data(cause.to_string()))?;
     let mut report = report(directory_report, &salvaged);
@@ -96,7 +98,7 @@ pub fn repair(path: &Path, dry_run: bool) -> Result<RepairReport, NodeError> {
         return Ok(report);
     }
     if draft.exists() {
-        // Left behind by a repair that was interrupted before it counted.
+        // Left behind by a repair that was interrupted before it took effect.
         fs::remove_dir_all(&draft).map_err(failed("remove", &draft))?;
     }
     write(&draft, &salvage, store)?;
@@ -136,7 +138,7 @@ fn report(directory_report: DirectoryReport, salvaged: &Salvaged) -> RepairRepor
         .map(|file| file.entries)
         .sum();
     let log_damage = salvaged.log_damage.as_ref().map(ToString::to_string);
-    // Frames that are no entries, such as marks, are few; without damage there is nothing behind it.
+    // An estimate: `readable` also counts the few frames that are not entries, such as marks.
     let entries_behind = if log_damage.is_some() { readable.saturating_sub(salvaged.entries) } else { 0 };
     RepairReport {
         directory_report,

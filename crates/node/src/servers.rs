@@ -1,6 +1,6 @@
-//! The servers that a node opens to others: those that were asked for, of those that the program was built with.
+//! The node's network servers: those that are both compiled in and configured.
 //!
-//! Each is a cargo feature of its own, so attributes stand all over this file, and elsewhere hardly any.
+//! Each server is a separate cargo feature. This file holds nearly all of the crate's feature gates.
 
 #[cfg(any(feature = "resp", feature = "line", feature = "erlang"))]
 use std::net::SocketAddr;
@@ -58,7 +58,7 @@ pub(crate) struct Servers {
     )
 )]
 impl Servers {
-    /// Binds their addresses. They serve as soon as their processes run.
+    /// Binds the servers' addresses. They start serving when their processes run.
     ///
     /// # Errors
     /// `Resp`, `Line`, `Erlang`, `Http`, `Data`.
@@ -98,7 +98,7 @@ impl Servers {
         })
     }
 
-    /// The process that is to stop after all others, and those that are to stop first.
+    /// The child that must stop last, and the children that must stop first.
     pub(crate) fn children(&self) -> (Option<ChildSpec>, Vec<ChildSpec>) {
         let last: [Option<ChildSpec>; _] = [
             #[cfg(feature = "http")]
@@ -131,20 +131,20 @@ impl Servers {
         tracing::info!(name, resp, http, "node started");
     }
 
-    /// Has the health checks tell when the node's processes have ended for good.
+    /// Makes the health checks report a permanent failure of the supervision tree.
     pub(crate) fn watch(&self, tree: &Tree) {
         #[cfg(feature = "http")]
-        // Nobody else sets it.
+        // Cannot fail: this is the only place that sets it.
         let _ = self.monitor.failure.set(tree.failure());
     }
 
-    /// Has the health checks send clients elsewhere.
+    /// Makes the readiness check fail.
     pub(crate) fn drain(&self) {
         #[cfg(feature = "http")]
         self.monitor.is_stopping.store(true, Ordering::Relaxed);
     }
 
-    /// Sends the clients away, and takes no new ones.
+    /// Stops accepting clients and closes their connections.
     pub(crate) async fn end_clients(&self, tree: &Tree) {
         tree.stop_part("resp").await;
         #[cfg(feature = "resp")]
@@ -153,14 +153,14 @@ impl Servers {
         tree.stop_part("erlang").await;
     }
 
-    /// Notes the last metrics.
+    /// Records the final metrics and stops the metrics and alarm processes.
     pub(crate) async fn end_metrics(&self, tree: &Tree) {
         #[cfg(feature = "http")]
         metrics::stop(tree, &self.monitor).await;
         tree.stop_part("alarms").await;
     }
 
-    /// Ends what answers operators to the last.
+    /// Stops the HTTP server, the last part of the node to stop.
     pub(crate) async fn shutdown(&mut self) {
         #[cfg(feature = "http")]
         if let Some(http) = self.http.take() {
@@ -198,19 +198,19 @@ impl Node {
         self.servers.http.as_ref().map(HttpServer::local_addr)
     }
 
-    /// Where they are served over HTTPS; `None` when they are not.
+    /// The HTTPS address, or `None` if HTTPS is disabled.
     #[must_use]
     pub fn https_addr(&self) -> Option<SocketAddr> {
         self.servers.http.as_ref().and_then(HttpServer::tls_addr)
     }
 
-    /// How the data directory is doing; `None` where there is none.
+    /// Data directory statistics, or `None` without a data directory.
     #[must_use]
     pub fn disc_facts(&self) -> Option<DiscStatistics> {
         self.base.disc.as_ref().map(|disc| disc.facts())
     }
 
-    /// The alarms that the node has raised, and those that others of its cluster have told of.
+    /// The alarms raised by this node or reported by other nodes of its cluster.
     #[must_use]
     pub fn alarms(&self) -> &Arc<AlarmLog> {
         &self.servers.monitor.alarms
@@ -228,7 +228,7 @@ impl Node {
 
 #[cfg(feature = "erlang")]
 impl Node {
-    /// Where Erlang nodes connect, as EPMD tells them; `None` when none can.
+    /// The address for Erlang nodes, as registered with EPMD, or `None` if disabled.
     #[must_use]
     pub fn erlang_addr(&self) -> Option<SocketAddr> {
         self.servers.erlang.as_ref().map(ErlangServer::local_addr)

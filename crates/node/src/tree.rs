@@ -39,17 +39,17 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Restarts that each of the node's supervisors bears in [`RESTARTS_WITHIN`]: the parts do not depend on one another, so
-/// several may fail at once without anything being wrong with the whole.
+/// Restarts that each supervisor allows within [`RESTARTS_WITHIN`]. The limit is high because the parts are
+/// independent, so several may fail at once while the node as a whole is healthy.
 pub(crate) const RESTARTS: u32 = 20;
 pub(crate) const RESTARTS_WITHIN: Duration = Duration::from_secs(10);
-/// How often the root is started again within [`ROOTS_WITHIN`].
+/// Maximum number of root restarts within [`ROOTS_WITHIN`].
 const ROOTS: usize = 3;
 const ROOTS_WITHIN: Duration = Duration::from_secs(60);
 /// How long a part may take to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(30);
 
-/// The tree that runs.
+/// The running supervision tree.
 pub(crate) struct Tree {
     system: System,
     root: Arc<Mutex<Supervisor>>,
@@ -63,10 +63,10 @@ pub(crate) fn supervisor() -> SupervisorSpec {
 }
 
 impl Tree {
-    /// Starts the children in this order, under a root.
+    /// Starts the children in order under a root supervisor.
     ///
     /// # Errors
-    /// What one of them said; nothing runs then.
+    /// The error of the child that failed to start. No child is left running.
     pub(crate) async fn start(system: &System, children: Vec<ChildSpec>) -> mnemon_otp::Result<Self> {
         let spec = children.into_iter().fold(supervisor().name("node"), SupervisorSpec::child);
         let root = Arc::new(Mutex::new(spec.clone().start(system).await?));
@@ -85,12 +85,12 @@ impl Tree {
         }
     }
 
-    /// Nothing starts the root again from now on.
+    /// Disables restarts of the root.
     pub(crate) fn unguard(&self) {
         self.guardian.abort();
     }
 
-    /// Stops what programs have started beside the tree, while all that they use still works.
+    /// Stops the embedding program's processes, while the node services that they use are still running.
     pub(crate) async fn stop_others(&self) {
         let (system, root) = (&self.system, self.root.lock().pid());
         let tops = system.tree().into_iter().map(|tree| tree.process.pid);
@@ -108,7 +108,7 @@ impl Tree {
         }
     }
 
-    /// Stops what is left.
+    /// Stops all remaining processes.
     pub(crate) async fn stop(&self) {
         self.unguard();
         let left = self.system.shutdown(STOP_WITHIN).await;
@@ -117,7 +117,7 @@ impl Tree {
         }
     }
 
-    /// Waits until the tree has failed for good, and says why. Without end where it never does.
+    /// Waits until the tree fails permanently and returns the reason. May never complete.
     pub(crate) fn failed(&self) -> impl Future<Output = String> + Send + use<> {
         let mut failure = self.failure.clone();
         async move {
@@ -130,7 +130,7 @@ impl Tree {
         }
     }
 
-    /// Whether the tree has failed for good.
+    /// Watches for a permanent failure of the tree.
     pub(crate) fn failure(&self) -> watch::Receiver<Option<String>> {
         self.failure.clone()
     }
@@ -143,7 +143,7 @@ impl Drop for Tree {
     }
 }
 
-/// Starts the root again when it ends: nobody in the tree can.
+/// Restarts the root supervisor when it exits, which no process inside the tree can do.
 async fn guard(
     system: System,
     spec: SupervisorSpec,

@@ -1,4 +1,4 @@
-//! Whether the users of a node fit together: their names, their roles, and the password that all others need.
+//! Validates the user, role and password settings against each other.
 
 #[cfg(feature = "http")]
 use mnemon_http::RoleSpec;
@@ -12,7 +12,7 @@ pub(crate) fn is_known(name: &str, users: &[UserSpec]) -> bool {
 /// Checks the settings `password` and `user`.
 ///
 /// # Errors
-/// The setting that cannot be, and why.
+/// The name of the invalid setting and the reason.
 pub(crate) fn check(password: Option<&str>, users: &[UserSpec]) -> Result<(), (&'static str, String)> {
     if !users.is_empty() && password.is_none_or(str::is_empty) {
         let cause = "without a password for all others, users with rights of their own protect nothing";
@@ -29,7 +29,7 @@ pub(crate) fn check(password: Option<&str>, users: &[UserSpec]) -> Result<(), (&
 /// Checks the setting `role`.
 ///
 /// # Errors
-/// As of `check`.
+/// Same as `check`.
 #[cfg(feature = "http")]
 pub(crate) fn check_roles(users: &[UserSpec], roles: &[RoleSpec]) -> Result<(), (&'static str, String)> {
     for (place, RoleSpec { user, .. }) in roles.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Alarms and audit entries that go from node to node, so that each has the account of all; and with them, how a node is started again.
+//! Exchanges alarms, audit entries and start commands, so that every node has those of the whole cluster.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -12,23 +12,23 @@ use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
 use super::status::ClusterStatus;
 
-/// How long another node may take to note them.
+/// Timeout for another node to record the alarms.
 const TAKE_WITHIN: Duration = Duration::from_secs(2);
 
-/// What one node tells another.
+/// The alarm update sent to another node.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct News {
     alarms: Vec<AlarmRecord>,
-    /// The command that starts the telling node.
+    /// The sender's start command.
     start: String,
 }
 
-/// The number of the last change that each node has heard of. One that was away hears everything again.
+/// The last change number that each node has received. A node that was unreachable is sent everything again.
 pub(crate) type Heard = HashMap<NodeId, u64>;
 
 impl ClusterStatus {
-    /// Sends the other nodes the alarms and audit entries that they have not heard yet.
+    /// Sends the other nodes the alarms and audit entries that they have not yet received.
     pub(crate) async fn share_alarms(&self, log: &AlarmLog, heard: &mut Heard) {
         let links = self.peers.links();
         heard.retain(|node, _| self.peers.can_reach(*node));
@@ -39,10 +39,10 @@ impl ClusterStatus {
                 continue;
             }
             let news = News { alarms, start: self.start.clone() };
-            // As JSON, so that versions may differ in their fields.
+            // JSON allows the fields to differ between versions.
             let request = Request::Alarms(serde_json::to_string(&news).unwrap_or_default());
             let reply = links.call_on(node, Class::Bulk, encode(&request), TAKE_WITHIN).await;
-            // An older version refuses them for good.
+            // An older version always refuses them, so a refusal is not retried.
             if reply.is_ok_and(|reply| !matches!(decode(&reply), Some(Reply::Later(_)))) {
                 heard.insert(node, last);
             }
@@ -55,7 +55,7 @@ impl ClusterStatus {
     }
 }
 
-/// Notes what another member tells. It may write to the disc.
+/// Records the alarms sent by another member. May write to disk.
 pub(super) async fn take_alarms(peers: &Arc<Peers>, from: NodeId, news: String) -> Reply {
     let node = peers.monitored.get().and_then(Weak::upgrade);
     let Some((node, _)) = node.zip(peers.members.number_of(from)) else {

@@ -1,7 +1,8 @@
-//! Partitions follow the nodes: the node that leads the cluster carries out the steps of `balancing/planner.rs`, one at a time.
+//! Partition rebalancing. The main group's leader executes the steps of `balancing/planner.rs` one at a time.
 //!
-//! What must stay true: no more moves than that needs, so a node that joins or leaves has its share moved and nothing else. A node that is
-//! away keeps its partitions for a while: it may come back. Only rows that were in RAM, on nodes that have all ended, are given up at once.
+//! Invariants: moves are minimal, so only its own share of partitions moves when a node joins or leaves. An
+//! absent node keeps its partitions for a grace period, because it may return. Only RAM partitions whose
+//! nodes have all stopped are abandoned immediately.
 
 mod planner;
 
@@ -18,24 +19,25 @@ use super::groups::GroupController;
 use super::service::{Reply, Request, decode, encode};
 use planner::{Assignment, NodeState, Plan, Step};
 
-/// Between two steps, so that clients hardly notice them.
+/// Pause between steps, to limit the impact on clients.
 const STEP_EVERY: Duration = Duration::from_millis(200);
-/// How often it is looked whether there is anything to do.
+/// How often the leader checks for rebalancing work.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long a partition may take to its next nodes.
+/// Timeout for moving one partition.
 const MOVE_WITHIN: Duration = Duration::from_secs(600);
-/// How long a node is known not to run before what it had in RAM is given up.
+/// How long a node must be known to be stopped before its RAM partitions are considered lost.
 const ENDED_AFTER: Duration = Duration::from_secs(3);
-/// How often partitions without their table are seen before they are dropped. The node that makes them has it reserved, which all nodes see soon.
+/// Number of consecutive checks after which orphaned partitions are dropped. A node that is creating
+/// partitions reserves their table, and that reservation reaches all nodes well within this time.
 const REMAINS_SEEN: u32 = 10;
-/// How long a node is waited for before others get its copies.
+/// Default time that a node may be absent before its replicas are placed on other nodes.
 pub(crate) const REPLACE_AFTER: Duration = Duration::from_secs(600);
 
 /// How many of the next steps are shown to operators.
 const SHOWN_STEPS: usize = 128;
 
 impl GroupController {
-    /// Hands partitions on as long as this node leads the cluster. Ends with the node.
+    /// Rebalances partitions whenever this node leads the main group. Runs until the node stops.
     pub(super) async fn balance(self, main: Arc<RaftReplica>) {
         let own = main.membership().member;
         let (mut told, mut remains) = (String::new(), BTreeMap::new());
@@ -64,19 +66,20 @@ impl GroupController {
                     continue;
                 }
                 tracing::info!(partition, "a partition has gone to other nodes");
-                // A node that stops waits for these steps.
+                // Hurry if a stopping node is waiting for these steps.
                 sleep(if self.peers.stopping.is_any() { STEP_EVERY / 10 } else { STEP_EVERY }).await;
             }
         }
     }
 
-    /// The partitions that move next, as this node sees it, each with the names of the nodes that it will be on.
+    /// The next planned moves in this node's view: each partition with the names of its target nodes.
     pub(super) fn next_moves(&self, main: &RaftReplica) -> BTreeMap<String, Vec<String>> {
         let steps = self.next_steps(main, &BTreeSet::new(), SHOWN_STEPS).unwrap_or_default().into_iter();
         steps.map(|(partition, step)| (partition, self.copies.names_of(&step.nodes))).collect()
     }
 
-    /// Drops partitions whose table is not partitioned, once that has been so for a while. `seen`: how often, by table.
+    /// Drops partitions whose table has not been partitioned for several checks. `seen` counts the checks per
+    /// table.
     async fn drop_remains(&self, seen: &mut BTreeMap<String, u32>) {
         let tables = self.catalog.tables_with_remains();
         seen.retain(|table, _| tables.contains(table));
@@ -89,7 +92,8 @@ impl GroupController {
         }
     }
 
-    /// So many of the next steps, with the names of their partitions; `None`: it is not known yet where all are.
+    /// The next `count` steps with their partition names, or `None` if a partition's placement is not yet
+    /// known.
     fn next_steps(
         &self,
         main: &RaftReplica,
@@ -115,12 +119,12 @@ impl GroupController {
     fn holders(&self, partition: &str) -> Option<Vec<u128>> {
         match self.catalog.group_of(partition) {
             Some(group) => self.nodes_of(group),
-            // It was dropped to begin anew, and that went no further.
+            // The partition was dropped in order to be recreated, and the recreation was interrupted.
             None => Some(Vec::new()),
         }
     }
 
-    /// `None`: it is lost.
+    /// `None` if the node is considered lost.
     fn state_of(&self, node: NodeId) -> Option<NodeState> {
         Some(match self.peers.absence(node) {
             None if self.peers.leaving.has(node) => NodeState::Leaving,
@@ -132,14 +136,14 @@ impl GroupController {
         })
     }
 
-    /// Begins a partition anew whose nodes have all ended, without rows.
+    /// Recreates a partition, empty, after all of its nodes have stopped.
     async fn renew(&self, partition: &str, nodes: &[u128]) -> Result<(), String> {
         tracing::warn!(partition, "all nodes that had a partition in RAM have ended; it begins anew");
         let placement = Placement::Nodes(self.copies.names_of(nodes));
         self.catalog.renew_partition(partition, placement).await.map_err(|cause| cause.to_string())
     }
 
-    /// Has a node that has a partition, and keeps it, give it to these nodes.
+    /// Moves a partition to `nodes`. The move is run by a node that holds the partition and will keep it.
     async fn hand_on(&self, partition: &str, nodes: &[u128]) -> Result<(), String> {
         let names = self.copies.names_of(nodes);
         if let Some(group) = self.catalog.group_of(partition)

@@ -1,4 +1,4 @@
-//! Where the nodes serve clients that speak to clusters of Redis, so that each can send them to the others.
+//! Tracks each node's Redis Cluster port, so that any node can redirect clients to the others.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -14,7 +14,7 @@ use super::peers::Peers;
 use super::placer::ClusterTables;
 use super::service::{Reply, Request, decode, encode};
 
-/// How often others are asked: a node may be started again with another port.
+/// How often the other nodes are polled. A node may restart with a different port.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
@@ -25,7 +25,7 @@ pub(super) struct ClientPorts {
     others: Mutex<HashMap<NodeId, u16>>,
 }
 
-/// Keeps the ports of the others, if this node serves such clients itself.
+/// Polls the other nodes for their ports, if this node serves Redis Cluster clients.
 pub(super) async fn follow(peers: Weak<Peers>) {
     loop {
         let Some(peers) = peers.upgrade() else { return };
@@ -46,7 +46,7 @@ pub(super) async fn follow(peers: Weak<Peers>) {
 }
 
 impl ClusterTables {
-    /// The nodes as such clients see them, and which of them have these tables.
+    /// The topology reported to Redis Cluster clients, including the nodes that hold each of `tables`.
     pub(super) fn map_for_clients(&self, tables: &[String]) -> ClusterMap {
         let peers: &Arc<Peers> = &self.controller.peers;
         let (own, others) = (peers.own(), peers.client_ports.others.lock().clone());
@@ -69,7 +69,7 @@ impl ClusterTables {
             let holders = group.and_then(|group| self.controller.nodes_of(group));
             let place = |node: &u128| numbers.iter().position(|known| known == node);
             let mut holders: Vec<usize> = holders.unwrap_or_default().iter().filter_map(place).collect();
-            // Clients ask the first one, so the nodes take turns at being that.
+            // Clients use the first holder, so spread that position evenly over the nodes.
             holders.sort_by_key(|place| firsts[*place]);
             holders.first().into_iter().for_each(|place| firsts[*place] += 1);
             holders

@@ -1,4 +1,4 @@
-//! What is wrong with the cluster now, what that means for clients, and what to do.
+//! Cluster alarm conditions, each with its effect on clients and its remedy.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use super::eventual::EventualReplicas;
 use super::peers::Absence;
 use super::status::ClusterStatus;
 
-/// How long a node that was not met since the start of this one may take: it may be starting, too.
+/// Grace period for a node that has not connected since this node started. It may be starting too.
 const START_WITHIN: Duration = Duration::from_secs(10);
-/// How many tables an alarm names.
+/// Maximum number of tables named in an alarm.
 const NAMED: usize = 8;
 
 impl ClusterStatus {
-    /// What is wrong with the cluster now.
+    /// The currently active cluster alarms.
     pub(crate) fn alarms(&self) -> Vec<Alarm> {
         let (absent, members) = (self.peers.absent(), self.members());
         let mut alarms: Vec<Alarm> = self.split().into_iter().collect();
@@ -50,7 +50,7 @@ impl ClusterStatus {
         alarms
     }
 
-    /// The network split that goes on.
+    /// The alarm for the current network split, if any.
     fn split(&self) -> Option<Alarm> {
         let split = self.splits().pop().filter(|split| !split.is_over)?;
         let (severity, outlook) = self.outlook();
@@ -89,7 +89,7 @@ impl ClusterStatus {
         }
     }
 
-    /// Tables that cannot be used, as this node and too many others that have them are away.
+    /// The tables on node `name` that are unavailable because too many of their nodes are down.
     fn without(&self, name: &str) -> Vec<String> {
         let groups = self.placement().into_iter();
         let lost =
@@ -97,12 +97,12 @@ impl ClusterStatus {
         lost.flat_map(|group| group.tables).take(8).collect()
     }
 
-    /// What the nodes that are up can do, and how many of them may fail.
+    /// Describes the cluster's availability and how many more failures it can tolerate.
     fn outlook(&self) -> (Severity, String) {
         let Some(member) = self.member.borrow().clone() else { return (Severity::Warning, String::new()) };
         let (voters, absent) = (member.status().borrow().voters.clone(), self.peers.absent());
         let up = voters.iter().filter(|number| !absent.contains_key(*number)).count();
-        // Tables of some nodes may have fewer to spare than the cluster.
+        // A table placed on a subset of the nodes may tolerate fewer failures than the cluster.
         let spare = self
             .placement()
             .iter()
@@ -113,7 +113,7 @@ impl ClusterStatus {
     }
 }
 
-/// That tables have one copy of each partition: one alarm for all, as there may be thousands.
+/// One combined alarm for all partitioned tables with a single copy, because there may be thousands.
 fn one_copy(names: &[String]) -> Option<Alarm> {
     let first = names.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
     let text = match names.len() {
@@ -136,7 +136,7 @@ fn one_copy(names: &[String]) -> Option<Alarm> {
     })
 }
 
-/// With so many voting nodes up, of so many.
+/// Severity and description when `up` of the `voting` nodes are up.
 fn outlook(up: usize, voting: usize) -> (Severity, String) {
     let need = voting / 2 + 1;
     match up.checked_sub(need) {

@@ -1,4 +1,4 @@
-//! This node's copies of the Raft groups, by group number.
+//! This node's replicas of the Raft groups, by group number.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,19 +10,19 @@ use parking_lot::RwLock;
 
 use super::group_links::{GroupCopy, MAIN};
 
-/// Where the groups are, below the directory of the cluster.
+/// The subdirectory of the cluster directory that holds the groups.
 const DIRECTORY: &str = "groups";
 
-/// This node's copies of all groups, that of all nodes among them.
+/// This node's replicas of all groups, including the main group.
 pub(crate) struct Copies {
-    /// Where those of some nodes are.
+    /// The parent directory of all groups other than the main group.
     place: PathBuf,
     copies: RwLock<BTreeMap<u32, GroupCopy>>,
     is_closed: AtomicBool,
 }
 
 impl Copies {
-    /// Those in the directory of the cluster.
+    /// Creates an empty set for the given cluster directory.
     pub(super) fn new(cluster: &Path) -> Self {
         let place = cluster.join(DIRECTORY);
         Self { place, copies: RwLock::default(), is_closed: AtomicBool::new(false) }
@@ -32,7 +32,7 @@ impl Copies {
         self.place.join(group.to_string())
     }
 
-    /// Whether this node has rows of a group, also when its copy is not open.
+    /// Whether this node stores data for a group, even if the replica is not open.
     pub(super) fn has_directory(&self, group: u32) -> bool {
         self.directory(group).exists()
     }
@@ -47,7 +47,7 @@ impl Copies {
         main.map(|main| main.member.status().borrow().members.clone()).unwrap_or_default()
     }
 
-    /// Those of the named nodes that are members.
+    /// The IDs of the named nodes. Non-members are skipped.
     pub(super) fn nodes_named(&self, names: &[impl AsRef<str>]) -> Vec<NodeId> {
         names.iter().filter_map(|name| self.node_named(name.as_ref())).collect()
     }
@@ -57,7 +57,7 @@ impl Copies {
         status.borrow().members.iter().find(|member| member.name == name).map(|member| NodeId(member.node))
     }
 
-    /// The names of those of these nodes that are members.
+    /// The names of the given nodes. Non-members are skipped.
     pub(super) fn names_of(&self, nodes: &[u128]) -> Vec<String> {
         let members = self.members();
         let name = |node: &u128| members.iter().find(|member| member.node == *node).map(|of| of.name.clone());
@@ -68,7 +68,7 @@ impl Copies {
         self.copies.read().values().cloned().collect()
     }
 
-    /// Takes in a copy; `false`: the node stops.
+    /// Adds a replica. Returns `false` if the node is stopping.
     pub(super) fn insert(&self, copy: GroupCopy) -> bool {
         let mut copies = self.copies.write();
         let is_open = !self.are_closed();
@@ -86,7 +86,7 @@ impl Copies {
         self.is_closed.load(Ordering::SeqCst)
     }
 
-    /// Gives all copies to who closes them. There will be no others.
+    /// Removes and returns all replicas for the caller to close. Later inserts are refused.
     pub(super) fn close(&self) -> Vec<GroupCopy> {
         let mut copies = self.copies.write();
         self.is_closed.store(true, Ordering::SeqCst);
@@ -94,7 +94,7 @@ impl Copies {
     }
 }
 
-/// Closes all copies, the others before that of all nodes. Blocks.
+/// Closes all replicas, the main group last. Blocks.
 pub(super) fn close_all(copies: &Copies) {
     let mut copies = copies.close();
     copies.sort_by_key(|copy| copy.links.group() == MAIN);

@@ -1,4 +1,5 @@
-//! Nodes that have announced that they leave or stop. They repeat it while they wait, so one that gives up gets partitions again.
+//! Nodes that have announced that they are leaving or stopping. A node repeats the announcement while it
+//! waits, so if it aborts, the announcement expires and the node receives partitions again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,10 +8,10 @@ use mnemon_cluster::NodeId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// How long an announcement counts.
+/// How long an announcement is valid.
 const ANNOUNCEMENT_COUNTS: Duration = Duration::from_secs(30);
 
-/// The nodes, and when each has announced it last.
+/// The time of each node's latest announcement.
 #[derive(Default)]
 pub(super) struct Departures(Mutex<BTreeMap<NodeId, Instant>>);
 
@@ -19,7 +20,7 @@ impl Departures {
         self.0.lock().insert(node, Instant::now());
     }
 
-    /// The node has ended, or started again.
+    /// Call when the node has stopped or restarted.
     pub(super) fn remove(&self, node: NodeId) {
         self.0.lock().remove(&node);
     }

@@ -1,4 +1,4 @@
-//! Where other nodes may be: the addresses that a node is told, and those that a name, a file or the network have for it.
+//! Node discovery: literal addresses, DNS names, address files and multicast.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
@@ -8,10 +8,10 @@ use mnemon_cluster::{Multicast, Secret};
 use super::peers::Peers;
 use crate::cluster_settings::multicast_group;
 
-/// How long answers are waited for.
+/// How long to wait for multicast replies.
 const ANSWERS_WITHIN: Duration = Duration::from_millis(300);
 
-/// How this node takes part in a multicast group.
+/// This node's multicast discovery settings.
 #[derive(Clone, Debug)]
 pub(super) struct Beacon {
     interface: Ipv4Addr,
@@ -19,7 +19,7 @@ pub(super) struct Beacon {
 }
 
 impl Beacon {
-    /// That of a node which listens at this address.
+    /// Creates the beacon for a node that listens on `listen`.
     pub(super) fn new(listen: SocketAddr, secret: Secret) -> Self {
         let interface = match listen.ip() {
             IpAddr::V4(interface) => interface,
@@ -32,20 +32,20 @@ impl Beacon {
         Multicast::new(group, self.interface, self.secret.clone())
     }
 
-    /// Answers those who look for nodes, for as long as it is polled.
+    /// Replies to discovery requests for as long as the future is polled.
     pub(super) async fn answer(self, group: SocketAddrV4, address: String) {
         let Err(cause) = self.at(group).answer(&address).await;
         tracing::warn!(%group, %cause, "other nodes cannot find this one by multicast; name its address with --join");
     }
 }
 
-/// Whether the word is an address, and does not stand for others.
+/// Whether a join entry is a literal address rather than a discovery source.
 pub(super) fn is_address(word: &str) -> bool {
     !["dns:", "file:"].iter().any(|kind| word.starts_with(kind)) && multicast_group(word).is_none()
 }
 
-/// The addresses that these words stand for: those that a host has for `dns:HOST:PORT`, those in a file for `file:PATH`, and those of the nodes
-/// that answer a multicast group.
+/// Resolves join entries to addresses: `dns:HOST:PORT` by DNS lookup, `file:PATH` by reading the file, and a
+/// multicast group by querying it.
 pub(super) async fn resolved(peers: &Peers, words: &[String]) -> Vec<String> {
     let mut addresses = Vec::new();
     for word in words {
@@ -74,7 +74,7 @@ pub(super) async fn resolved(peers: &Peers, words: &[String]) -> Vec<String> {
     addresses
 }
 
-/// The addresses of a file: one a line, without what stands behind a `#`.
+/// Parses an address file: one address per line, with `#` starting a comment.
 fn listed(text: &str) -> impl Iterator<Item = String> {
     let lines = text.trim_start_matches('\u{feff}').lines();
     let lines = lines.map(|line| line.split('#').next().unwrap_or_default().trim());

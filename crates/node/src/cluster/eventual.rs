@@ -1,7 +1,7 @@
-//! This node's replicas of eventual tables: one for the tables of all nodes, and one for each partition that it has.
+//! This node's replicas of eventual tables: one for all unpartitioned tables, and one per local partition.
 //!
-//! What must stay true: they date writes by the cluster's time, which the group of all nodes measures over its links. So they talk to no other
-//! node before that time is known, or has been waited for.
+//! Invariant: writes are timestamped with the cluster time, which the main group distributes. The replicas
+//! therefore contact no other node until that time is known or the wait for it has timed out.
 
 mod leaving;
 mod moving;
@@ -31,23 +31,25 @@ use partitions::LocalPartition;
 pub(super) use partitions::PartitionRequest;
 use replication::{Remote, Replication, Route};
 
-/// After a node has not answered, or while it cannot be reached.
+/// Retry delay after a node fails to reply or while it is unreachable.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long a node that starts waits to hear the cluster's time and where the partitions are. Without a majority it goes by what it has.
+/// How long a starting node waits for the cluster time and the partition placement. Without a quorum it then
+/// uses its local state.
 const TIME_WITHIN: Duration = Duration::from_secs(5);
 /// How long a starting node waits for the rows of all other nodes. The wait for the first complete copy has no limit.
 const CATCH_UP_WITHIN: Duration = Duration::from_secs(60);
-/// How long one that stops waits until the others have its last writes.
+/// How long a stopping node waits for the other nodes to confirm its last writes.
 const TELL_ALL_WITHIN: Duration = Duration::from_secs(5);
-/// For how long a refusal of this node's timestamps counts. While the cause lasts there is one each second.
+/// How long a rejection of this node's timestamps keeps the alarm active. Rejections repeat every second
+/// while the cause persists.
 const REFUSAL_COUNTS: Duration = Duration::from_secs(3);
 
 /// This node's replicas.
 pub(super) struct EventualReplicas {
-    /// This node's number among all nodes.
+    /// This node's member ID in the main group.
     member: u64,
     name: String,
-    /// The clock of the group of all nodes.
+    /// The main group's clock.
     clock: Arc<GroupClock>,
     /// The time and the other members are known.
     is_started: AtomicBool,
@@ -57,7 +59,7 @@ pub(super) struct EventualReplicas {
     everywhere: Arc<EventualReplica>,
     /// By group.
     partitions: Mutex<BTreeMap<u32, LocalPartition>>,
-    /// When another node last refused writes for being dated ahead, and by how many milliseconds.
+    /// When a peer last rejected writes for future timestamps, and how many milliseconds ahead they were.
     refused: Mutex<Option<(Instant, u64)>>,
 }
 
@@ -72,7 +74,7 @@ fn new_replica(
 }
 
 impl EventualReplicas {
-    /// Gives the catalog its replica for the tables of all nodes.
+    /// Creates the replica for unpartitioned tables and registers it with the catalog.
     pub(super) fn new(catalog: &Catalog, member: u64, name: String, clock: Arc<GroupClock>) -> Self {
         let everywhere = new_replica(catalog, (member, &name), &clock);
         catalog.add_eventual(everywhere.clone());
@@ -89,13 +91,13 @@ impl EventualReplicas {
         }
     }
 
-    /// By how many milliseconds this node's timestamps are ahead, while another node refuses them for that.
+    /// How many milliseconds this node's timestamps are ahead, if a peer currently rejects them.
     pub(super) fn ahead_ms(&self) -> Option<u64> {
         self.refused.lock().filter(|(at, _)| at.elapsed() < REFUSAL_COUNTS).map(|(_, by_ms)| by_ms)
     }
 
-    /// Whether a message of another replica is answered. A node that stops must not confirm writes that it no longer takes, but others may
-    /// still need its rows.
+    /// Whether to reply to a message from another replica. A stopping node must not confirm writes that it no
+    /// longer applies, but its peers may still need its rows.
     fn answers(&self, message: &[u8]) -> bool {
         self.is_started.load(Ordering::SeqCst)
             && (!self.is_stopping.load(Ordering::SeqCst) || Repair::is_request(message))
@@ -103,7 +105,8 @@ impl EventualReplicas {
 }
 
 impl GroupController {
-    /// Keeps this node's replicas in step with the others, as members and partitions come and go. Ends with the node.
+    /// Replicates this node's eventual tables, following membership and partition changes, until the node
+    /// stops.
     pub(super) async fn replicate_eventual(self, main: Arc<RaftReplica>) {
         let Some(replicas) = self.peers.eventual.get() else { return };
         let mut status = main.status();
@@ -135,15 +138,15 @@ impl GroupController {
         self.peers.can_reach(node) && !self.peers.stopping.has(node)
     }
 
-    /// For a node that stops, after its clients have gone: waits until the others have what was written here last. That includes nodes that
-    /// have just started and not answered yet.
+    /// Waits until the other nodes, including any that have just started and not yet replied, have this
+    /// node's last writes. Called during shutdown, after the clients have disconnected.
     pub(super) async fn flush_eventual(&self) {
         let Some(replicas) = self.peers.eventual.get() else { return };
         replicas.is_stopping.store(true, Ordering::SeqCst);
         // An embedding program may still hold table handles.
         replicas.everywhere.stop_writes();
         let partitions = replicas.partitions.lock().clone();
-        // What other nodes forward is refused from here on, and they try again elsewhere.
+        // From now on forwarded requests are refused, and their senders retry on another node.
         for LocalPartition { replica, .. } in partitions.values() {
             self.catalog.remove_group(&(replica.clone() as Arc<dyn Group>));
             replica.refuse_writes();
@@ -190,7 +193,7 @@ impl GroupController {
     }
 }
 
-/// Answers another node's message about the tables of all nodes.
+/// Handles another node's message about the unpartitioned eventual tables.
 pub(super) async fn answer(peers: &Peers, from: NodeId, message: Vec<u8>) -> Reply {
     let replicas = peers.eventual.get().filter(|replicas| replicas.answers(&message));
     // A node that has left has no number. No member has the number 0.
@@ -201,7 +204,7 @@ pub(super) async fn answer(peers: &Peers, from: NodeId, message: Vec<u8>) -> Rep
     }
 }
 
-/// Reading all rows may take its time.
+/// Runs on a blocking thread, because the reply may require a full scan.
 async fn answer_by(replica: Arc<EventualReplica>, from: u64, message: Vec<u8>) -> Reply {
     match spawn_blocking(move || replica.answer(from, &message)).await {
         Ok(answer) => Reply::Ran(answer),

@@ -1,4 +1,4 @@
-//! Requests of clients and programs on their way to a node that has the table.
+//! Forwards client and library requests to a node that has the table.
 
 use std::pin::Pin;
 
@@ -32,8 +32,8 @@ impl Relay for ClusterTables {
 }
 
 impl ClusterTables {
-    /// Has a node that has the group do something, once. Gives its answer. `table`: what it is about; when another group gets that, nobody is
-    /// asked any more.
+    /// Runs a request at most once on a node that has the group, and returns the reply. Retries stop when
+    /// `table`, the target of the request, moves to another group.
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`, `TooLarge`.
@@ -56,13 +56,13 @@ impl ClusterTables {
                 if let Some(answer) = this.ask_in_turn(&holders, &bytes, &mut unable).await? {
                     return Ok(answer);
                 }
-                // This node may have got a copy meanwhile.
+                // This node may have received a replica in the meantime.
                 if table.as_ref().is_some_and(|table| catalog.placed_here(table) == Some(group))
                     && let Reply::Ran(answer) = Box::pin(run_forwarded(peers, catalog, &request)).await
                 {
                     return Ok(answer);
                 }
-                // While a table moves, those that have it may not be those that are to have it.
+                // While a table is moving, its current holders may differ from its placement.
                 let mut others: Vec<NodeId> = peers.members.all().into_values().collect();
                 others.retain(|node| !holders.contains(node) && peers.can_reach(*node));
                 if let Some(answer) = this.ask_in_turn(&others, &bytes, &mut unable).await? {
@@ -77,7 +77,8 @@ impl ClusterTables {
         }
     }
 
-    /// The answer of the first of these nodes that does what is asked. `unable`: what the last one said that has a copy and could not.
+    /// Tries `nodes` in order and returns the reply of the first that runs the request. `unable` receives the
+    /// last refusal from a node that has a replica.
     async fn ask_in_turn(
         &self,
         nodes: &[NodeId],
@@ -105,7 +106,7 @@ impl ClusterTables {
         Ok(None)
     }
 
-    /// Whether the nodes of a group have been away for longer than a request waits.
+    /// Whether all nodes of a group have been absent for longer than the request timeout.
     fn are_all_away(&self, group: u32) -> bool {
         let is_away = |node: &u128| {
             let absence = self.controller.peers.absence(NodeId(*node));

@@ -1,7 +1,7 @@
-//! Nodes that start together: before there is a cluster they see each other, and one of them founds it.
+//! Cluster bootstrap: nodes that start together discover each other and choose one founder.
 //!
-//! What must stay true: of the nodes that were told of each other one founds a cluster, and no other one does. So it founds when it has seen
-//! all of them, and its number is the lowest.
+//! Invariant: among nodes configured with each other's addresses, exactly one founds a cluster. A node does
+//! so only after it has reached all of them, and only if it has the lowest ID.
 
 use std::collections::BTreeSet;
 
@@ -12,17 +12,18 @@ use super::joining::ANSWER_WITHIN;
 use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
 
-/// Whether this node is to found a cluster now; else what it waits for. `words` name `expected` nodes, one of which founds it, by their addresses or
-/// as a name or file. With both, the addresses are those of the founders; what else is found is asked whether there is a cluster already.
+/// Returns `Ok` if this node should found a cluster now, or else the reason to wait. `words` lists the
+/// `expected` candidates by address, DNS name or file. If it mixes addresses and discovery sources, the
+/// addresses are the candidates, and discovered nodes are only asked whether a cluster already exists.
 pub(super) async fn is_founder(peers: &Peers, words: &[String], expected: usize) -> Result<(), String> {
     let all = resolved(peers, words).await;
     let listed: BTreeSet<&String> = words.iter().filter(|word| is_address(word)).collect();
-    // However many are found: where a name stands for nobody yet, that would be the listed ones.
+    // Compare the listed count, not the resolved one: while a name resolves to nothing, the two are equal.
     if listed.len() != expected {
         return is_first(peers, &all, expected).await;
     }
     for word in words.iter().filter(|word| !is_address(word)) {
-        // Else it would count as finding nobody, and nobody has a cluster.
+        // An empty result must not be taken as proof that no cluster exists.
         if resolved(peers, std::slice::from_ref(word)).await.is_empty() {
             return Err(format!("{word} names no node yet"));
         }
@@ -30,7 +31,7 @@ pub(super) async fn is_founder(peers: &Peers, words: &[String], expected: usize)
     let listed: Vec<String> = listed.into_iter().cloned().collect();
     is_first(peers, &listed, expected).await?;
     for address in all.iter().filter(|address| !listed.contains(address)) {
-        // One that does not answer is in no cluster that could take this node in.
+        // A node that does not reply cannot admit this node to its cluster, so it is ignored.
         if let Ok(Met::Member) = meet(peers, address).await {
             return Err(has_cluster(address));
         }
@@ -38,9 +39,9 @@ pub(super) async fn is_founder(peers: &Peers, words: &[String], expected: usize)
     Ok(())
 }
 
-/// A node that was asked who it is.
+/// A node's reply to `Request::Meet`.
 enum Met {
-    /// In no cluster; its number.
+    /// The node is in no cluster. Holds its ID.
     Alone(u128),
     Member,
 }
@@ -60,7 +61,7 @@ fn has_cluster(address: &str) -> String {
     format!("the node at {address} is in a cluster already")
 }
 
-/// Whether all of these nodes are there, in no cluster, and this one is the first of them.
+/// Succeeds if all these nodes are reachable, none is in a cluster, and this node has the lowest ID.
 async fn is_first(peers: &Peers, addresses: &[String], expected: usize) -> Result<(), String> {
     if addresses.len() != expected {
         return Err(format!("{expected} nodes are expected, and {} are named", addresses.len()));

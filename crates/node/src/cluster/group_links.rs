@@ -1,4 +1,4 @@
-//! How the members of one group reach each other: from a member's number in the group to its node.
+//! Transport for one Raft group: maps member IDs to nodes and sends messages to them.
 
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -13,17 +13,17 @@ use parking_lot::RwLock;
 use super::peers::{CONSENSUS, Peers};
 use super::service::{Reply, Request, decode, encode};
 
-/// The group of all nodes.
+/// The main group, which contains every node.
 pub(super) const MAIN: u32 = 0;
-/// How long a member may take for a part of the tables.
+/// Timeout for transferring one part of a snapshot.
 const PART_WITHIN: Duration = Duration::from_secs(60);
 
-/// Which node has which number in a group. This node is left out.
+/// Maps a group's member IDs to nodes, excluding this node.
 #[derive(Default)]
 pub(super) struct Numbers(RwLock<HashMap<u64, NodeId>>);
 
 impl Numbers {
-    /// The member that a node is. A restarted node may also be known by an earlier, lower ID.
+    /// A node's member ID. A restarted node may also be known by an earlier, lower ID.
     pub(super) fn number_of(&self, node: NodeId) -> Option<u64> {
         self.0.read().iter().filter(|(_, known)| **known == node).map(|(number, _)| *number).max()
     }
@@ -36,20 +36,21 @@ impl Numbers {
         self.0.read().clone()
     }
 
-    /// Notes a member of which this copy has not heard: others may have got the group while this node was away.
+    /// Records a member that this replica does not know yet. The group may have moved while this node was
+    /// down.
     pub(super) fn meet(&self, number: u64, node: NodeId) {
         if self.node_of(number) != Some(node) {
             self.0.write().insert(number, node);
         }
     }
 
-    /// Gives those of before.
+    /// Replaces the mapping and returns the previous one.
     fn replace(&self, nodes: HashMap<u64, NodeId>) -> HashMap<u64, NodeId> {
         std::mem::replace(&mut *self.0.write(), nodes)
     }
 }
 
-/// The ways between the members of one group.
+/// The links between the members of one group.
 pub(super) struct GroupLinks {
     peers: Arc<Peers>,
     group: u32,
@@ -58,7 +59,7 @@ pub(super) struct GroupLinks {
     numbers: Arc<Numbers>,
 }
 
-/// This node's copy of a group, and its ways to the other members.
+/// This node's replica of a group, with its links to the other members.
 #[derive(Clone)]
 pub(super) struct GroupCopy {
     pub(super) member: Arc<RaftReplica>,
@@ -71,7 +72,7 @@ impl GroupLinks {
         Self { peers: peers.clone(), group, own: AtomicU64::new(0), numbers }
     }
 
-    /// This node is that member.
+    /// Sets this node's member ID.
     pub(super) fn set_own(&self, number: u64) {
         self.own.store(number, Ordering::Relaxed);
     }
@@ -100,7 +101,7 @@ impl mnemon_replica::Links for GroupLinks {
             frame.extend_from_slice(&self.own.load(Ordering::Relaxed).to_le_bytes());
             frame.extend_from_slice(&self.group.to_le_bytes());
             frame.push(CONSENSUS);
-            // One that is lost is sent again.
+            // Raft retransmits lost messages.
             self.peers.links().send(node, Class::Consensus, frame);
         }
     }
@@ -126,7 +127,7 @@ impl mnemon_replica::Links for GroupLinks {
     }
 
     fn unreachable_ms(&self, member: u64) -> Option<u64> {
-        // Who is a member no more is waited for by nobody.
+        // Report a removed member as unreachable, so that callers do not wait for it.
         let Some(node) = self.numbers.node_of(member) else { return Some(0) };
         let absence = self.peers.absence(node)?;
         Some(u64::try_from(absence.since.elapsed().as_millis()).unwrap_or(u64::MAX))
@@ -140,7 +141,7 @@ impl mnemon_replica::Links for GroupLinks {
             .filter(|(_, node)| *node != own)
             .collect();
         let before = self.numbers.replace(others.clone());
-        // The members of the other groups are members of this one, too.
+        // Members of other groups are also members of the main group, so only it updates the peers.
         if self.group == MAIN {
             self.peers.follow_members(
                 members,

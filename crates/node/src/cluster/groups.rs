@@ -1,6 +1,8 @@
-//! The groups that some of the cluster's nodes have: this node founds or joins those that it is to have, and leaves those that it is not.
+//! Reconciles local replicas with the placement: this node founds or joins the groups assigned to it, and
+//! leaves the others.
 //!
-//! What must stay true: a copy is given up when the others have it, and not before; a group is founded by its first node, once.
+//! Invariants: a replica is deleted only after other nodes have its data. A group is founded once, by its
+//! first node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,33 +27,33 @@ use super::readiness::MissingReplicas;
 use super::service::{RETIRE_WITHIN, Reply, Request, decode, encode};
 use crate::disc::random_uuid;
 
-/// How often it is looked whether the groups have the members that they are to have.
+/// How often a group's membership is compared with its placement.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// How often that is looked at again when nothing is known to have changed.
+/// The check interval for a settled group when no change is signalled.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
-/// Every new group waits for its nodes for a moment, which is no cause for a warning.
+/// Delay before warning. Every new group briefly waits for its nodes.
 const WARN_AFTER: Duration = Duration::from_secs(3);
-/// For how long nobody has led a group when its member asks whether it is still one.
+/// How long a group must be leaderless before a replica asks whether it is still a member.
 const SILENCE_MS: u64 = 3_000;
-/// How long after its start a node waits for the other one that has a table, before it goes on alone.
+/// How long after startup a node waits for the other replica of a two-replica group before continuing alone.
 const START_TOGETHER: Duration = Duration::from_secs(5);
 
-/// Who keeps this node's copies as all nodes have agreed on them.
+/// Keeps this node's replicas in line with the placement committed in the main group.
 #[derive(Clone)]
 pub(super) struct GroupController {
     pub(super) peers: Arc<Peers>,
     pub(super) copies: Arc<Copies>,
     pub(super) catalog: Arc<Catalog>,
     pub(super) timing: Timing,
-    /// How long a node is waited for before others get its partitions.
+    /// How long a node may be absent before its partitions are reassigned.
     pub(super) replace_after: Duration,
-    /// When this node has started.
+    /// When this node started.
     pub(super) started: Instant,
     pub(super) missing: MissingReplicas,
 }
 
 impl GroupController {
-    /// The nodes that are to have a group, whether its copies agree or merge; `None`: there is no such group.
+    /// The nodes assigned to a strong or eventual group, or `None` if the group does not exist.
     pub(super) fn nodes_of(&self, group: u32) -> Option<Vec<u128>> {
         if let Some(nodes) = self.nodes_of_eventual(group) {
             return Some(nodes.into_iter().map(|node| node.0).collect());
@@ -60,7 +62,7 @@ impl GroupController {
         groups.borrow().get(&group).map(|placed| placed.nodes.clone())
     }
 
-    /// Goes on until it is dropped. Each group is seen to by itself, so that one that waits for its nodes holds up no other.
+    /// Runs until dropped. Each group has its own task, so a group that waits for its nodes blocks no other.
     pub(super) async fn keep(self, main: Arc<RaftReplica>) {
         let (mut groups, mut tasks, mut known) = (main.groups(), JoinSet::new(), BTreeSet::new());
         loop {
@@ -78,7 +80,7 @@ impl GroupController {
         loop {
             let placed = groups.borrow_and_update().get(&group).cloned();
             let copy = self.copies.get(group).map(|copy| copy.member);
-            // What changes from here on is not missed.
+            // Subscribe first, so that no later change is missed.
             let status = copy.as_ref().map(|copy| copy.status());
             let failure = match &placed {
                 Some(placed) if placed.in_ram => self.reconcile_ram_group(&main, group, placed).await.err(),
@@ -112,7 +114,8 @@ impl GroupController {
         }
     }
 
-    /// Whether a group has the members that it is to have, and a leader, as far as this node's copy knows. If this node is to have none, it has none.
+    /// Whether the local replica sees a leader and the assigned members. On a node that is not assigned to
+    /// the group, whether the local replica is gone.
     fn is_settled(&self, group: u32, copy: Option<&RaftReplica>, placed: &Placed) -> bool {
         let is_wanted = placed.nodes.contains(&self.peers.own().0);
         let is_registered = placed.registry.member_on(self.peers.own().0).is_some();
@@ -133,18 +136,18 @@ impl GroupController {
             && (!placed.in_ram || has_registered_members(&placed.registry, &now))
     }
 
-    /// Does what there is to be done for a group on disk.
+    /// Performs the next reconciliation step for a disk group.
     async fn tend(&self, main: &Arc<RaftReplica>, group: u32, placed: &Placed) -> Result<(), String> {
         let own = self.peers.own();
         let is_wanted = placed.nodes.contains(&own.0);
         match self.copies.get(group) {
-            // One that is not wanted any more may be the only one that has the rows.
+            // A replica that is no longer assigned here may still be the only one with the rows.
             None if is_wanted || self.copies.has_directory(group) => self.begin(main, group, placed).await,
             None => Ok(()),
             Some(copy) => {
                 let now = copy.member.status().borrow().clone();
                 if is_wanted {
-                    // One that has failed is of no use to this node's clients; others have the rows.
+                    // If the local replica has failed, route this node's clients to the other replicas.
                     self.catalog.leave_group(group, matches!(copy.member.closed(), Some(Some(_))));
                 }
                 let number = copy.member.membership().member;
@@ -164,7 +167,8 @@ impl GroupController {
     /// Founds the group or joins it.
     async fn begin(&self, main: &RaftReplica, group: u32, placed: &Placed) -> Result<(), String> {
         if !placed.is_founded {
-            // A node that starts goes through the past of the cluster, in which the group may have been founded since.
+            // A starting node replays the main group's log, so the group may have been founded by a later
+            // entry.
             main.read().await.map_err(|cause| cause.to_string())?;
             if main.groups().borrow().get(&group) != Some(placed) {
                 return Ok(());
@@ -252,7 +256,7 @@ impl GroupController {
     ) -> Result<(), String> {
         let request = encode(&Request::JoinGroup { group, node: own });
         let mut last = "no node that has it can be reached".to_owned();
-        // One that is to have no copy any more may be the only one that has.
+        // A node that is no longer assigned to the group may still have the only replica.
         let others = self.peers.members.all().into_values();
         let (first, rest): (Vec<NodeId>, Vec<NodeId>) =
             others.partition(|node| placed.nodes.contains(&node.0));
@@ -274,7 +278,7 @@ impl GroupController {
         Err(last)
     }
 
-    /// Lets the others know that they can join.
+    /// Records that the group is founded, so that the other nodes can join.
     pub(super) async fn note_founded(
         &self,
         main: &RaftReplica,
@@ -287,7 +291,7 @@ impl GroupController {
         main.group_was_founded(group).await.map(drop).map_err(|cause| cause.to_string())
     }
 
-    /// Whether all others that are to have a group say that they have no copy of it.
+    /// Whether all other nodes assigned to the group report that they have no replica of it.
     async fn is_only_copy(&self, copy: &GroupCopy, placed: &Placed) -> bool {
         let (own, group) = (self.peers.own(), copy.links.group());
         let request = encode(&Request::IsMember { group, number: copy.member.membership().member });
@@ -300,7 +304,7 @@ impl GroupController {
         true
     }
 
-    /// Lets this copy go on when the only other one that votes is gone.
+    /// Lets this replica continue alone when the only other voter is gone.
     pub(super) async fn go_on_alone(
         &self,
         main: &RaftReplica,
@@ -318,7 +322,7 @@ impl GroupController {
             && now.members.iter().all(left_cluster)
             && self.is_only_copy(copy, placed).await
         {
-            // The operator has let all others go that had it.
+            // The operator has removed all other nodes that held the group.
             copy.member.stand_alone();
             return Ok(());
         }
@@ -328,7 +332,7 @@ impl GroupController {
             _ => return Ok(()),
         };
         let is_gone = !copy.links.is_connected(other);
-        // Nodes that start together find each other first: who is excluded has to get all rows anew.
+        // Give nodes that start together time to connect, because an excluded replica must reload all rows.
         let has_waited = self.started.elapsed() >= START_TOGETHER;
         let is_leaderless = copy.member.without_leader_ms().is_some();
         if !is_leaderless || !is_gone || !has_waited || placed.excluded.contains(&own) {
@@ -342,7 +346,7 @@ impl GroupController {
         Ok(())
     }
 
-    /// Removes members that are to have no copy, once those are there that are to have one, and those that were excluded.
+    /// Removes excluded members, and removes unassigned members once all assigned ones have caught up.
     pub(super) async fn remove_others(
         &self,
         copy: &GroupCopy,
@@ -368,7 +372,7 @@ impl GroupController {
         }
         let node = NodeId(other.node);
         if self.peers.can_reach(node) {
-            // Its clients are served by the others from then on. One that does not answer is removed all the same.
+            // Ask the node to route its clients to other replicas. It is removed even if it does not reply.
             let request = encode(&Request::Retire { group: copy.links.group() });
             drop(self.peers.links().call(node, request, 2 * RETIRE_WITHIN).await);
         }
@@ -379,7 +383,7 @@ impl GroupController {
         }
     }
 
-    /// Whether the others have let this copy go. One that was removed may never hear of it by itself.
+    /// Asks other nodes whether this replica was removed. Raft may never notify a removed member.
     async fn was_removed(&self, copy: &GroupCopy, is_wanted: bool) -> bool {
         let (group, number) = (copy.links.group(), copy.member.membership().member);
         let silence_ms = copy.member.without_leader_ms();
@@ -387,7 +391,7 @@ impl GroupController {
             return false;
         }
         let request = encode(&Request::IsMember { group, number });
-        // While this node was away others may have got the group than those it knows.
+        // Ask all nodes, because the group may have moved while this node was down.
         for node in self.peers.members.all().into_values().filter(|node| self.peers.can_reach(*node)) {
             let asked = self.peers.links().call(node, request.clone(), ANSWER_WITHIN).await;
             if let Ok(reply) = asked
@@ -404,7 +408,7 @@ impl GroupController {
         false
     }
 
-    /// Gives up a copy that the others have let go.
+    /// Closes and deletes a replica that was removed from its group.
     pub(super) async fn end(&self, copy: &GroupCopy) -> Result<(), String> {
         let (member, group) = (copy.member.clone(), copy.links.group());
         self.copies.remove(group);

@@ -1,4 +1,4 @@
-//! Getting into a cluster: as the member that the node is, as the founder of a new one, or by asking others.
+//! Enters the cluster by resuming an existing membership, founding a new cluster, or asking to join one.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,19 +24,19 @@ use super::service::{Reply, Request, Service, decode, encode};
 use super::{State, announce};
 use crate::disc::{Disc, random_uuid};
 
-/// How long a node waits for the answer to its request to be taken in.
+/// Timeout for a join request.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(15);
-/// Between two rounds of asking.
+/// Delay between rounds of join requests.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
-/// What is needed for it.
+/// The state needed to enter the cluster.
 pub(super) struct Entering {
-    /// Until the member has taken it over.
+    /// `None` once the replica owns it.
     pub(super) directory: Option<GroupDirectory>,
     pub(super) join: Vec<String>,
     /// How many nodes start together, one of which founds the cluster.
     pub(super) expect: Option<usize>,
-    /// Of the databases, if this node founds the cluster.
+    /// Placement of the databases, used if this node founds the cluster.
     pub(super) copies: Placement,
     pub(super) name: String,
     pub(super) address: String,
@@ -50,7 +50,7 @@ pub(super) struct Entering {
     pub(super) give: watch::Sender<Option<Arc<RaftReplica>>>,
 }
 
-/// Gets in, and says how that has ended.
+/// Enters the cluster and publishes the outcome.
 pub(super) async fn enter(mut entering: Entering) {
     let state = match entering.take_part().await {
         Ok(()) => State::In,
@@ -65,10 +65,10 @@ pub(super) async fn enter(mut entering: Entering) {
 
 impl Entering {
     async fn take_part(&mut self) -> Result<(), String> {
-        // What this node has for itself is to be known when tables of that name come.
+        // Load local tables first, to detect name conflicts with the cluster's tables.
         self.disc.loaded().await.map_err(|cause| cause.to_string())?;
         let clock = Arc::new(GroupClock::new({
-            // The catalog has the group, and that has the clock.
+            // Weak to avoid a cycle: the catalog owns the group, which owns the clock.
             let catalog = Arc::downgrade(&self.catalog);
             let started_ms = self.catalog.now_ms();
             move || catalog.upgrade().map_or(started_ms, |catalog| catalog.now_ms())
@@ -76,7 +76,7 @@ impl Entering {
         let store = Store::new(self.catalog.group_store(Box::new(clock.clone())));
         let Some(mut directory) = self.directory.take() else { return Ok(()) };
         let has_cluster = directory.membership().is_some();
-        // Reading its log takes a while, in which others must not take it for a node that is alone.
+        // Set before the slow log replay, so that other nodes do not mistake this one for a non-member.
         self.peers.has_cluster.store(has_cluster, Ordering::SeqCst);
         let service = Arc::new(Service::new(&self.peers, &self.controller.copies, &self.catalog));
         self.peers.links().serve(service);
@@ -102,9 +102,9 @@ impl Entering {
         Ok(())
     }
 
-    /// Asks the nodes that were named until one of them answers for the cluster.
+    /// Sends join requests to the configured nodes until one accepts or rejects this node.
     async fn join(&self, directory: &mut GroupDirectory, store: &Store) -> Result<(), String> {
-        // From here on nothing is written that the cluster's databases would hide.
+        // From now on, block local writes that the cluster's databases would shadow.
         let kept = self.catalog.await_databases();
         let request = encode(&Request::Join { node: self.own(0), kept });
         let mut told = String::new();
@@ -151,7 +151,7 @@ impl Entering {
         }
     }
 
-    /// Takes part as the member that the directory says.
+    /// Starts the main group's replica as the member recorded in the directory.
     async fn serve(
         &self,
         directory: GroupDirectory,
@@ -168,13 +168,13 @@ impl Entering {
             timing: *timing,
             in_ram: false,
         };
-        // Reading the log may take its time.
+        // Replaying the log can be slow.
         let opening = blocking(move || RaftReplica::open(directory, setup)).await?;
         let member = opening.member().clone();
         links.set_own(member.membership().member);
         peers.links().join_cluster(member.membership().cluster);
         catalog.add_group(member.clone());
-        // A node enters once.
+        // Cannot fail: a node enters its cluster only once.
         let _ = peers.eventual.set(EventualReplicas::new(
             catalog,
             member.membership().member,
@@ -197,7 +197,8 @@ impl Entering {
         Ok(())
     }
 
-    /// Gives the databases to all nodes, as long as the founder is the only one: another one may have keys in its own.
+    /// Replicates the databases, but only while the founder is the sole member. Another node might already
+    /// have keys in its local databases.
     async fn place_databases(&self, member: &RaftReplica) -> Result<(), String> {
         let is_founder = member.membership().member == 1 && member.status().borrow().members.len() == 1;
         if !is_founder || self.copies == Placement::Local {
@@ -210,7 +211,7 @@ impl Entering {
         Ok(())
     }
 
-    /// Waits for what the others have agreed on while this node was away, and tells them where it is.
+    /// Waits for the entries committed while this node was down, and announces its current address.
     async fn catch_up(&self, member: &Arc<RaftReplica>) {
         let others = async {
             while let Err(cause) = member.read().await {
@@ -222,7 +223,7 @@ impl Entering {
             }
             true
         };
-        // So they find this node meanwhile.
+        // Announce the address in the meantime, so that the other nodes can connect.
         let moving =
             Moving { peers: self.peers.clone(), join: self.join.clone(), address: self.address.clone() };
         let is_there = tokio::select! {
@@ -233,7 +234,7 @@ impl Entering {
             return;
         }
         let (mut status, own) = (member.status(), member.membership().member);
-        // Before it votes, the cluster may be unable to do without one of the others.
+        // Until this node votes, the cluster may be unable to tolerate the loss of another node.
         tokio::select! {
             _ = status.wait_for(|now| now.is_settled(own)) => {}
             _ = member.ended() => return,
@@ -254,7 +255,7 @@ impl Entering {
     }
 }
 
-/// Whether to ask again would not help.
+/// Whether the error is permanent, so that retrying is pointless.
 fn is_final(refused: &ClusterError) -> bool {
     !matches!(
         refused,

@@ -1,4 +1,4 @@
-//! Members that go: a node that leaves, one that the others let go, and one that finds out that it was.
+//! Member removal: leaving the cluster, forgetting a lost node, and detecting this node's own removal.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -15,12 +15,12 @@ use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
 use super::{ClusterStatus, State, announce, hand_over, membership};
 
-/// How long an operator waits for it.
+/// Timeout for committing the removal.
 const LEAVE_WITHIN: Duration = Duration::from_secs(8);
-/// How long the others may take to get this node's tables before the operator is told to ask again.
+/// How long to wait for this node's tables to move before asking the operator to retry.
 const GIVE_AWAY_WITHIN: Duration = Duration::from_secs(1);
 const ASK_EVERY: Duration = Duration::from_millis(200);
-/// How long nobody has led when a node asks whether it is still a member, and how often it does.
+/// How long the main group must be leaderless before a node asks whether it is still a member.
 const SILENCE_MS: u64 = 3_000;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -98,7 +98,8 @@ impl ClusterStatus {
         Err(refused("NOQUORUM", format!("this node is still a member: {last}")))
     }
 
-    /// Refuses to leave voters behind of which no majority is up: they could not even agree to forget the others.
+    /// Refuses to leave if the remaining voters would lack a quorum. They could not even forget the nodes
+    /// that are down.
     fn check_quorum_without(&self, main: &RaftReplica) -> Result<(), Failure> {
         let (own, now, absent) =
             (main.membership().member, main.status().borrow().clone(), self.peers.absent());
@@ -115,7 +116,7 @@ impl ClusterStatus {
         Err(refused("NOQUORUM", message))
     }
 
-    /// Gives the tables that this node has with some others to nodes that stay.
+    /// Moves this node's replicas to the remaining nodes.
     async fn give_away(&self, main: &RaftReplica) -> Result<(), Failure> {
         let own = self.peers.own().0;
         let placed = main.groups().borrow().clone();
@@ -151,7 +152,7 @@ impl ClusterStatus {
         }
     }
 
-    /// Tells the others that this node is leaving, and has them take its partitions.
+    /// Announces that this node is leaving and waits for its partitions to move.
     async fn give_partitions_away(&self) -> Result<(), Failure> {
         let left = || {
             let all = self.catalog.everything_partitioned();
@@ -175,7 +176,7 @@ impl ClusterStatus {
         Ok(())
     }
 
-    /// Has the members let another one go that will not come back.
+    /// Removes a permanently lost node from the cluster.
     pub(crate) async fn forget(&self, name: &str) -> Result<(), Failure> {
         let member = self.present()?;
         let now = member.status().borrow().clone();
@@ -197,7 +198,7 @@ impl ClusterStatus {
     }
 }
 
-/// Asks the other members one after the other until one answers.
+/// Tries the other members in order and returns the first reply.
 async fn ask_any(peers: &Peers, now: &Status, own: u64, request: &Request) -> Option<Reply> {
     for member in now.members.iter().filter(|member| member.number != own) {
         let asked = peers.links().call_address(&member.address, encode(request), LEAVE_WITHIN).await;
@@ -210,7 +211,7 @@ async fn ask_any(peers: &Peers, now: &Status, own: u64, request: &Request) -> Op
     None
 }
 
-/// Ends the node's part when the others have let it go while it was away.
+/// Detects that this node was removed while it was down or unreachable, and publishes `State::Removed`.
 pub(super) async fn notice_removal(
     peers: Weak<Peers>,
     member: watch::Receiver<Option<Arc<RaftReplica>>>,

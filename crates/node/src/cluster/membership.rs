@@ -1,4 +1,4 @@
-//! Changes of who is a member: any member can be asked for one, its leader proposes it, and all agree.
+//! Membership changes. Any member accepts a request and forwards it to the leader, which proposes the change.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use super::group_links::GroupCopy;
 use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
 
-/// How long a member tries to have a change made before it has to be asked again.
+/// How long a member tries to commit a change before the caller must retry.
 const AGREE_WITHIN: Duration = Duration::from_secs(5);
-/// How often the leader is asked for it.
+/// Retry interval for the request to the leader.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// Has a node taken into the cluster.
+/// Admits a node to the cluster.
 pub(super) async fn admit(
     copy: &GroupCopy,
     catalog: &Catalog,
@@ -35,7 +35,7 @@ pub(super) async fn admit(
     agree(copy, &request, |now| joined(copy, now, &node), propose).await
 }
 
-/// Has a node of the cluster taken into a group on disk.
+/// Admits a cluster member to a disk group.
 pub(super) async fn admit_to_group(copy: &GroupCopy, node: Member) -> Reply {
     // An outdated list of members could return the ID of a replica that the node has since deleted.
     if let Err(cause) = copy.member.read().await {
@@ -49,14 +49,14 @@ pub(super) async fn admit_to_group(copy: &GroupCopy, node: Member) -> Reply {
     agree(copy, &request, |now| joined(copy, now, &node), propose).await
 }
 
-/// What a node is told that has been taken in.
+/// The reply for a node that has been admitted, or `None` if it is not a member yet.
 fn joined(copy: &GroupCopy, now: &Status, node: &Member) -> Option<Reply> {
     let known = now.members.iter().find(|known| known.node == node.node)?;
     let cluster = copy.member.membership().cluster;
     Some(Reply::Joined { cluster, number: known.number, members: now.members.clone() })
 }
 
-/// Has a member removed. Once this is answered with `Gone`, that one may end.
+/// Removes a member. It is safe to stop that member once the reply is `Gone`.
 pub(super) async fn remove(copy: &GroupCopy, number: u64) -> Reply {
     let gone = |now: &Status| now.was_removed(number).then_some(Reply::Gone);
     let propose = |_: &Status| {
@@ -68,14 +68,14 @@ pub(super) async fn remove(copy: &GroupCopy, number: u64) -> Reply {
     if !matches!(reply, Reply::Gone) {
         return reply;
     }
-    // Until most of the others know, the vote of the removed one may be needed.
+    // The removed member's vote may be needed until a quorum has applied the removal.
     match copy.member.confirm_members().await {
         Ok(()) => Reply::Gone,
         Err(cause) => Reply::Later(cause.to_string()),
     }
 }
 
-/// Proposes a change if this member leads, and asks the leader for it if not, until `done` sees it made.
+/// Proposes a change, or forwards it to the leader, until `done` returns a reply.
 async fn agree(
     copy: &GroupCopy,
     request: &Request,
@@ -101,7 +101,8 @@ async fn agree(
                     && let Ok(reply) =
                         copy.links.peers().links().call(leader, encode(request), AGREE_WITHIN).await
                     && let Some(reply) = decode(&reply)
-                    // The leader's node has started again. Passed on, that would say that this node has no copy either.
+                    // The leader's node has restarted. Relaying `NoCopy` would imply that this node has no
+                    // replica.
                     && !matches!(reply, Reply::NoCopy)
                 {
                     return reply;
@@ -109,13 +110,13 @@ async fn agree(
             }
             None => {}
         }
-        // What has changed is looked at at the next turn, and so is what has not.
+        // The next iteration rechecks the status whether or not it changed.
         let _ = tokio::time::timeout(ASK_EVERY, status.changed()).await;
     }
     Reply::Later("its nodes have not agreed on it in time; do most of them run?".to_owned())
 }
 
-/// A node that listens everywhere is reached where it has come from.
+/// Replaces an unspecified listen IP with the IP that the request came from.
 fn with_address(node: Member, from: &Peer) -> Member {
     let address = match node.address.parse::<std::net::SocketAddr>() {
         Ok(address) if address.ip().is_unspecified() => {
@@ -126,7 +127,7 @@ fn with_address(node: Member, from: &Peer) -> Member {
     Member { address, ..node }
 }
 
-/// Why a node cannot be taken in: it has rows that those of the cluster would hide.
+/// The reason to reject a joining node whose local data would be shadowed by the cluster's tables.
 fn hidden(catalog: &Catalog, node: &Member, kept: &[(String, Option<u64>)]) -> Option<String> {
     let shared = catalog.shared_names();
     let hidden: Vec<String> = kept
@@ -148,7 +149,7 @@ fn hidden(catalog: &Catalog, node: &Member, kept: &[(String, Option<u64>)]) -> O
     })
 }
 
-/// The member whose name, and place, a new node takes: one that cannot be reached.
+/// The unreachable member, if any, that a new node with the same name replaces.
 fn replaced(peers: &Peers, own: u64, now: &Status, node: &Member) -> Result<Option<u64>, Reply> {
     match now.members.iter().find(|known| known.name == node.name) {
         Some(holder) if holder.number == own || peers.is_connected(holder.number) => {

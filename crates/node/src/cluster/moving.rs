@@ -1,5 +1,4 @@
-//! Where this node is now: after a start at another address the others have to be told, before they can agree on it and afterwards find it
-//! by themselves.
+//! Address changes. A node that restarts at a new address announces it directly until the cluster commits it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,20 +11,20 @@ use super::joining::ANSWER_WITHIN;
 use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
 
-/// Between two rounds of telling.
+/// Interval between announcements.
 const TELL_EVERY: Duration = Duration::from_millis(500);
 
-/// What is needed to tell it.
+/// The state needed to announce this node's address.
 #[derive(Clone)]
 pub(super) struct Moving {
     pub(super) peers: Arc<Peers>,
-    /// Where others may be found.
+    /// The join entries, used to find the other nodes.
     pub(super) join: Vec<String>,
     pub(super) address: String,
 }
 
 impl Moving {
-    /// Tells the others where this node is, again and again.
+    /// Repeatedly announces this node's address to the other nodes.
     pub(super) async fn tell(&self) {
         let (links, here) = (self.peers.links(), encode(&Request::Here(self.address.clone())));
         loop {
@@ -39,7 +38,7 @@ impl Moving {
                     found.push(reply);
                 }
             }
-            // Others may have moved as well.
+            // Other nodes may have changed their addresses too.
             for reply in found {
                 let Some(Reply::Found(others)) = decode(&reply) else { continue };
                 for (node, address) in others {
@@ -52,7 +51,7 @@ impl Moving {
         }
     }
 
-    /// Has the others agree on where this node is. They may need this very node for it, so it goes on telling them until they have.
+    /// Commits this node's new address. The quorum may need this node, so announcements continue until then.
     pub(super) async fn agree(self, member: Arc<RaftReplica>) {
         let (mut status, own) = (member.status(), member.membership().member);
         let propose = async {

@@ -1,4 +1,4 @@
-//! Global names of the node's processes, as the group of all nodes agrees on them.
+//! Global process names, replicated by the main group.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -10,10 +10,10 @@ use mnemon_store::{Replica as _, StoreError};
 use super::copies::Copies;
 use super::group_links::MAIN;
 
-/// How often it is looked whether the node is in its cluster by now.
+/// How often to check whether the node has joined its cluster.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// The names, by the names of nodes.
+/// The global name registry. Reports holders by node name.
 pub(super) struct ClusterNames {
     pub(super) own: String,
     pub(super) copies: Weak<Copies>,
@@ -76,7 +76,7 @@ impl GlobalNames for ClusterNames {
         match self.member() {
             Some(member) => {
                 let mut names = member.names();
-                // The member may close, and then nothing changes any more.
+                // An error means that the replica has closed, so no more changes will occur.
                 Box::pin(async move { drop(names.changed().await) })
             }
             None => Box::pin(tokio::time::sleep(LOOK_EVERY)),

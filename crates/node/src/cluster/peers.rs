@@ -1,4 +1,4 @@
-//! The other nodes of the cluster: which of them can be reached, and what clients publish for those of all.
+//! Tracks the reachability of the other nodes and relays pub/sub messages to them.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::AtomicBool;
@@ -26,16 +26,17 @@ use super::service::{decode, encode};
 use super::sightings::{SIGHTINGS, Seen, Sightings};
 use super::stopping::FORWARDED_MAX;
 
-/// The last byte of a message says what it is: one of a group, whose number stands before it, [`Published`], or one for processes.
+/// The last byte of a message gives its type: a Raft message (preceded by the group number), [`Published`],
+/// or a process message.
 pub(super) const CONSENSUS: u8 = 1;
 const PUBLISHED: u8 = 2;
 /// For the processes of the node.
 pub(super) const PROCESSES: u8 = 3;
 
-/// How long a node that was never met may be about to start.
+/// Startup grace period for a node that has never connected.
 const STARTS_WITHIN: Duration = Duration::from_secs(10);
 
-/// What a client has published.
+/// A pub/sub message from a client.
 #[derive(Serialize, Deserialize)]
 struct Published<'a> {
     is_shard: bool,
@@ -49,9 +50,9 @@ struct Published<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Absence {
     pub(super) since: Instant,
-    /// Nothing answers: there is no telling whether it runs. Else it is known not to.
+    /// True if the node does not respond and may still be running. False if it is known to be stopped.
     pub(super) is_silent: bool,
-    /// This node has been connected with it since its own start.
+    /// Whether it has been connected at any time since this node started.
     pub(super) was_met: bool,
 }
 
@@ -59,36 +60,36 @@ pub(super) struct Absence {
 pub(crate) struct Peers {
     links: Links,
     own: NodeId,
-    /// How this node finds others in its network; `None`: it has no secret.
+    /// Multicast discovery. `None` if the node has no secret.
     pub(super) beacon: Option<Beacon>,
-    /// Those of the group of all nodes.
+    /// The members of the main group.
     pub(super) members: Arc<Numbers>,
     /// Members to which there is no connection.
     absent: RwLock<HashMap<NodeId, Absence>>,
-    /// Nodes to which there was one since the start.
+    /// Nodes that have been connected since startup.
     met: Mutex<BTreeSet<NodeId>>,
     runtime: Handle,
-    /// Whether this node has all that the group had when it started. Before, it takes no others in.
+    /// Whether this node has caught up since startup. Until then it admits no other nodes.
     pub(super) is_in: AtomicBool,
-    /// Whether this node is a member of a cluster, which it may not have told its group yet.
+    /// Whether this node is a cluster member, even if its main replica is not open yet.
     pub(super) has_cluster: AtomicBool,
-    /// Those who serve this node's clients, for what is published elsewhere.
+    /// The RESP host, which delivers messages published on other nodes.
     clients: OnceLock<Weak<Host>>,
-    /// What others may call here.
+    /// The local processes that other nodes can call.
     processes: OnceLock<Processes>,
-    /// Nodes that are about to leave the cluster, by their own word.
+    /// Nodes that have announced that they are leaving.
     pub(super) leaving: Departures,
     /// Each request that another node has forwarded holds a permit while it runs.
     pub(super) forwarded: Semaphore,
     pub(super) stopping: Departures,
     pub(super) client_ports: ClientPorts,
-    /// What others say of nodes with which this one has no connection.
+    /// Gossiped states of the nodes to which this node has no connection.
     pub(super) sightings: Sightings,
     /// Set when this node is a member.
     pub(super) eventual: OnceLock<EventualReplicas>,
-    /// This node, for others that ask for its metrics, and tell of alarms.
+    /// Serves other nodes' metrics requests and receives their alarms.
     pub(super) monitored: OnceLock<Weak<dyn MonitoredNode>>,
-    /// The commands that start the other nodes, by their own word.
+    /// The start commands reported by the other nodes.
     pub(super) starts: Mutex<HashMap<NodeId, String>>,
 }
 
@@ -126,12 +127,12 @@ impl Peers {
         self.own
     }
 
-    /// For threads that are not the runtime's.
+    /// Must be called from a thread outside the runtime.
     pub(super) fn block_on<F: Future>(&self, future: F) -> F::Output {
         self.runtime.block_on(future)
     }
 
-    /// Whether this node is that one, is connected to it, or would be if it had something to say.
+    /// Whether `node` is this node, is connected, or is believed to be reachable on demand.
     pub(super) fn can_reach(&self, node: NodeId) -> bool {
         node == self.own
             || match self.links.presence_of(node) {
@@ -141,12 +142,12 @@ impl Peers {
             }
     }
 
-    /// Lets subscribers of this node hear what is published on the others, and those of the others what is published here.
+    /// Delivers messages published on other nodes to this node's subscribers.
     pub(super) fn connect_clients(&self, host: &Arc<Host>) {
         let _ = self.clients.set(Arc::downgrade(host));
     }
 
-    /// Those who serve this node's clients.
+    /// The RESP host, if any.
     pub(super) fn clients(&self) -> Option<Arc<Host>> {
         self.clients.get().and_then(Weak::upgrade)
     }
@@ -160,7 +161,7 @@ impl Peers {
         self.processes.get()
     }
 
-    /// Takes a message of a member.
+    /// Dispatches a message from a member.
     pub(super) fn receive(&self, copies: &Copies, from: &Peer, mut message: Vec<u8>) {
         match message.pop() {
             Some(CONSENSUS) => {
@@ -185,12 +186,13 @@ impl Peers {
                 }
             }
             Some(SIGHTINGS) => self.take_sightings(from.node, &message),
-            // Of a newer version.
+            // Ignore message types of newer versions.
             _ => {}
         }
     }
 
-    /// Notes who can be reached, and stays connected with `partners`; `None`: with all. To be called a few times a second.
+    /// Updates reachability and keeps connections to `partners` (`None`: all nodes). Call it several times
+    /// per second.
     pub(super) fn look(&self, partners: Option<BTreeSet<NodeId>>) {
         let are_all_connected = partners.is_none();
         self.links.keep(partners);
@@ -232,14 +234,14 @@ impl Peers {
         }
     }
 
-    /// The members that could not be reached at the last look, by their numbers among all nodes.
+    /// The members that were unreachable at the last check, by main group member ID.
     pub(super) fn absent(&self) -> HashMap<u64, Absence> {
         let absent = self.absent.read();
         let members = self.members.all().into_iter();
         members.filter_map(|(number, node)| Some((number, *absent.get(&node)?))).collect()
     }
 
-    /// Whether a node could not be reached at the last look.
+    /// The node's absence, if it was unreachable at the last check.
     pub(super) fn absence(&self, node: NodeId) -> Option<Absence> {
         self.absent.read().get(&node).copied()
     }
@@ -249,7 +251,7 @@ impl Peers {
         self.members.node_of(number).is_some_and(|node| self.can_reach(node))
     }
 
-    /// Knows where the members are, and lets those go that are none any more.
+    /// Records the members' addresses and forgets the nodes in `gone`.
     pub(super) fn follow_members<'n>(&self, members: &[Member], gone: impl Iterator<Item = &'n NodeId>) {
         for member in members.iter().filter(|member| NodeId(member.node) != self.own) {
             self.links.know(NodeId(member.node), &member.address);
@@ -271,7 +273,7 @@ impl Peers {
         let mut message = encode(&Published { is_shard, channel, text });
         message.push(PUBLISHED);
         for node in nodes.values() {
-            // A subscriber of a node that cannot be reached misses it, as one of Redis does that has lost its connection.
+            // Subscribers on an unreachable node miss the message, like disconnected Redis subscribers.
             self.links.send(*node, Class::Bulk, message.clone());
         }
     }

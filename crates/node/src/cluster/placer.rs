@@ -1,4 +1,4 @@
-//! Tables that some nodes have, from the side of those who make and use them: which nodes that are, and what is asked of them.
+//! Table placement for callers: chooses the nodes for a table and sends requests to them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,15 +15,15 @@ use super::group_links::{GroupCopy, MAIN};
 use super::groups::GroupController;
 use super::service::{Reply, Request, decode, encode};
 
-/// How long a new group may take until its nodes have it.
+/// Timeout for a new group to start on its nodes.
 const SETTLE_WITHIN: Duration = Duration::from_secs(10);
-/// How long a node may take to make a table.
+/// Timeout for creating a table on another node.
 const CREATE_WITHIN: Duration = Duration::from_secs(30);
-/// How long a forwarded command may run. That its node is gone is noticed earlier.
+/// Timeout for a forwarded command. A node failure is detected sooner.
 pub(super) const RUN_WITHIN: Duration = Duration::from_secs(600);
 pub(super) const ASK_EVERY: Duration = Duration::from_millis(100);
 
-/// What this node knows of the groups that some nodes have.
+/// This node's view of the groups that are placed on specific nodes.
 pub(super) struct ClusterTables {
     pub(super) controller: GroupController,
 }
@@ -46,12 +46,12 @@ impl ClusterTables {
         Ok(main)
     }
 
-    /// The nodes of a group that can be reached, this one left out.
+    /// The reachable nodes of a group, excluding this node.
     pub(super) fn reachable(&self, group: u32) -> Vec<NodeId> {
         let nodes = self.controller.nodes_of(group).unwrap_or_default();
         let others = nodes.into_iter().map(NodeId).filter(|node| *node != self.controller.peers.own());
         let mut nodes: Vec<NodeId> = others.filter(|node| self.controller.peers.can_reach(*node)).collect();
-        // A connection that ends under a request leaves its outcome unknown.
+        // Try stopping nodes last: if the connection closes during a request, its outcome is unknown.
         nodes.sort_by_key(|node| self.controller.peers.stopping.has(*node));
         nodes
     }
@@ -68,13 +68,13 @@ impl ClusterTables {
     }
 }
 
-/// As many copies as there are nodes, and one more with each that joins.
+/// The replica count that means one replica on every node, including nodes that join later.
 const ALL_NODES: u16 = u16::MAX;
 
-/// The nodes that a table is to have, the one that founds their group first. `placed`: the groups that keep their tables in the same way.
+/// Chooses the nodes for a table, founder first. `placed` holds the existing groups with the same storage.
 ///
 /// # Errors
-/// `BadSchema` when the cluster has not got them.
+/// `BadSchema` when the cluster lacks the requested nodes.
 fn chosen(
     placement: &Placement,
     members: &[Member],
@@ -100,7 +100,7 @@ fn chosen(
             Ok((wanted.iter().map(node).collect::<Result<_, _>>()?, None))
         }
         Placement::Count(count) => {
-            // Tables with as many copies are on the same nodes, so that one transaction can be on them.
+            // Tables with the same replica count share a group, so that a transaction can span them.
             if let Some(known) = with_copies(*count) {
                 return Ok((known.nodes.clone(), Some(*count)));
             }
@@ -126,7 +126,7 @@ fn chosen(
     }
 }
 
-/// Waits until this node's copy serves, and all others that can be reached have one.
+/// Waits until the local replica is serving and all reachable nodes have a replica.
 async fn settled(controller: &GroupController, group: u32, nodes: &[u128]) -> Result<GroupCopy, TableError> {
     let until = Instant::now() + SETTLE_WITHIN;
     loop {
@@ -166,7 +166,7 @@ impl Placer for ClusterTables {
                 let copy = settled(controller, number, &nodes).await?;
                 return Ok(GroupPlace { number, here: Some(copy.member) });
             }
-            // Its first node may be away. Then the table cannot be made.
+            // The table cannot be created while the group's first node is down.
             let mut groups = main.member.groups();
             let is_founded =
                 |groups: &BTreeMap<u32, Placed>| groups.get(&number).is_some_and(|placed| placed.is_founded);
@@ -221,7 +221,7 @@ impl Placer for ClusterTables {
             others.retain(|_, placed| placed.in_ram == now.in_ram);
             let can_reach = |node| controller.peers.can_reach(NodeId(node));
             let (nodes, copies) = chosen(&placement, &this.members(), &others, can_reach, own)?;
-            // A node that has the rows already needs not get them.
+            // List the nodes that already have the rows first. They need no transfer.
             let stays = |node: &u128| now.nodes.contains(node);
             let (mut kept, new): (Vec<u128>, Vec<u128>) = nodes.into_iter().partition(stays);
             kept.extend(new);
@@ -302,7 +302,7 @@ impl Placer for ClusterTables {
     }
 
     fn is_to_be_here(&self, group: u32) -> bool {
-        // While an eventual partition loads here, its other replicas are asked.
+        // While an eventual partition is loading here, requests go to its other replicas.
         let own = self.controller.peers.own().0;
         self.controller.catalog.eventual_partition(group).is_none()
             && self.controller.nodes_of(group).is_some_and(|nodes| nodes.contains(&own))

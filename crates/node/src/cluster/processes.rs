@@ -1,4 +1,4 @@
-//! Processes of the cluster's nodes: what they ask of each other, over the links.
+//! Carries calls and messages between processes on different nodes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -12,17 +12,17 @@ use super::copies::Copies;
 use super::peers::{Absence, PROCESSES, Peers};
 use super::service::{Reply, Request, decode, encode};
 
-/// Where clients that subscribe to it hear of nodes that come and go.
+/// The pub/sub channel for node up, down and leaving events.
 const NODE_EVENTS: &[u8] = b"__mnemon__:nodes";
 
-/// The links, by the names of nodes.
+/// The cluster links, addressed by node name.
 pub(super) struct ProcessNetwork {
     pub(super) peers: Weak<Peers>,
     pub(super) copies: Weak<Copies>,
 }
 
 impl ProcessNetwork {
-    /// A member and the way to it.
+    /// Looks up a reachable member by name.
     fn find(&self, name: &str) -> Result<(Arc<Peers>, NodeId), Error> {
         let none = |cause: &str| Error::NoConnection { node: name.to_owned(), cause: cause.to_owned() };
         let peers = self.peers.upgrade().ok_or_else(|| none("this node stops"))?;
@@ -54,7 +54,7 @@ impl Network for ProcessNetwork {
                 Ok(reply) => match decode(&reply) {
                     Some(Reply::Ran(reply)) => Ok(reply),
                     Some(Reply::Later(cause)) => Err(Error::NoConnection { node: name, cause }),
-                    // An older version: who asked sees that it makes no sense.
+                    // An older version sent this. The caller reports the empty reply as malformed.
                     _ => Ok(Vec::new()),
                 },
                 Err(cause) => Err(failure(name, within, &cause)),
@@ -89,7 +89,7 @@ fn failure(node: String, within: Duration, cause: &ClusterError) -> Error {
 }
 
 impl Peers {
-    /// Tells this node's processes and clients which nodes have come and gone.
+    /// Notifies this node's processes and clients of nodes that went up or down.
     pub(super) fn tell_of_nodes(&self, members: &[Member]) {
         let Some(processes) = self.processes() else { return };
         let absent = self.absent();
@@ -102,7 +102,7 @@ impl Peers {
         processes.set_nodes(nodes).iter().for_each(|event| self.publish_event(event));
     }
 
-    /// The same for a node that has begun to leave the cluster.
+    /// Notifies them of a node that has started to leave the cluster.
     pub(super) fn tell_of_leaving(&self, name: &str) {
         if let Some(event) = self.processes().and_then(|processes| processes.set_leaving(name)) {
             self.publish_event(&event);

@@ -1,4 +1,4 @@
-//! What operators want to know of another node, as its metrics and its log: any node of the cluster asks it for them.
+//! Forwards operator queries, such as for metrics or logs, so that any node can report on any other.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
 use super::status::ClusterStatus;
 
-/// How long another node may take; less than what a client is given.
+/// Timeout for the other node's reply. Shorter than the client's own timeout.
 const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 
 fn failure(error: &str, message: String) -> Failure {
@@ -19,21 +19,21 @@ fn failure(error: &str, message: String) -> Failure {
 }
 
 impl ClusterStatus {
-    /// Lets other nodes ask this one.
+    /// Enables this node to reply to queries from other nodes.
     pub(crate) fn connect_questions(&self, node: Weak<dyn MonitoredNode>) {
-        // It is set here only.
+        // Cannot fail: this is the only place that sets it.
         let _ = self.peers.monitored.set(node);
     }
 
-    /// How many entries of the cluster's logs some node has still to get or to apply, as far as this one knows.
+    /// The largest replication lag known to this node, in log entries not yet received or applied.
     pub(crate) fn lag(&self) -> u64 {
         self.copies.all().iter().map(|copy| copy.member.lag()).max().unwrap_or(0)
     }
 
-    /// Has another node answer a question of an operator.
+    /// Sends an operator query to the named node.
     ///
     /// # Errors
-    /// `NONODE`, `UNREACHABLE`, `UNSUPPORTED`, and what the other node refuses.
+    /// `NONODE`, `UNREACHABLE`, `UNSUPPORTED`, or the error returned by that node.
     pub(crate) async fn ask_node(&self, name: &str, question: String) -> Result<String, Failure> {
         let members = self.copies.members();
         let Some(member) = members.iter().find(|member| member.name == name) else {
@@ -60,7 +60,7 @@ impl ClusterStatus {
     }
 }
 
-/// Answers another node's question.
+/// Handles a query from another node.
 pub(super) async fn answer_question(peers: &Arc<Peers>, question: String) -> Reply {
     let Some(node) = peers.monitored.get().and_then(Weak::upgrade) else {
         return Reply::Later("it has just started".to_owned());

@@ -1,7 +1,7 @@
-//! A majority that is lost for good: one survivor goes on alone, because an operator says so.
+//! Forced recovery after permanent quorum loss: an operator makes one survivor the only member.
 //!
-//! What must stay true: nothing of this happens by itself, nor while a majority may still come to a decision. The others, should they come
-//! back, find out that they are no members any more.
+//! Invariants: recovery never starts automatically, nor while a quorum may still commit. Former members that
+//! return detect that they were removed.
 
 use std::time::Duration;
 
@@ -14,16 +14,16 @@ use super::ClusterStatus;
 use super::leaving::refused;
 use super::service::{Reply, Request, decode, encode};
 
-/// How long a survivor is waited for that is asked what it has.
+/// Timeout for asking a survivor for its last log entry.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// How long this node may take until it leads alone.
+/// Timeout for this node to become the sole leader.
 const RECOVER_WITHIN: Duration = Duration::from_secs(8);
-/// How long the others may take to show that there is a majority.
+/// How long to wait for evidence that a quorum still exists.
 const AGREE_WITHIN: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 impl ClusterStatus {
-    /// What each member has that can be reached.
+    /// Reports the last log entry of each reachable member.
     pub(crate) async fn recovery(&self) -> Result<Recovery, Failure> {
         let member = self.present()?;
         let own = member.membership().member;
@@ -51,7 +51,7 @@ impl ClusterStatus {
         Ok(Recovery { members, without_copy: self.catalog.remote_tables() })
     }
 
-    /// Lets the cluster go on with this node alone.
+    /// Makes this node the cluster's only member.
     pub(crate) async fn recover(&self, keep: &str) -> Result<(), Failure> {
         let member = self.present()?;
         let own = member.membership().member;

@@ -1,4 +1,4 @@
-//! What members do for each other when they are asked: they take nodes in, and rows.
+//! The node-to-node request protocol and its handlers.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -20,78 +20,78 @@ use super::peers::Peers;
 use super::probe::ReplicaState;
 use super::questions::answer_question;
 
-/// How long a copy that is to go waits for what was written through it.
+/// How long a retiring replica waits for its in-flight writes.
 pub(super) const RETIRE_WITHIN: Duration = Duration::from_secs(2);
 
-/// The longest answer of a table that is sent to another node, with room for what is around it.
+/// Maximum size of a forwarded request's reply, leaving space for the envelope.
 const LONGEST_ANSWER: usize = LONGEST_BODY - 64;
 
-/// What one node asks another.
+/// A request from one node to another.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
-    /// Let this node in. Its number is given by the members.
+    /// Admit this node to the cluster. The cluster assigns its member ID.
     Join {
         node: Member,
-        /// The tables that it has for itself, and its databases with so many keys.
+        /// Its local tables, and its databases with their key counts.
         kept: Vec<(String, Option<u64>)>,
     },
-    /// Let this node of the cluster into a group. As `Join`.
+    /// Admit this cluster member to a group, like `Join`.
     JoinGroup { group: u32, node: Member },
-    /// Take these rows of a group.
+    /// One part of a group's snapshot.
     Part {
         group: u32,
         #[serde(with = "serde_bytes")]
         part: Vec<u8>,
     },
-    /// Let a member of a group go.
+    /// Remove a member from a group.
     Remove { group: u32, number: u64 },
-    /// Use the copy of a group no more: the asked node is about to be removed from it.
+    /// Stop using the local replica, because the receiver is about to be removed from the group.
     Retire { group: u32 },
-    /// Apply all that the group had agreed on before.
+    /// Apply all entries that the group committed before this request.
     CatchUp { group: u32 },
-    /// What is the last entry in the log of the group of all nodes?
+    /// Return the last entry of the main group's log.
     LastEntry,
-    /// Is the asked node in a cluster?
+    /// Report whether the receiver is in a cluster.
     Meet,
-    /// Is this one a member of the group?
+    /// Report whether `number` is a member of the group.
     IsMember { group: u32, number: u64 },
-    /// Make a table of this schema, which a group of the asked node is to have.
+    /// Create a table with this schema in one of the receiver's groups.
     #[serde(with = "serde_bytes")]
     CreateTable(Vec<u8>),
-    /// Give a table, of which the asked node has a copy, to the nodes of this placement.
+    /// Move a table, of which the receiver has a replica, to this placement.
     PlaceTable { table: String, placement: String },
-    /// Run a command of a client.
+    /// Run a client command.
     #[serde(with = "serde_bytes")]
     Run(Vec<u8>),
-    /// Do what a program asks of a table.
+    /// Run a table operation of the library API.
     #[serde(with = "serde_bytes")]
     AskTable(Vec<u8>),
-    /// Do what a process asks of a function or server.
+    /// Run a process's call to a function or server.
     #[serde(with = "serde_bytes")]
     Process(Vec<u8>),
-    /// The asking node is reached at this address now.
+    /// The sender's current address.
     Here(String),
     /// Asks for the state of the node's replica of a group.
     Probe { group: u32 },
-    /// The asking node is about to leave: others are to have its partitions.
+    /// The sender is about to leave, so its partitions must move.
     Leaving,
-    /// Where do clients of Redis Cluster connect?
+    /// Return the port for Redis Cluster clients.
     ClientPort,
-    /// Take in, or tell, what was written to the tables that every node writes by itself.
+    /// A replication message for the unpartitioned eventual tables.
     #[serde(with = "serde_bytes")]
     Eventual(Vec<u8>),
-    /// What does an operator want to know of the asked node?
+    /// An operator query about the receiver.
     Question(String),
-    /// Note these alarms.
+    /// Record these alarms.
     Alarms(String),
-    /// Something about an eventual partition.
+    /// A request about an eventual partition.
     Partition(PartitionRequest),
-    /// The asking node is about to stop: others are to have what would end with it.
+    /// The sender is about to stop, so data that would be lost with it must move.
     Stopping,
 }
 
 impl Request {
-    /// The group whose copy is asked.
+    /// The group that the request addresses.
     fn group(&self) -> Option<u32> {
         match self {
             Self::JoinGroup { group, .. }
@@ -106,20 +106,20 @@ impl Request {
     }
 }
 
-/// What it is answered.
+/// The reply to a request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Reply {
     /// The node is a member.
     Joined { cluster: u128, number: u64, members: Vec<Member> },
-    /// It cannot be, and to ask again would not help.
+    /// The request failed permanently.
     Refused(String),
     /// The change may or may not have been applied.
     OutcomeUnknown(String),
-    /// Ask again.
+    /// The request failed temporarily and may be retried.
     Later(String),
-    /// It is done: what was sent or agreed on is here.
+    /// The request succeeded.
     Taken,
-    /// The node is no member any more, and most of the others know that.
+    /// The member was removed, and a quorum has applied the removal.
     Gone,
     /// The node is in no cluster yet.
     Alone { node: u128 },
@@ -127,26 +127,26 @@ pub(super) enum Reply {
     Member,
     /// The node has no copy of the group, or not yet.
     NoCopy,
-    /// There is a table of the name.
+    /// A table with that name already exists.
     TableExists,
-    /// Term and number of the last entry.
+    /// Term and index of the last entry.
     LastEntry { term: u64, number: u64 },
-    /// What the client or program is answered if no other node is able to do it: nothing was done.
+    /// The request was not executed. Holds the error to return if no other node can execute it.
     #[serde(with = "serde_bytes")]
     Unable(Vec<u8>),
-    /// What the client or program is answered.
+    /// The reply for the client or program.
     #[serde(with = "serde_bytes")]
     Ran(Vec<u8>),
-    /// Other nodes, and where the asked one has found them.
+    /// The addresses at which the receiver has found other nodes.
     Found(Vec<(u128, String)>),
-    /// The port; `None`: they cannot.
+    /// The port, or `None` if the node does not serve Redis Cluster clients.
     ClientPort(Option<u16>),
     /// The reply to a probe.
     Replica(ReplicaState),
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    // Texts, numbers and bytes: this cannot fail.
+    // Encoding strings, numbers and bytes cannot fail.
     postcard::to_stdvec(value).unwrap_or_default()
 }
 
@@ -154,7 +154,7 @@ pub(super) fn decode<'b, T: Deserialize<'b>>(bytes: &'b [u8]) -> Option<T> {
     postcard::from_bytes(bytes).ok()
 }
 
-/// The receiving side of a node.
+/// Handles messages and requests from other nodes.
 pub(super) struct Service {
     peers: Weak<Peers>,
     copies: Weak<Copies>,
@@ -236,7 +236,7 @@ impl Handler for Service {
                 Some(request @ (Request::Run(_) | Request::AskTable(_))) => {
                     match peers.forwarded.try_acquire() {
                         Ok(_running) => run_forwarded(&peers, &catalog, &request).await,
-                        // This node stops.
+                        // This node is stopping.
                         Err(_) => Reply::NoCopy,
                     }
                 }
@@ -263,8 +263,8 @@ impl Handler for Service {
 }
 
 impl Service {
-    /// Tells the copies of all groups that a node has as well, with its number in each. One that has started anew may still be known by an earlier
-    /// one, too.
+    /// Calls `what` for each local replica whose group includes `node`, passing the node's member ID. A
+    /// restarted node may also be known by an earlier ID.
     fn tell_copies(&self, node: NodeId, what: impl Fn(&RaftReplica, u64)) {
         for copy in self.copies.upgrade().iter().flat_map(|copies| copies.all()) {
             let numbers = copy.links.numbers().all().into_iter().filter(|(_, known)| *known == node);
@@ -277,7 +277,7 @@ fn unknown() -> Reply {
     Reply::Refused("this version does not know the request; upgrade the older node".to_owned())
 }
 
-/// Does what is asked of this node's copy of a group.
+/// Handles a request addressed to this node's replica of a group.
 async fn answer_of_group(catalog: &Catalog, copy: GroupCopy, request: Request, from: &Peer) -> Reply {
     match request {
         Request::JoinGroup { node, .. } => admit_to_group(&copy, node).await,
@@ -289,7 +289,7 @@ async fn answer_of_group(catalog: &Catalog, copy: GroupCopy, request: Request, f
         Request::IsMember { .. } => Reply::Member,
         Request::Retire { group } => {
             catalog.leave_group(group, true);
-            // What is still under way then is told that its outcome is not known.
+            // Requests still in flight after the timeout fail with an unknown outcome.
             drop(tokio::time::timeout(RETIRE_WITHIN, copy.member.idle()).await);
             Reply::Taken
         }
@@ -302,7 +302,7 @@ async fn answer_of_group(catalog: &Catalog, copy: GroupCopy, request: Request, f
     }
 }
 
-/// Does what a client or a program asks of a table, if this node has a copy.
+/// Runs a forwarded command or table operation, if this node has a replica.
 pub(super) async fn run_forwarded(peers: &Peers, catalog: &Catalog, request: &Request) -> Reply {
     match request {
         Request::Run(command) => run(peers, command).await,
@@ -311,7 +311,7 @@ pub(super) async fn run_forwarded(peers: &Peers, catalog: &Catalog, request: &Re
     }
 }
 
-/// Runs a command of another node's client.
+/// Runs a command from another node's client.
 async fn run(peers: &Peers, command: &[u8]) -> Reply {
     let Some((host, command)) = peers.clients().zip(Forwarded::decode(command)) else { return Reply::NoCopy };
     let answer = host.run_forwarded(command).await.map(|reply| {
@@ -321,7 +321,7 @@ async fn run(peers: &Peers, command: &[u8]) -> Reply {
     ran(answer, |cause| ForwardedReply::Done(format!("-TOOLARGE {cause}\r\n").into_bytes()).encode())
 }
 
-/// Begins at once what a process asks, so that its requests and messages keep their order.
+/// Starts a process request immediately, so that a process's requests and messages stay in order.
 fn answer_process(peers: Option<&Peers>, from: &Peer, request: &[u8]) -> BoxFuture<'static, Vec<u8>> {
     let member = peers.filter(|peers| peers.members.number_of(from.node).is_some());
     let answer = member.and_then(Peers::processes).map(|processes| processes.answer(request));
@@ -333,7 +333,7 @@ fn answer_process(peers: Option<&Peers>, from: &Peer, request: &[u8]) -> BoxFutu
     })
 }
 
-/// Sends an answer, or why it cannot be sent. `None`: there is no copy here, and nothing was done.
+/// Builds the reply, or an error if it is too large. `None` means no local replica, so nothing was executed.
 fn ran(answer: Option<(Vec<u8>, bool)>, refuse: impl FnOnce(String) -> Vec<u8>) -> Reply {
     match answer {
         Some((answer, false)) => Reply::Unable(answer),

@@ -1,7 +1,8 @@
-//! Which nodes are gone, by the word of others: in a large cluster a node is connected with few.
+//! Gossip-based failure detection for large clusters, where each node is connected to only a few others.
 //!
-//! Who is connected with a node notices when that ends or begins again, and tells its neighbours. They tell theirs what is new to them, and a node that
-//! hears that it is gone itself says that it is not. Each change has a number, and the highest holds.
+//! A node reports to its neighbours when a connection is lost or restored, and they forward any report that
+//! is new to them. A node that is reported as down refutes the report. As with incarnation numbers in SWIM,
+//! each change has a number and the highest wins.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +13,10 @@ use serde::{Deserialize, Serialize};
 use super::peers::Peers;
 use super::service::{decode, encode};
 
-/// The last byte of messages that tell of it.
+/// The type byte of gossip messages.
 pub(super) const SIGHTINGS: u8 = 4;
 
-/// How a node was seen.
+/// A node's observed state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Seen {
     #[default]
@@ -24,33 +25,34 @@ pub(super) enum Seen {
     Silent,
 }
 
-/// A node, the number of the change, and how it was seen.
+/// A node ID, the change number and the observed state.
 pub(super) type Sighting = (u128, u64, Seen);
 
 #[derive(Default)]
 struct Known {
-    /// What is known of nodes that were ever gone.
+    /// The latest state of each node that has ever been reported down.
     all: BTreeMap<NodeId, (u64, Seen)>,
-    /// How this node has seen those that it was connected with.
+    /// This node's own observations of the nodes it has been connected to.
     own: BTreeMap<NodeId, Seen>,
 }
 
-/// What is known of the nodes.
+/// The gossiped node states.
 #[derive(Default)]
 pub(super) struct Sightings(Mutex<Known>);
 
 impl Sightings {
-    /// How others have seen a node.
+    /// A node's state according to gossip.
     pub(super) fn of(&self, node: NodeId) -> Seen {
         self.0.lock().all.get(&node).map(|(_, seen)| *seen).unwrap_or_default()
     }
 
-    /// That node was never met and is missing for long: others are told, as if it had been there.
+    /// Treats a long-missing node that never connected as previously present, so that its absence is
+    /// gossiped.
     pub(super) fn miss(&self, node: NodeId) {
         self.0.lock().own.entry(node).or_default();
     }
 
-    /// Notes how this node sees another one with which it stays connected. Gives what others have to be told.
+    /// Records a direct observation of a neighbour. Returns the change to gossip, if any.
     pub(super) fn note(&self, node: NodeId, reachability: Reachability) -> Option<Sighting> {
         let seen = match reachability {
             Reachability::Connected => Seen::Present,
@@ -59,7 +61,7 @@ impl Sightings {
             Reachability::Unused => return None,
         };
         let known = &mut *self.0.lock();
-        // One that was never met may be about to be.
+        // A node that has never connected may still be starting.
         let before = if seen == Seen::Present {
             known.own.insert(node, seen)
         } else {
@@ -74,7 +76,7 @@ impl Sightings {
         Some((node.0, number + 1, seen))
     }
 
-    /// Takes what another node tells, and gives what was new in it. This node itself, `own`, is there.
+    /// Merges received gossip and returns the new entries. Refutes reports that `own`, this node, is down.
     fn take(&self, own: NodeId, sightings: Vec<Sighting>) -> Vec<Sighting> {
         let known = &mut self.0.lock().all;
         let mut news = Vec::new();
@@ -95,7 +97,7 @@ impl Sightings {
         self.0.lock().all.iter().map(|(node, (number, seen))| (node.0, *number, *seen)).collect()
     }
 
-    /// Forgets those that are no members any more.
+    /// Forgets a removed member.
     pub(super) fn forget(&self, node: NodeId) {
         let known = &mut *self.0.lock();
         known.all.remove(&node);
@@ -104,7 +106,7 @@ impl Sightings {
 }
 
 impl Peers {
-    /// Tells these nodes how others were seen.
+    /// Sends gossip to the given nodes.
     fn tell_sightings(&self, to: impl Iterator<Item = NodeId>, sightings: &[Sighting]) {
         if sightings.is_empty() {
             return;
@@ -112,18 +114,18 @@ impl Peers {
         let mut message = encode(&sightings);
         message.push(SIGHTINGS);
         for node in to {
-            // One that does not hear it hears all when it is reached again.
+            // A node that misses this message receives the full state when it reconnects.
             let _ = self.links().send(node, Class::Consensus, message.clone());
         }
     }
 
-    /// Tells the nodes with which this one stays connected what it has seen, and all that is known to those that it has just reached.
+    /// Sends `news` to all connected nodes, and the full state to the newly connected nodes in `reached`.
     pub(super) fn share_sightings(&self, news: &[Sighting], reached: &[NodeId]) {
         self.tell_sightings(self.links().connected().into_iter(), news);
         self.tell_sightings(reached.iter().copied(), &self.sightings.all());
     }
 
-    /// Takes what another node has seen or heard, and passes on what is new.
+    /// Merges gossip from another node and forwards the new entries.
     pub(super) fn take_sightings(&self, from: NodeId, message: &[u8]) {
         let Some(sightings) = decode(message) else { return };
         let news = self.sightings.take(self.own(), sightings);

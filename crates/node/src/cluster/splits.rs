@@ -1,4 +1,4 @@
-//! Network splits as this node has seen them: who fell silent, for how long, and what was refused meanwhile.
+//! History of the network splits seen by this node: silent nodes, duration and refused writes.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -6,7 +6,7 @@ use mnemon_http::api;
 use mnemon_replica::RaftReplica;
 use parking_lot::Mutex;
 
-/// Splits that are remembered, the latest ones.
+/// Number of recent splits to retain.
 const KEPT: usize = 100;
 /// How long a killed process may seem silent before its port is closed.
 const DYING_MS: u64 = 2_000;
@@ -16,21 +16,21 @@ struct Split {
     began_ms: u64,
     /// By the monotonic clock.
     since_ms: u64,
-    /// `None`: it goes on.
+    /// `None` while the split lasts.
     lasted_ms: Option<u64>,
-    /// While it goes on, what had been refused before it.
+    /// Writes refused during the split. While it lasts, holds the counter's value at its start.
     refused: u64,
 }
 
-/// The splits since this node has started.
+/// The splits since this node started.
 #[derive(Default)]
 pub(crate) struct Splits(Mutex<VecDeque<Split>>);
 
-/// How things stand at a node at some moment.
+/// A sample of the node's clocks and its refused-write counter.
 pub(super) struct Moment {
     pub(super) now_ms: u64,
     pub(super) monotonic_ms: u64,
-    /// All writes that were ever refused for want of a majority.
+    /// Total number of writes refused for lack of a quorum.
     pub(super) refused: u64,
 }
 
@@ -42,7 +42,7 @@ impl Moment {
 }
 
 impl Splits {
-    /// Notes which nodes are silent now.
+    /// Records which nodes are currently silent.
     pub(super) fn note(&self, silent: Vec<String>, now: &Moment) {
         let mut splits = self.0.lock();
         let going_on = splits.back_mut().filter(|split| split.lasted_ms.is_none());
@@ -78,7 +78,8 @@ impl Splits {
         }
     }
 
-    /// Forgets a split that has just begun if its nodes turn out to have stopped: a process that is being killed answers nothing for a moment.
+    /// Discards a recent split if its nodes turn out to have stopped. A process that is being killed is
+    /// briefly silent.
     pub(super) fn withdraw(&self, is_stopped: impl Fn(&str) -> bool, now: &Moment) {
         let mut splits = self.0.lock();
         let is_young = |split: &Split| {
@@ -92,7 +93,7 @@ impl Splits {
         }
     }
 
-    /// Those known, the latest last.
+    /// The recorded splits, oldest first.
     pub(super) fn list(&self, now: &Moment) -> Vec<api::Split> {
         let show = |split: &Split| api::Split {
             nodes: split.names(),

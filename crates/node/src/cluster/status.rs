@@ -1,4 +1,4 @@
-//! What operators see of the cluster: its nodes, and where its tables are.
+//! Cluster status for operators: nodes and table placement.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use super::groups::GroupController;
 use super::peers::Peers;
 use super::splits::{Moment, Splits};
 
-/// For how long nobody may lead before clients are sent elsewhere.
+/// How long the cluster may be leaderless before the node reports that it is not ready.
 const LEADERLESS_MS: u64 = 5_000;
 
-/// What operators see of the cluster, and have done to it.
+/// The operator's handle for inspecting and administering the cluster.
 #[derive(Clone)]
 pub(crate) struct ClusterStatus {
     pub(super) state: watch::Receiver<State>,
@@ -31,12 +31,12 @@ pub(crate) struct ClusterStatus {
     pub(super) controller: GroupController,
     pub(super) splits: Arc<Splits>,
     pub(super) lab: bool,
-    /// The command that starts this node; empty where the program has not said.
+    /// The command that starts this node, or empty if not configured.
     pub(super) start: String,
 }
 
 impl ClusterStatus {
-    /// Why clients should go to another node, if they should.
+    /// Why the node is not ready for clients, or `None` if it is.
     pub(crate) fn failure(&self) -> Option<String> {
         match &*self.state.borrow() {
             State::Entering(cause) => return Some(format!("the node is joining its cluster: {cause}")),
@@ -57,7 +57,7 @@ impl ClusterStatus {
         }
     }
 
-    /// The members, by their numbers.
+    /// The members, in order of member ID.
     pub(crate) fn nodes(&self) -> Vec<api::Node> {
         let Some(member) = self.member.borrow().clone() else { return Vec::new() };
         let (status, own) = (member.status().borrow().clone(), member.membership().member);
@@ -89,7 +89,7 @@ impl ClusterStatus {
         status.members.iter().map(show).collect()
     }
 
-    /// Tables that some nodes have, by the nodes that have them.
+    /// The replica groups with their tables and nodes.
     pub(crate) fn placement(&self) -> Vec<api::Group> {
         let member = self.member.borrow().clone();
         let moves = member.as_ref().map(|main| self.controller.next_moves(main)).unwrap_or_default();
@@ -120,13 +120,13 @@ impl ClusterStatus {
         strong.chain(eventual).map(show).filter(|group| !group.tables.is_empty()).collect()
     }
 
-    /// None while the node is joining.
+    /// Empty while the node is joining.
     pub(super) fn members(&self) -> Vec<Member> {
         let member = self.member.borrow();
         member.as_ref().map(|member| member.status().borrow().members.clone()).unwrap_or_default()
     }
 
-    /// Cuts this node off from those that `cut` names, and from no others.
+    /// Simulates a network split from exactly the nodes named in `cut`.
     pub(crate) fn cut_off(&self, cut: &api::CutOff) -> Result<(), api::Failure> {
         if !self.lab {
             let message = "this node was not started with --lab".to_owned();
@@ -142,17 +142,19 @@ impl ClusterStatus {
         Ok(())
     }
 
-    /// The network splits that this node has seen since its start, the latest last.
+    /// The network splits that this node has seen since startup, oldest first.
     pub(crate) fn splits(&self) -> Vec<api::Split> {
         let member = self.member.borrow();
         member.as_ref().map(|member| self.splits.list(&Moment::at(member))).unwrap_or_default()
     }
 }
 
-/// How many of the nodes of a strong group must be up. Of two, the group of all nodes lets either go on; of more, a majority of the voters has to be left.
+/// How many nodes of a strong group must be up. With two replicas, the main group lets either continue alone.
+/// With more, a majority of the voters is required.
 fn needed_of(copies: usize, up: usize) -> usize {
     let voters = copies.min(VOTERS_MAX);
     let (majority, learners) = (voters / 2 + 1, copies - voters);
-    // Those that are down may be learners or voters: as long as a majority may be up, the tables count as usable with no node to spare.
+    // The nodes that are down may be learners or voters. While a quorum is possible, the tables count as
+    // available with no node to spare.
     if copies <= 2 { 1 } else { up.clamp(majority, majority + learners) }
 }

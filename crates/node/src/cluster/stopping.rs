@@ -1,7 +1,7 @@
-//! What a node does that stops in good order, so that a rolling restart empties no cache and fails no request.
+//! Graceful shutdown, so that a rolling restart empties no cache and fails no request.
 //!
-//! It hands on the partitions that would end with it, those in RAM with one copy, and gets a share again when it is back. It tells the other
-//! nodes to forward their requests elsewhere, and answers those that it has.
+//! The node hands over its single-copy RAM partitions, and receives a share again after it restarts. It asks
+//! the other nodes to forward requests elsewhere, and completes those it has already received.
 
 use std::time::Duration;
 
@@ -14,18 +14,19 @@ use super::group_links::MAIN;
 use super::groups::GroupController;
 use super::service::{Request, encode};
 
-/// Between two announcements, and how long the answers are waited for.
+/// Interval between stop announcements, and the timeout for their replies.
 const ANNOUNCE_EVERY: Duration = Duration::from_millis(300);
-/// The node stops all the same when no partition has gone for so long, or no node has led the cluster.
+/// The node stops anyway if no partition moves for this long, or if there is no leader for
+/// `LEADER_WITHIN_MS`.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(60);
 const LEADER_WITHIN_MS: u64 = 3_000;
-/// How long forwarded requests are waited for.
+/// How long to wait for running forwarded requests.
 const FORWARDED_WITHIN: Duration = Duration::from_secs(2);
-/// More forwarded requests than can be under way.
+/// A permit count larger than any possible number of concurrent forwarded requests.
 pub(super) const FORWARDED_MAX: u32 = 1 << 28;
 
 impl GroupController {
-    /// How many such partitions this node has or is getting; `None`: the cluster has none.
+    /// The number of single-copy RAM partitions on or moving to this node, or `None` if the cluster has none.
     fn only_copies(&self) -> Option<usize> {
         let mut all = self.catalog.everything_partitioned();
         all.retain(|(_, of)| of.partition_layout.in_ram && of.partition_layout.copies == 1);
@@ -38,7 +39,7 @@ impl GroupController {
         (!all.is_empty()).then(|| here + self.peers.eventual.get().map_or(0, EventualReplicas::handing_over))
     }
 
-    /// Tells the nodes that can be reached that this one stops. Gives them.
+    /// Announces the shutdown to all reachable nodes and returns them.
     pub(super) async fn announce_stop(&self) -> Vec<NodeId> {
         let peers = &self.peers;
         let others: Vec<NodeId> =
@@ -52,21 +53,21 @@ impl GroupController {
         others
     }
 
-    /// Waits for the requests that other nodes have forwarded to this one, and takes no more: they go to another copy.
+    /// Waits for running forwarded requests, then refuses new ones so that they go to another replica.
     pub(super) async fn finish_forwarded(&self) {
         let all = timeout(FORWARDED_WITHIN, self.peers.forwarded.acquire_many(FORWARDED_MAX)).await;
         self.peers.forwarded.close();
         drop(all);
     }
 
-    /// Waits until other nodes have these partitions, or cannot take them.
+    /// Waits until other nodes have taken over the single-copy RAM partitions, or are unable to.
     pub(super) async fn hand_on_only_copies(&self) {
         let Some((main, mut least)) = self.copies.get(MAIN).zip(self.only_copies()) else { return };
         tracing::info!(partitions = least, "other nodes get the partitions that only this one has in RAM");
         let (peers, mut moved_at) = (&self.peers, Instant::now());
         loop {
             let others = self.announce_stop().await;
-            // A step towards this node may have been under way.
+            // A move to this node may already have been in progress.
             sleep(ANNOUNCE_EVERY).await;
             let Some(left @ 1..) = self.only_copies() else { return };
             if left < least {

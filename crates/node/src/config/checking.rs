@@ -1,4 +1,4 @@
-//! Which settings of a node go together.
+//! Validation of node settings.
 
 use mnemon_table::schema::{Placement, Storage};
 
@@ -6,10 +6,10 @@ use crate::cluster_settings::multicast_group;
 use crate::config::NodeBuilder;
 use crate::error::NodeError;
 
-/// The setting that cannot be, and why.
+/// On failure, the name of the invalid setting and the reason.
 pub(super) type Checked = Result<(), (&'static str, String)>;
 
-/// The longest name of a node, in bytes.
+/// Maximum length of a node name, in bytes.
 const NAME_MAX: usize = 255;
 
 impl NodeBuilder {

@@ -1,4 +1,4 @@
-//! Erlang nodes: how they find this one, and what they may do.
+//! Settings for connections from Erlang nodes.
 
 use mnemon_erlang::ErlangConfig;
 use mnemon_resp::UserSpec;
@@ -10,7 +10,7 @@ use crate::users;
 #[derive(Default)]
 pub(crate) struct ErlangSettings {
     pub(crate) config: Option<ErlangConfig>,
-    /// The user whose rights they have.
+    /// The user whose permissions apply to Erlang nodes.
     pub(crate) user: Option<String>,
 }
 
@@ -26,16 +26,17 @@ impl ErlangSettings {
 }
 
 impl NodeBuilder {
-    /// Lets Erlang and Elixir nodes connect that know the cookie, and use the tables as `docs/erlang.md` of the repository tells. What they
-    /// say is not encrypted, so give a loopback address unless the network itself is trusted. Default: none can.
+    /// Accepts connections from Erlang and Elixir nodes that have the cookie; see `docs/erlang.md` in the
+    /// repository. The traffic is not encrypted, so use a loopback address unless the network is trusted.
+    /// Default: disabled.
     #[must_use]
     pub fn erlang(mut self, config: ErlangConfig) -> Self {
         self.servers.erlang.config = Some(config);
         self
     }
 
-    /// The user whose rights on tables Erlang nodes have: one of [`NodeBuilder::user`], or `default`, who may do everything. Default:
-    /// they have no rights.
+    /// The user whose table permissions apply to Erlang nodes: one added with [`NodeBuilder::user`], or
+    /// `default`, which has full access. Default: Erlang nodes have no permissions.
     #[must_use]
     pub fn erlang_user(mut self, name: impl Into<String>) -> Self {
         self.servers.erlang.user = Some(name.into());

@@ -1,4 +1,4 @@
-//! The line protocol: where it is served, and what its buckets are.
+//! Settings for the line protocol server and its buckets.
 
 use std::net::SocketAddr;
 
@@ -32,8 +32,8 @@ impl LineSettings {
 }
 
 impl NodeBuilder {
-    /// Serves the line protocol on this address; port 0 takes a free one. Default: none. It knows no password, so give a
-    /// loopback address unless the network itself is trusted.
+    /// Serves the line protocol on this address. Port 0 selects a free port. The protocol has no
+    /// authentication, so use a loopback address unless the network is trusted. Default: no server.
     #[must_use]
     pub fn line(mut self, address: SocketAddr) -> Self {
         self.servers.lines.address = Some(address);
@@ -47,21 +47,22 @@ impl NodeBuilder {
         self
     }
 
-    /// Which nodes of the cluster have these tables. Default: those that have tables of which nothing is said.
+    /// Placement of the bucket tables. Default: the node's default placement.
     #[must_use]
     pub fn line_copies(mut self, placement: Placement) -> Self {
         self.servers.lines.copies = Some(placement);
         self
     }
 
-    /// Divides each of these tables into so many partitions, on as many nodes each as `line_copies` says. Default: none is divided.
+    /// Splits each bucket table into this many partitions, each with `line_copies` replicas. Default: not
+    /// partitioned.
     #[must_use]
     pub fn line_partitions(mut self, partitions: u32) -> Self {
         self.servers.lines.partitions = Some(partitions);
         self
     }
 
-    /// Clients of the line protocol at the same time. Default: 1,024.
+    /// Maximum number of concurrent line protocol clients. Default: 1,024.
     #[must_use]
     pub fn line_max_clients(mut self, clients: usize) -> Self {
         self.servers.lines.max_clients = Some(clients);

@@ -1,4 +1,4 @@
-//! Redis clients: where they connect, who they are, and what they may use.
+//! Settings for Redis clients: addresses, users and limits.
 
 use std::net::SocketAddr;
 
@@ -17,7 +17,7 @@ pub(crate) struct RespSettings {
     pub(crate) tls: Option<TlsSettings>,
     pub(crate) bounds: Bounds,
     pub(crate) keyspace_events: KeyspaceEvents,
-    /// For clients that speak to clusters of Redis.
+    /// The listen address for Redis Cluster clients.
     pub(crate) cluster_address: Option<SocketAddr>,
 }
 
@@ -38,68 +38,70 @@ impl RespSettings {
 }
 
 impl NodeBuilder {
-    /// Serves Redis clients on this address; port 0 takes a free one. Default: no server, the node is embedded only.
-    /// Without a password every client may do everything, so give a loopback address then.
+    /// Serves Redis clients on this address. Port 0 selects a free port. Without a password every client has
+    /// full access, so use a loopback address in that case. Default: no server; the node is embedded only.
     #[must_use]
     pub fn resp(mut self, address: SocketAddr) -> Self {
         self.servers.clients.address = Some(address);
         self
     }
 
-    /// Threads that serve Redis clients. More threads serve more requests at once, each costs some memory. Default:
-    /// half the cores, at least one, which leaves the others to the program that embeds the node.
+    /// Number of threads that serve Redis clients. More threads handle more concurrent requests, and each
+    /// uses some memory. Default: half the cores (at least one), leaving the rest to the embedding program.
     #[must_use]
     pub fn resp_threads(mut self, threads: usize) -> Self {
         self.servers.clients.threads = Some(threads);
         self
     }
 
-    /// Redis clients at the same time; further ones are told so and closed. Default: 10,000, as Redis.
+    /// Maximum number of concurrent Redis clients. Further clients receive an error and are disconnected.
+    /// Default: 10,000, as in Redis.
     #[must_use]
     pub fn max_clients(mut self, clients: usize) -> Self {
         self.servers.clients.bounds.max_clients = clients;
         self
     }
 
-    /// The password of Redis clients that say no user's name; they may do everything. Only its SHA-256 is kept once the
-    /// node runs. Default: none, every client is trusted.
+    /// The password of the `default` user, which has full access. A running node keeps only its SHA-256 hash.
+    /// Default: none, so every client is trusted.
     #[must_use]
     pub fn password(mut self, password: impl Into<String>) -> Self {
         self.servers.clients.password = Some(password.into());
         self
     }
 
-    /// A user with rights on some tables, beside the one of [`NodeBuilder::password`]. Default: none.
+    /// Adds a user with permissions on specific tables, alongside the user of [`NodeBuilder::password`].
+    /// Default: none.
     #[must_use]
     pub fn user(mut self, user: UserSpec) -> Self {
         self.servers.clients.users.push(user);
         self
     }
 
-    /// Serves Redis clients over TLS. Default: plainly only.
+    /// Serves Redis clients over TLS. Default: no TLS.
     #[must_use]
     pub fn tls(mut self, settings: TlsSettings) -> Self {
         self.servers.clients.tls = Some(settings);
         self
     }
 
-    /// What Redis clients may use, [`NodeBuilder::max_clients`] included. Default: see [`Bounds`].
+    /// Resource limits for Redis clients, including [`NodeBuilder::max_clients`]. Default: see [`Bounds`].
     #[must_use]
     pub fn bounds(mut self, bounds: Bounds) -> Self {
         self.servers.clients.bounds = bounds;
         self
     }
 
-    /// The keyspace events that Redis clients are told of, as Redis's `notify-keyspace-events`. Clients can change them with `CONFIG SET`
-    /// until the node ends. Default: none.
+    /// The keyspace events published to Redis clients, like Redis's `notify-keyspace-events`. Clients can
+    /// override this with `CONFIG SET` until the node stops. Default: none.
     #[must_use]
     pub fn keyspace_events(mut self, events: KeyspaceEvents) -> Self {
         self.servers.clients.keyspace_events = events;
         self
     }
 
-    /// Where clients connect that speak to clusters of Redis, which find `db0` if it is partitioned. Needs [`cluster`](Self::cluster) and
-    /// [`resp`](Self::resp). Default: none.
+    /// Serves Redis Cluster clients on this address. They can use `db0` if it is partitioned. Requires
+    /// [`cluster`](Self::cluster) and [`resp`](Self::resp). Default: none.
     #[cfg(feature = "cluster")]
     #[must_use]
     pub fn resp_cluster(mut self, address: SocketAddr) -> Self {

@@ -1,4 +1,4 @@
-//! What the servers of a node are started with. Each is a cargo feature of its own.
+//! Settings of the node's servers. Each server is a separate cargo feature.
 
 use super::checking::Checked;
 #[cfg(feature = "erlang")]

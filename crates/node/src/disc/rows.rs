@@ -1,7 +1,7 @@
-//! The work that rows on disc only give: writing what has changed, and compacting what was written.
+//! Background work for disk-only tables: flushing changes and compacting flushed files.
 //!
-//! What must stay true: neither owns anything. Killed at any moment, changes stay in memory and in the log, and the next one
-//! goes on.
+//! Invariant: neither process owns any state. If one is killed, the changes remain in memory and in the log,
+//! and its replacement continues the work.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +13,14 @@ use tokio::time::timeout;
 
 use super::Disc;
 
-/// Where the rows are, in the data directory.
+/// The subdirectory of the data directory that holds the rows.
 pub(crate) const DIRECTORY: &str = "rows";
-/// How soon changes that could not be written are tried again.
+/// Retry delay after a failed flush.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// How soon it is seen that checkpoints have written rows.
+/// How often compaction checks for rows flushed by checkpoints.
 const COMPACT_EVERY: Duration = Duration::from_secs(5);
 
-/// What wakes it.
+/// Wake-up signals for the flush and compaction processes.
 pub(super) struct RowsWork {
     changed: Arc<Notify>,
     written: Notify,
@@ -36,11 +36,11 @@ impl RowsWork {
 }
 
 impl Disc {
-    /// Writes changes of rows when there are many, without end.
+    /// Flushes changed rows whenever they reach the threshold. Never returns.
     pub(crate) async fn write_rows(self: Arc<Self>) {
         let mut failure = None;
         loop {
-            // The time is over when what failed is to be tried again.
+            // The timeout triggers the retry of a failed flush.
             let _ = timeout(RETRY_AFTER, self.rows.changed.notified()).await;
             self.work(
                 Store::flush_due,
@@ -52,7 +52,7 @@ impl Disc {
         }
     }
 
-    /// Compacts rows, without end.
+    /// Compacts rows. Never returns.
     pub(crate) async fn compact_rows(self: Arc<Self>) {
         let mut failure = None;
         loop {
@@ -62,7 +62,7 @@ impl Disc {
         }
     }
 
-    /// Does it on a thread that may block; a failure is told of once.
+    /// Runs `work` on a blocking thread. A repeated failure is logged only once.
     async fn work(
         &self,
         work: fn(&Store) -> Result<(), StoreError>,

@@ -1,4 +1,4 @@
-//! How the data directory is doing, for metrics, `ctl status` and `/readyz`.
+//! Data directory statistics for metrics, `ctl status` and `/readyz`.
 
 #[cfg(feature = "http")]
 use mnemon_disc::log::LATENCY_CLASSES;
@@ -22,13 +22,13 @@ pub(super) struct History {
 #[derive(Debug)]
 pub(super) struct Made {
     pub(super) report: CheckpointReport,
-    /// When, by the ticker of the data directory.
+    /// Completion time, on the data directory's monotonic clock.
     pub(super) ended_us: u64,
     pub(super) took_us: u64,
 }
 
 impl Disc {
-    /// What there is to tell. Takes short locks of the log.
+    /// Collects the statistics. Briefly locks the log.
     #[cfg(feature = "http")]
     pub(crate) fn facts(&self) -> DiscStatistics {
         let (status, statistics) = (self.log.status(), self.log.statistics());

@@ -1,7 +1,7 @@
-//! Putting a repaired data directory in the place of the broken one, file by file.
+//! Replaces a damaged data directory with the repaired one, file by file.
 //!
-//! What must stay true: wherever this is interrupted, the next repair goes on from there, and until then no node starts: a mark
-//! in the directory says how far it is.
+//! Invariant: a marker file records the progress. After an interruption the next repair resumes from it, and
+//! no node starts until then.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -13,21 +13,21 @@ use mnemon_disc::REPAIR_MARK;
 use super::failed;
 use crate::error::NodeError;
 
-/// Where the broken files go, with a number.
+/// Prefix of the numbered directory that receives the damaged files.
 const ASIDE: &str = "broken";
-/// The lock, which stays where it is.
+/// The lock file, which is never moved.
 const LOCK: &str = "lock";
 
-/// What is under way.
+/// The current phase of the exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     /// Broken files are moved aside.
     Aside,
-    /// Good ones are moved into their place.
+    /// Repaired files are moved into place.
     Place,
 }
 
-/// Moves the broken files aside, and those of the draft into their place. Gives where the broken ones are.
+/// Moves the damaged files aside and the draft's files into place. Returns the location of the damaged files.
 ///
 /// # Errors
 /// `Data`.
@@ -39,7 +39,7 @@ pub(super) fn begin(path: &Path, draft: &Path) -> Result<PathBuf, NodeError> {
     finish(path, draft, Phase::Aside, &name)
 }
 
-/// Goes on with what was interrupted, if anything was.
+/// Resumes an interrupted exchange, if any.
 ///
 /// # Errors
 /// `Data`.
@@ -73,7 +73,7 @@ fn finish(path: &Path, draft: &Path, phase: Phase, name: &str) -> Result<PathBuf
     Ok(aside)
 }
 
-/// Says durably how far it is.
+/// Durably records the current phase.
 fn mark(path: &Path, phase: Phase, name: &str) -> Result<(), NodeError> {
     let (file, new) = (path.join(REPAIR_MARK), path.join(format!("{REPAIR_MARK}.new")));
     let word = if phase == Phase::Aside { "aside" } else { "place" };

@@ -1,7 +1,8 @@
-//! Where partitions go next: a pure function of where they are and how the nodes stand.
+//! Plans partition moves as a pure function of the current placement and the node states.
 //!
-//! In this order: each partition gets its copies; these go to different zones; each table is spread evenly; so are all tables together.
-//! No step gives up anything that comes earlier in that order, so the steps end, and a node that joins gets its share of each table and no more.
+//! The goals, in priority order: every partition has its number of replicas; they are in different zones;
+//! each table is spread evenly; all tables together are spread evenly. No step sacrifices a higher-priority
+//! goal, so the plan terminates and a joining node receives exactly its share of each table.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,43 +16,43 @@ pub(super) struct Assignment {
     pub(super) in_ram: bool,
 }
 
-/// A partition is to be on other nodes.
+/// A change to the set of nodes that hold one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) table: usize,
     pub(super) partition: usize,
     pub(super) nodes: Vec<u128>,
-    /// Its rows are gone, and it begins anew.
+    /// The rows are lost, so the partition is recreated empty.
     pub(super) is_empty: bool,
 }
 
-/// How a node stands.
+/// A node's state, as far as it affects placement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NodeState {
-    /// It can get partitions.
+    /// Can receive partitions.
     Up,
-    /// It keeps what it has.
+    /// Unreachable, but keeps its partitions.
     Away,
-    /// The same, but what it had in RAM is gone.
+    /// Like `Away`, but its RAM data is lost.
     Ended,
-    /// It gives away what would end with it.
+    /// Gives up the partitions that would be lost when it stops.
     Stopping,
-    /// It gives away all that it has.
+    /// Gives up all of its partitions.
     Leaving,
 }
 
-/// All that is planned by.
+/// The planner's input.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Plan {
     pub(super) tables: Vec<Assignment>,
-    /// A node that is missing here is lost: others are to have what it had.
+    /// A node that is not listed is lost, and its replicas are reassigned.
     pub(super) nodes: BTreeMap<u128, NodeState>,
     pub(super) zones: BTreeMap<u128, String>,
-    /// Partitions that stay where they are, each with its table first.
+    /// Partitions that must not move, as (table, partition).
     pub(super) skipped: BTreeSet<(usize, usize)>,
 }
 
-/// Copies by node.
+/// Number of replicas per node.
 type Counts = BTreeMap<u128, usize>;
 
 fn count<'a>(tables: impl IntoIterator<Item = &'a Assignment>) -> Counts {
@@ -62,7 +63,7 @@ fn count<'a>(tables: impl IntoIterator<Item = &'a Assignment>) -> Counts {
     counts
 }
 
-/// Each step, as if those before it were done.
+/// Yields each step assuming that the previous steps have completed.
 impl Iterator for Plan {
     type Item = Step;
 
@@ -86,7 +87,7 @@ enum Reason {
     AllTables,
 }
 
-/// The plan as one table sees it.
+/// The plan for one table.
 struct TablePlan<'p> {
     plan: &'p Plan,
     table: usize,
@@ -109,32 +110,32 @@ impl<'p> TablePlan<'p> {
         self.plan.nodes.get(&node) == Some(&state)
     }
 
-    /// The partitions for which there may be steps, with their nodes.
+    /// The partitions that are not skipped, with their nodes.
     fn partitions(&self) -> impl Iterator<Item = (usize, &Vec<u128>)> {
         let all = self.plan.tables[self.table].partitions.iter().enumerate();
         all.filter(|(partition, _)| !self.plan.skipped.contains(&(self.table, *partition)))
     }
 
-    /// A node's copies of this table, and of all.
+    /// A node's replica count for this table and for all tables.
     fn load(&self, node: u128) -> (usize, usize) {
         let of = |counts: &Counts| counts.get(&node).copied().unwrap_or(0);
         (of(&self.own), of(self.total))
     }
 
-    /// How many others of these nodes are in a node's zone.
+    /// How many of `nodes`, other than `node` itself, are in its zone.
     fn in_zone_of(&self, node: u128, nodes: &[u128]) -> usize {
         let Some(zone) = self.plan.zones.get(&node) else { return 0 };
         nodes.iter().filter(|other| **other != node && self.plan.zones.get(other) == Some(zone)).count()
     }
 
-    /// The best node for a copy beside those that stay. `holders`: all that have the partition.
+    /// The best node for a new replica alongside `staying`. `holders` lists all current holders.
     fn best_node(&self, holders: &[u128], staying: &[u128]) -> Option<u128> {
         let free = || self.up.iter().copied().filter(|node| !holders.contains(node));
         let alone = free().find(|node| self.in_zone_of(*node, staying) == 0);
         alone.or_else(|| free().min_by_key(|node| self.in_zone_of(*node, staying)))
     }
 
-    /// A step for the first partition that has too few copies, or too many.
+    /// A step for the first partition that has too few or too many replicas.
     fn repair(&self) -> Option<Step> {
         let Assignment { copies, in_ram, .. } = &self.plan.tables[self.table];
         let goes = |node| {
@@ -149,7 +150,7 @@ impl<'p> TablePlan<'p> {
                 nodes = vec![self.best_node(&[], &[])?];
                 (1..*copies).for_each(|_| nodes.extend(self.best_node(&nodes, &nodes)));
             } else if nodes.is_empty() {
-                // No node could give the rows to another.
+                // No node is left to copy the rows from.
                 return None;
             } else if staying.len() < *copies
                 && let Some(node) = self.best_node(&nodes, &staying)
@@ -163,7 +164,7 @@ impl<'p> TablePlan<'p> {
                 if nodes.len() <= *copies && !is_shrinking {
                     return None;
                 }
-                // A node that goes keeps the rows until one has them that is up.
+                // A departing node keeps the rows until a remaining node that is up has them.
                 let is_absent = |node| self.is(node, NodeState::Away) || self.is(node, NodeState::Ended);
                 let rank = |node| {
                     (
@@ -196,7 +197,7 @@ impl<'p> TablePlan<'p> {
         }
     }
 
-    /// The move that improves most, of partitions whose nodes are all up.
+    /// The most beneficial move among the partitions whose nodes are all up.
     fn best_move(&self) -> Option<(Reason, Step)> {
         let partitions = &self.plan.tables[self.table].partitions;
         let movable =
@@ -209,7 +210,7 @@ impl<'p> TablePlan<'p> {
         let (partition, from, (reason, to)) = moves
             .min_by_key(|(_, from, (reason, to))| (*reason, Reverse(self.load(*from)), self.load(*to)))?;
         let mut nodes = partitions[partition].clone();
-        // An only copy goes by the next step, when the new one has the rows.
+        // A sole replica is removed in the next step, once the new replica has the rows.
         if nodes.len() > 1 {
             nodes.retain(|node| *node != from);
         }

@@ -1,6 +1,6 @@
-//! Moving an eventual partition to other nodes, for the node that leads the cluster.
+//! Moves an eventual partition to other nodes. Runs on the main group's leader.
 //!
-//! What must stay true: a replica is removed when those that stay have its rows, or when its node is lost.
+//! Invariant: a replica is removed only after the remaining replicas have its rows, or when its node is lost.
 
 use std::time::Duration;
 
@@ -15,11 +15,11 @@ use crate::cluster::group_links::MAIN;
 use crate::cluster::groups::GroupController;
 use crate::cluster::service::{Reply, Request, decode, encode};
 
-/// How long new replicas are waited for at a time. They go on loading after that.
+/// How long one attempt waits for new replicas. They continue loading after the timeout.
 const LOAD_WITHIN: Duration = Duration::from_secs(60);
 
 impl GroupController {
-    /// Lets these nodes have a partition, and no others. `is_lost`: a node that is not waited for.
+    /// Places a partition on exactly `nodes`. Does not wait for nodes for which `is_lost` returns true.
     pub(in crate::cluster) async fn move_eventual(
         &self,
         group: u32,
@@ -49,7 +49,7 @@ impl GroupController {
                 sleep(PAUSE / 4).await;
             }
         }
-        // Another node may lead by now, and have decided otherwise.
+        // Another node may have become leader and chosen a different placement.
         let main = self.copies.get(MAIN).ok_or("this node stops")?.member;
         main.read().await.map_err(|cause| cause.to_string())?;
         if main.leader() != Some(main.membership().member) || current()?.replicas != between.replicas {

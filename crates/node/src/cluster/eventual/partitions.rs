@@ -1,8 +1,11 @@
-//! The life of this node's replica of an eventual partition: it loads the rows, serves them, and hands its last writes over.
+//! Lifecycle of a local replica of an eventual partition: it loads the rows, serves them, and finally hands
+//! over its last writes.
 //!
-//! What must stay true:
-//! - A replica serves once it has loaded from all others that can be reached. Until then this node forwards requests to them.
-//! - Replicas exchange rows only when each knows the other by its id. So none reads from a replica that keeps no tombstones for it.
+//! Invariants:
+//! - A replica serves only after loading from all reachable replicas. Until then this node forwards requests
+//!   to them.
+//! - Two replicas exchange rows only when each knows the other's ID, so a replica never reads from one that
+//!   does not retain tombstones for it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,9 +26,10 @@ use crate::cluster::groups::GroupController;
 use crate::cluster::peers::Peers;
 use crate::cluster::service::Reply;
 
-/// How long a new replica waits for others that cannot be reached: its node may not have connected to them yet.
+/// How long a new replica waits for unreachable replicas. Its node may not have connected to them yet.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
-/// How long a removed replica waits for them. Later they get its writes when they compare all rows with another one.
+/// How long a removed replica waits for unreachable replicas. After that, they receive its writes through
+/// anti-entropy with another replica.
 const REACH_ALL_WITHIN: Duration = Duration::from_secs(10);
 
 /// This node's replica of a partition.
@@ -45,7 +49,7 @@ enum Phase {
     HandingOver,
 }
 
-/// What a node is asked about an eventual partition.
+/// A request about an eventual partition.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::cluster) enum PartitionRequest {
     /// A message from one replica to another.
@@ -56,7 +60,7 @@ pub(in crate::cluster) enum PartitionRequest {
         #[serde(with = "serde_bytes")]
         message: Vec<u8>,
     },
-    /// Does this replica serve, with all rows of those?
+    /// Asks whether replica `id` is serving and has all rows of the replicas `of`.
     HasRows { group: u32, id: u64, of: Vec<u64> },
 }
 
@@ -83,7 +87,7 @@ impl PartitionRequest {
 }
 
 impl EventualReplicas {
-    /// Of how many partitions this node has writes that no other may have yet.
+    /// The number of partitions for which this node may hold the only copy of some writes.
     pub(in crate::cluster) fn handing_over(&self) -> usize {
         self.partitions.lock().values().filter(|own| own.phase == Phase::HandingOver).count()
     }
@@ -110,7 +114,8 @@ impl GroupController {
         Some(self.replicas_of(&partition).into_iter().map(|replica| replica.node).collect())
     }
 
-    /// The id of the replica that this node is to have of a partition, and the other replicas. Neither when it was dropped.
+    /// The ID of the partition's replica assigned to this node, and the other replicas. Both are empty if the
+    /// partition was dropped.
     pub(super) fn own_and_others(&self, group: u32) -> (Option<u64>, Vec<Remote>) {
         let mut all =
             self.catalog.eventual_partition(group).map(|of| self.replicas_of(&of)).unwrap_or_default();
@@ -125,7 +130,7 @@ impl GroupController {
         groups.any(|group| !serves(group) && self.own_and_others(group).0.is_some())
     }
 
-    /// Runs a replica of each partition that this node is to have. Ends with the node.
+    /// Runs a replica for each partition assigned to this node, until the node stops.
     pub(super) async fn keep_eventual_partitions(&self, main: &Arc<RaftReplica>) {
         let (mut tables, mut members) = (self.catalog.watch_tables(), main.status());
         let (mut tasks, mut running) = (JoinSet::new(), BTreeSet::new());
@@ -150,7 +155,7 @@ impl GroupController {
         }
     }
 
-    /// Runs one replica until it is removed from its partition, or that is dropped.
+    /// Runs one replica until it is removed from its partition or the partition is dropped.
     async fn run_replica(&self, main: &RaftReplica, group: u32, id: u64) -> Result<(), TableError> {
         let (mut tables, mut members) = (self.catalog.watch_tables(), main.status());
         let Some((replicas, partition)) =
@@ -196,12 +201,12 @@ impl GroupController {
         drop(replication);
         self.hand_writes_over(&route, group, &replica).await;
         replicas.partitions.lock().remove(&group);
-        // Freeing the rows may take its time.
+        // Freeing the rows can be slow.
         drop(spawn_blocking(move || drop((served, replica))).await);
         Ok(())
     }
 
-    /// Gives the last writes of a removed replica to all remaining ones that can be reached, and to one at least.
+    /// Sends a removed replica's last writes to all reachable remaining replicas. Waits for at least one.
     async fn hand_writes_over(&self, route: &Route, group: u32, replica: &Arc<EventualReplica>) {
         let remaining: Vec<u64> = self.own_and_others(group).1.iter().map(|other| other.id).collect();
         let (writes, mut done) = (replica.retire(&remaining), BTreeSet::new());
@@ -214,7 +219,7 @@ impl GroupController {
                     done.insert(other.id);
                 }
             }
-            // The partition may have moved on meanwhile.
+            // The partition may have moved again in the meantime.
             let (have, lack): (Vec<Remote>, Vec<Remote>) =
                 self.own_and_others(group).1.into_iter().partition(|other| done.contains(&other.id));
             let are_away = lack.iter().all(|other| !self.peers.can_reach(other.node));
@@ -226,7 +231,7 @@ impl GroupController {
     }
 }
 
-/// Whether the other replica has taken all of a hand-over. `ask` sends it a message and returns the answer.
+/// Sends a hand-over and returns whether the peer accepted all of it. `ask` performs one request.
 pub(super) async fn send_all<F: Future<Output = Option<Vec<u8>>>>(
     replica: &Arc<EventualReplica>,
     mut writes: HandOver,

@@ -1,4 +1,4 @@
-//! Carries the writes of one eventual replica to the other replicas of its tables, and fetches what it lacks.
+//! Sends an eventual replica's writes to its peers and fetches the rows that it lacks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,11 +15,12 @@ use crate::cluster::peers::Peers;
 use crate::cluster::service::{Reply, Request, decode, encode};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
-/// How often nodes tell each other how much they know while one of them waits for that.
+/// How often replicas exchange their progress while one of them is waiting for it.
 const TELL_EVERY: Duration = Duration::from_secs(1);
-/// How often all rows are compared, though nothing is known to be missing.
+/// Interval of full anti-entropy, which runs even when no rows are known to be missing.
 const COMPARE_EVERY: Duration = Duration::from_secs(600);
-/// Between two messages of a partition. A node has many, and each gets few of its writes: without a pause most would travel alone.
+/// Batching delay between two messages of a partition. A node has many partitions with few writes each, so
+/// without the delay most messages would carry a single write.
 const BATCH_FOR: Duration = Duration::from_millis(10);
 
 /// A replica on another node.
@@ -30,16 +31,16 @@ pub(super) struct Remote {
     pub(super) name: String,
 }
 
-/// The way from one replica to the others.
+/// Routes messages from one replica to its peers.
 #[derive(Clone)]
 pub(super) struct Route {
     pub(super) peers: Arc<Peers>,
-    /// The partition's group and this replica's id; `None` for the tables of all nodes.
+    /// The partition's group and this replica's ID, or `None` for the unpartitioned tables.
     pub(super) partition: Option<(u32, u64)>,
 }
 
 impl Route {
-    /// Sends a message. `None`: there was no answer.
+    /// Sends a message and returns the reply, or `None` if there was none.
     pub(super) async fn ask(&self, to: &Remote, message: Vec<u8>) -> Option<Vec<u8>> {
         let request = match self.partition {
             Some((group, from)) => {
@@ -54,7 +55,7 @@ impl Route {
     }
 }
 
-/// The tasks of one replica. They end when this is dropped.
+/// The replication tasks of one replica. Dropping it aborts them.
 pub(super) struct Replication {
     route: Route,
     replica: Arc<EventualReplica>,
@@ -70,7 +71,7 @@ impl Replication {
         Self { route, replica, remotes, tasks, senders: HashMap::new() }
     }
 
-    /// These are the other replicas from now on.
+    /// Replaces the set of peer replicas.
     pub(super) fn set_remotes(&mut self, remotes: Vec<Remote>) {
         if *self.remotes.borrow() == remotes {
             return;
@@ -78,7 +79,7 @@ impl Replication {
         while self.tasks.try_join_next().is_some() {}
         for (gone, task) in self.senders.extract_if(|remote, _| !remotes.contains(remote)) {
             task.abort();
-            // A new node of its name takes its id over, and must not wait for the answer of the old one.
+            // A new node with the same name inherits the ID and must not wait for the old node's reply.
             self.replica.not_told(gone.id);
         }
         self.replica.set_peers(remotes.iter().map(|remote| (remote.id, remote.name.clone())).collect());
@@ -91,7 +92,7 @@ impl Replication {
     }
 }
 
-/// Sends one other replica what is written here. Goes on until it is aborted.
+/// Sends local writes to one peer. Runs until aborted.
 async fn send_writes(route: Route, replica: Arc<EventualReplica>, to: Remote) {
     let mut told_at = Instant::now();
     loop {
@@ -129,7 +130,7 @@ async fn send_writes(route: Route, replica: Arc<EventualReplica>, to: Remote) {
     }
 }
 
-/// Asks for what is missing here, and forgets what all know to be gone.
+/// Fetches missing rows, and purges tombstones that all replicas have seen.
 async fn maintain(route: Route, replica: Arc<EventualReplica>, mut remotes: watch::Receiver<Vec<Remote>>) {
     let (mut forgot_at, mut compared_at) = (Instant::now(), Instant::now());
     loop {
@@ -156,7 +157,7 @@ async fn maintain(route: Route, replica: Arc<EventualReplica>, mut remotes: watc
     }
 }
 
-/// Gets from another replica what it has and this one has not.
+/// Runs anti-entropy: fetches the rows that `from` has and this replica lacks.
 async fn repair(route: &Route, replica: &Arc<EventualReplica>, from: &Remote) {
     let mut repair = replica.repair_from(from.id);
     while let Some(request) = repair.request() {
