@@ -1,4 +1,5 @@
-//! How many other members have what was agreed on: for those who want more than a majority.
+//! Counts the other members that have applied the committed entries, for callers that need more than a
+//! quorum.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,25 +9,26 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::engine::Links;
 
-/// How long a member is waited for before it is asked again.
+/// Timeout of one catch-up request, after which it is repeated.
 const ASK_FOR: Duration = Duration::from_secs(2);
-/// Between two looks whether one that could not be reached is back.
+/// Delay before asking a member again.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// Waits until so many of these members (`None`: all that can be reached) have applied what was agreed on before, and says how many have.
+/// Waits until `wanted` of these members (`None`: all reachable ones) have applied the entries committed so
+/// far. Returns how many have.
 pub(crate) async fn copied(
     links: Arc<dyn Links>,
     members: Vec<u64>,
     wanted: Option<usize>,
     within: Option<Duration>,
 ) -> usize {
-    // Longer than the clock goes is forever.
+    // A timeout that overflows the clock means no timeout.
     let until = within.and_then(|within| Instant::now().checked_add(within));
     let mut asked = JoinSet::new();
     for member in members {
         let links = links.clone();
         asked.spawn(async move {
-            // Asking one that cannot answer would take the whole time.
+            // Without `wanted`, skip unreachable members, which would use up the whole timeout.
             while wanted.is_some() || links.unreachable_ms(member).is_none() {
                 if links.has_caught_up(member, ASK_FOR).await {
                     return true;

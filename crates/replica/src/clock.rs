@@ -1,6 +1,6 @@
-//! The time of a group: that of its leader, as each copy has heard it last, plus what has passed since.
+//! The group clock: the last time received from the leader plus the time elapsed since.
 //!
-//! So records expire on all nodes within the same few milliseconds, whatever their system clocks say.
+//! Records therefore expire on all nodes within a few milliseconds, regardless of their system clocks.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
@@ -10,22 +10,24 @@ use mnemon_store::{Clock, SystemClock};
 
 use crate::lease_clock::LeaseClock;
 
-/// A leader's time that is so much older than what was heard before has been on its way for long; beyond, it was set back.
+/// A leader timestamp up to this much behind the local estimate is attributed to network delay. A larger
+/// difference means that the leader's clock was set back.
 const DELAY_MAX_MS: i64 = 500;
 
-/// A copy's clock. It advances with the [`LeaseClock`].
+/// A replica's clock. It advances with the [`LeaseClock`].
 pub struct GroupClock {
     monotonic_clock: Box<dyn MonotonicClock>,
     /// An arbitrary instant that stands for the reading 0 of `monotonic_clock`.
     origin: Option<Instant>,
-    /// What is to be added to the ticker's milliseconds.
+    /// Added to the monotonic milliseconds to obtain the group time.
     offset_ms: AtomicI64,
-    /// What this node takes for the time when it leads.
+    /// This node's own time source, used while it is the leader.
     own: Box<dyn Fn() -> u64 + Send + Sync>,
 }
 
 impl GroupClock {
-    /// A clock that shows `own` until it hears from a leader, and follows it while this node leads.
+    /// Creates a clock that uses `own` until it receives a leader's time, and whenever this node is the
+    /// leader.
     #[must_use]
     pub fn new(own: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
         Self::with(Box::new(LeaseClock), Box::new(own))
@@ -42,13 +44,13 @@ impl GroupClock {
         i64::try_from(self.monotonic_clock.now_us() / 1000).unwrap_or(i64::MAX)
     }
 
-    /// This node gives the time.
+    /// Adopts this node's own time.
     pub(crate) fn lead(&self) {
         let own_ms = i64::try_from((self.own)()).unwrap_or(i64::MAX);
         self.offset_ms.store(own_ms.saturating_sub(self.passed_ms()), Ordering::Relaxed);
     }
 
-    /// The leader has said that it was this time.
+    /// Adopts the time received from the leader.
     pub(crate) fn follow(&self, leader_ms: u64) {
         let leader_ms = i64::try_from(leader_ms).unwrap_or(i64::MAX);
         let (heard, known) =

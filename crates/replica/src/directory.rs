@@ -1,7 +1,7 @@
-//! Where a member keeps its copy of the group: the newest snapshot, and the log behind it.
+//! A member's directory, which stores the latest snapshot and the log after it.
 //!
-//! The manifest's `meta` says all that is not rows: who this member is, the entry that the snapshot is of, the hard state of then, and what
-//! the machine and the store know beside rows.
+//! The manifest's `meta` field holds everything except rows: the member's identity, the snapshot's index and
+//! term, the hard state at that time, and the metadata of the state machine and the store.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -21,10 +21,11 @@ use crate::wire::{HardStateRecord, Voters};
 
 /// The format of [`SnapshotMeta`].
 const FORMAT: u16 = 1;
-/// The index and term that a group begins with. Not with an empty log: later members would never learn who the first ones were.
+/// The initial index and term of a group. Starting above zero forces later members to load a snapshot,
+/// without which they would never learn the initial membership.
 pub(crate) const BEGINNING: u64 = 5;
 
-/// All of a copy but its rows, as of one entry.
+/// A replica's state at one log index, excluding the rows.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotMeta {
     pub(crate) format: u16,
@@ -36,10 +37,11 @@ pub(crate) struct SnapshotMeta {
     pub(crate) term: u64,
     pub(crate) voters: Voters,
     pub(crate) hard: HardStateRecord,
-    /// Grows when another member's snapshot takes the place of all that was here. Records of the log that were made before are void.
+    /// Incremented when another member's snapshot replaces the local state. Log records with a lower age are
+    /// ignored.
     pub(crate) age: u64,
     pub(crate) machine: StateMachine,
-    /// What the store must know of its tables.
+    /// The store's table metadata.
     #[serde(with = "serde_bytes")]
     pub(crate) tables: Vec<u8>,
 }
@@ -49,7 +51,7 @@ impl SnapshotMeta {
         SnapshotMark { index: self.index, term: self.term, voters: self.voters.clone() }
     }
 
-    /// What later versions have added stands behind the rest, where earlier ones do not look.
+    /// Encodes the metadata. Newer fields are appended at the end, where older versions ignore them.
     pub(crate) fn to_bytes(&self) -> Result<Vec<u8>, StoreError> {
         let mut bytes = encode(self)?;
         let in_ram = self.machine.groups.placed.iter().filter(|(_, placed)| placed.in_ram);
@@ -62,7 +64,7 @@ impl SnapshotMeta {
     }
 
     /// # Errors
-    /// `Damaged` for bytes that are none, and for those of a newer version.
+    /// `Damaged` if the bytes are invalid or in a newer format.
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, GroupError> {
         let damaged = |cause: String| GroupError::Damaged(format!("the image of the tables: {cause}"));
         let (mut snapshot, added) =
@@ -91,20 +93,20 @@ impl SnapshotMeta {
 /// Which member of which cluster a directory belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Membership {
-    /// The cluster's number.
+    /// The cluster ID.
     pub cluster: u128,
-    /// The member's number in the group.
+    /// The member's ID in the group.
     pub member: u64,
 }
 
-/// A member's directory, or one that is to become that.
+/// A member's directory, possibly not yet initialized.
 pub struct GroupDirectory {
     directory: DataDirectory,
     snapshot: Option<SnapshotMeta>,
 }
 
 impl GroupDirectory {
-    /// Opens a directory and locks it. A new one gets a lasting number, made of the random bytes.
+    /// Opens and locks a directory. A new directory gets a permanent node ID from `random`.
     ///
     /// # Errors
     /// `Disc`, `Damaged`.
@@ -112,13 +114,13 @@ impl GroupDirectory {
         Self::on(Arc::new(FsDisc::open(path)?), random)
     }
 
-    /// The same on any disc.
+    /// Like `open`, on any disk implementation.
     ///
     /// # Errors
     /// `Disc`, `Damaged`.
     pub fn on(disc: Arc<dyn Disc>, random: impl FnOnce() -> [u8; 16]) -> Result<Self, GroupError> {
         let directory = DataDirectory::on(disc, random)?;
-        // An older manifest would bring back an older vote.
+        // Falling back to an older manifest could restore an older vote.
         if let Some(cause) = directory.damaged().first() {
             return Err(GroupError::Damaged(cause.to_string()));
         }
@@ -127,19 +129,19 @@ impl GroupDirectory {
         Ok(Self { directory, snapshot })
     }
 
-    /// The lasting number of the directory.
+    /// The directory's permanent node ID.
     #[must_use]
     pub fn node(&self) -> u128 {
         u128::from_be_bytes(self.directory.node().0)
     }
 
-    /// Whose it is; `None`: nobody's yet.
+    /// The member that owns the directory, or `None` if it is not initialized.
     #[must_use]
     pub fn membership(&self) -> Option<Membership> {
         self.snapshot.as_ref().map(|snapshot| Membership { cluster: snapshot.cluster, member: snapshot.own })
     }
 
-    /// Founds the group of this number. All its first members begin with the same list, and each with its own number of it.
+    /// Founds a group. Every initial member passes the same `members`, and its own ID as `own`.
     ///
     /// # Errors
     /// `Disc`; `AlreadyMember`.
@@ -166,7 +168,8 @@ impl GroupDirectory {
         })
     }
 
-    /// Notes that the group has taken this member in, and who the others are. It gets everything else from them.
+    /// Records that this member was admitted, and the other members. The remaining state arrives in a
+    /// snapshot.
     ///
     /// # Errors
     /// `Disc`; `AlreadyMember`.
@@ -185,7 +188,7 @@ impl GroupDirectory {
             voters: Voters::default(),
             hard: HardStateRecord::default(),
             age: 0,
-            // The group's number comes with its tables.
+            // The real group number arrives with the snapshot.
             machine: StateMachine::knowing(0, members),
             tables: store.group_snapshot()?.tables().to_vec(),
         })
@@ -208,20 +211,20 @@ impl GroupDirectory {
     }
 }
 
-/// A snapshot on its way into a directory: its rows are there, and count when it is published.
+/// A snapshot whose rows are written, but which takes effect only when it is published.
 pub(crate) struct Unpublished {
     pub(crate) snapshot: SnapshotMeta,
     pub(crate) checkpoints: Vec<CheckpointRef>,
 }
 
 impl Unpublished {
-    /// Lets the snapshot count, with the log from there on.
+    /// Makes this the current snapshot, with the log starting at `log_from`.
     pub(crate) fn publish(&self, directory: &mut DataDirectory, log_from: u64) -> Result<(), GroupError> {
         Ok(directory.publish(log_from, self.checkpoints.clone(), self.snapshot.to_bytes()?)?)
     }
 }
 
-/// Who a file belongs to, and where it is.
+/// The disk and node ID needed to write files into the directory.
 pub(crate) fn place(directory: &DataDirectory) -> (Arc<dyn Disc>, NodeId) {
     (directory.disc().clone(), directory.node())
 }

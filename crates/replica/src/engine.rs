@@ -1,4 +1,5 @@
-//! The engine of a member of a group: it alone talks to the library and writes to the copy's store. `engine/driver.rs` runs it.
+//! The engine of a group member: the only code that calls the Raft library and writes to the replica's store.
+//! `engine/driver.rs` runs it.
 
 mod announcing;
 mod applying;
@@ -51,67 +52,67 @@ use peer_activity::PeerActivity;
 use quiescence::Quiescence;
 use thrifty::Delayed;
 
-/// Ticks between two attempts to write the log on a full disc.
+/// Ticks between attempts to write the log on a full disk.
 const FULL_DISC_TICKS: u64 = 4;
-/// Looks for a member that may vote, in ticks.
+/// Ticks between checks for a voter change.
 const PROMOTION_TICKS: u64 = 4;
 
-/// The ways from one member to the others. Frames may be lost, come late, twice and in another order.
+/// The transport between members. Frames may be lost, delayed, duplicated or reordered.
 pub trait Links: Send + Sync + 'static {
-    /// Sends a frame to the member of this number. Must not wait.
+    /// Sends a frame to member `to`. Must not block.
     fn send(&self, to: u64, frame: Vec<u8>);
 
-    /// Sends a part of the tables to a member, and waits until that has it. Blocks.
+    /// Sends one part of a snapshot and blocks until the member has received it.
     ///
     /// # Errors
-    /// Why it has not arrived; all parts are sent again then.
+    /// The reason for the failure. The whole snapshot is then sent again.
     fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), String>;
 
-    /// Whether a member has, within this time, applied all that was agreed on before the call.
+    /// Whether the member applies all entries committed before this call within the timeout.
     fn has_caught_up(&self, member: u64, within: Duration) -> Pin<Box<dyn Future<Output = bool> + Send>>;
 
-    /// For how long a member has not been reachable; `None`: it is.
+    /// How long the member has been unreachable, or `None` if it is reachable.
     fn unreachable_ms(&self, member: u64) -> Option<u64>;
 
-    /// These are the members from now on, and where they are reached.
+    /// Reports the current members and their addresses.
     fn members_changed(&self, members: &[members::Member]);
 }
 
-/// What an engine is woken by.
+/// An event that wakes the engine.
 pub(crate) enum Input {
     Frame(Frame),
-    /// The copy has new proposals or reads, or the disc has done something.
+    /// There are new proposals or reads, or a disk operation has completed.
     Look,
-    /// The task of a group in RAM has left work to the thread.
+    /// The task of a RAM group has deferred work to the thread.
     Resume,
     Change(MemberChange),
     HandOver(u64),
-    /// An operator wants this member to vote alone.
+    /// An operator forces this member to become the only voter.
     Alone,
-    /// These members vote no more.
+    /// These members were excluded from voting.
     Excluded(BTreeSet<u64>),
     Fence,
     /// This member starts a new generation, after members up to this ID.
     StartGeneration(members::Member, u64),
     Lost(u64),
-    /// The connection to a member has ended, or nothing has come through it for so many milliseconds.
+    /// The connection to a member has closed, or has been silent for the given number of milliseconds.
     Parted(u64, u64),
     Arrived(Box<Arrived>),
     Done(Done),
     End,
 }
 
-/// Wakes an engine when the disc has synced something.
+/// Wakes the engine when a log sync completes.
 pub(crate) struct Wakeup(pub(crate) Sender<Input>);
 
 impl Wake for Wakeup {
     fn wake(self: Arc<Self>) {
-        // An engine that has ended needs not be woken.
+        // Ignore the error if the engine has stopped.
         let _ = self.0.send(Input::Look);
     }
 }
 
-/// What an engine works with besides its member.
+/// The engine's dependencies, apart from its Raft member.
 pub(crate) struct EngineContext {
     pub(crate) shared: Arc<Shared>,
     pub(crate) links: Arc<dyn Links>,
@@ -125,50 +126,52 @@ pub(crate) struct Engine {
     pub(crate) member: Member,
     pub(crate) machine: StateMachine,
     journal: Journal,
-    /// Writes and syncs the log on this thread, which waits for that anyway. `None`: a thread of the log does.
+    /// Writes and syncs the log on the engine's thread, which would have to wait for the sync anyway. `None`
+    /// if the log's own thread does it.
     pub(crate) committer: Option<Committer>,
     around: EngineContext,
-    /// What this copy's snapshot says of it beside the tables.
+    /// The metadata of this replica's current snapshot.
     base: SnapshotMeta,
     sent: Sent,
-    /// Proposals for the next entry, when this member leads.
+    /// Proposals queued for the next entry while this member is the leader.
     waiting: Vec<Proposal>,
     reads: Reads,
     leasing: Leasing,
-    /// Whether the store's time is that of a leader: of the first that was heard, or of this member.
+    /// Whether the store's time has been initialized from a leader, which may be this member.
     has_time: bool,
-    /// The last term in which this member has given the entries their time.
+    /// The last term in which this member timestamped entries.
     timed_term: u64,
-    /// Work that others are to do; see [`Self::done`].
+    /// Jobs to run on other threads; see [`Self::done`].
     pub(crate) jobs: Vec<Job>,
     writing: SnapshotState,
     arrived: Option<Unpublished>,
-    /// This member leads and has just applied entries: proposals may have waited for that.
+    /// Set when the leader has just applied entries, which may unblock queued proposals.
     has_committed: bool,
     announcement: Announcement,
     delayed: Delayed,
-    /// How many callers were answered since the task last looked.
+    /// Number of callers that received a reply in the task's current turn.
     answered: usize,
-    /// Work that may take long, and has to be done before anything else.
+    /// Potentially slow work that must be done before anything else.
     postponed: Option<Work>,
-    /// Entries that are committed. Only the task leaves any, and they are applied before anything else is done.
+    /// Committed entries not yet applied. Only the task leaves any here, and they are applied before other
+    /// work.
     unapplied: VecDeque<raft::eraftpb::Entry>,
     ticks: u64,
-    /// The tick from which on another member may be asked to lead as this one's disc is full.
+    /// The earliest tick for the next leadership transfer caused by a full disk.
     next_hand_over: u64,
-    /// The tick from which on the log is written again that has found the disc full.
+    /// The earliest tick for retrying a log write after the disk was full.
     next_write: u64,
-    /// The tick at which something was last heard of a leader.
+    /// The tick of the last message from a leader.
     heard: u64,
     peer_activity: PeerActivity,
     quiescence: Quiescence,
     fence: Fence,
-    /// Each entry that was applied.
+    /// Every applied entry.
     #[cfg(test)]
     pub(crate) history: Vec<(u64, Vec<u8>)>,
 }
 
-/// The term and leader that own proposals were sent to, and up to which number.
+/// The term and leader to which local proposals were sent, and the highest proposal number sent.
 #[derive(Default)]
 struct Sent {
     to: (u64, u64),
@@ -178,7 +181,7 @@ struct Sent {
     since_ms: u64,
 }
 
-/// How far a snapshot of this copy is.
+/// Progress of writing a local snapshot.
 enum SnapshotState {
     None,
     Writing(Behind),
@@ -259,15 +262,15 @@ impl Engine {
                 self.stir();
                 self.waiting.extend(proposals);
             }
-            // For the member that this node was before it started anew.
+            // Addressed to the member ID that this node had before it restarted.
             Frame::Raft { message, .. } if message.to != self.base.own => {}
             Frame::Raft { message, .. } if self.fence.blocks(message.from) => {}
             Frame::Quiesce { to, .. } if to != self.base.own => {}
             Frame::Quiesce { from, term, word, .. } => self.take_quiesce(from, term, word),
             Frame::Raft { message, .. } if !self.stir_by(&message) => {}
-            // Comes with the tables, and not before them.
+            // A snapshot message is handled only once its tables have arrived.
             Frame::Raft { message, .. } if is_snapshot(&message) => {}
-            // The leader that was heard may have a lease.
+            // Do not vote: the current leader may still hold a lease.
             Frame::Raft { message, .. } if asks_for_vote(&message) && self.is_bound() => {}
             Frame::Raft { time_ms, message } => {
                 let (from, is_word) = (message.from, is_word_of_leader(&message));
@@ -286,7 +289,7 @@ impl Engine {
         }
     }
 
-    /// Whether a leader was heard in the last election's time. So it is taken to be after a start.
+    /// Whether a leader's message arrived within the last election timeout. Also true right after startup.
     fn is_bound(&self) -> bool {
         self.ticks - self.heard < self.around.timing.election_ticks as u64
     }
@@ -326,16 +329,16 @@ impl Engine {
         Ok(())
     }
 
-    /// Does what there is to be done.
+    /// Performs all pending work.
     ///
     /// # Errors
-    /// Why this copy cannot go on.
+    /// An error that is fatal for this replica.
     pub(crate) fn work(&mut self) -> Result<(), GroupError> {
         self.work_on(Runner::Thread)?;
         self.make_snapshot()
     }
 
-    /// Proposes, sends and applies, up to the first work that is too long for `runner`.
+    /// Proposes, sends and applies until it reaches work that is too slow for `runner`.
     fn work_on(&mut self, runner: Runner) -> Result<(), GroupError> {
         self.begin_start();
         self.end_lease_of_follower();
@@ -352,12 +355,12 @@ impl Engine {
         }
     }
 
-    /// Whether the task has left something for later.
+    /// Whether the task has deferred any work.
     fn is_interrupted(&self) -> bool {
         self.postponed.is_some() || !self.unapplied.is_empty()
     }
 
-    /// To be called before anything is sent: it may be a vote for the next leader.
+    /// Must be called before sending anything, because a message may be a vote for the next leader.
     fn end_lease_of_follower(&self) {
         if !self.member.is_leader() {
             self.leasing.follow(&self.around.shared.lease);
@@ -372,7 +375,8 @@ impl Engine {
                     return Ok(());
                 }
                 self.carry_out(work)?;
-                // A follower's task acknowledges first: the leader waits for that, and not for the rows.
+                // A follower's task acknowledges before applying, because the leader waits only for the
+                // acknowledgement.
                 if runner == Runner::Thread || self.member.is_leader() {
                     self.apply_committed(runner)?;
                     if self.is_interrupted() {
@@ -387,7 +391,8 @@ impl Engine {
         }
     }
 
-    /// Writes and syncs what was appended. On a full disc that waits for some ticks, as all of it is written again.
+    /// Writes and syncs the appended records. On a full disk it backs off for a few ticks, because each retry
+    /// rewrites all of them.
     fn write_log(&mut self) -> Result<(), GroupError> {
         let Some(committer) = self.committer.as_mut().filter(|_| self.ticks >= self.next_write) else {
             return Ok(());
@@ -405,7 +410,8 @@ impl Engine {
         }
     }
 
-    /// Lets proposals and questions leave as soon as it is certain that no later start has the same number.
+    /// Enables proposals and read requests once the start number is durable, so that no later start can reuse
+    /// it.
     fn begin_start(&mut self) {
         if !self.reads.has_begun()
             && let Some(start) = self.journal.start()
@@ -459,7 +465,7 @@ impl Engine {
         }
     }
 
-    /// Proposes something as the copy's callers do.
+    /// Submits a proposal as a caller of the replica would.
     #[cfg(test)]
     pub(crate) fn propose_for_test(
         &self,
@@ -468,7 +474,7 @@ impl Engine {
         self.around.shared.proposals.lock().add(self.around.shared.applied(), body, self.now_ms())
     }
 
-    /// Whether none of this copy's proposals waits for an answer.
+    /// Whether this replica has no pending proposals.
     #[cfg(test)]
     pub(crate) fn is_idle_for_test(&self) -> bool {
         self.around.shared.proposals.lock().is_empty()

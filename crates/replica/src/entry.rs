@@ -1,4 +1,4 @@
-//! What an entry of a group's log holds: the proposals that waited at the leader, and its time.
+//! The contents of a log entry: a batch of proposals and the leader's time.
 
 use mnemon_store::{Check, Commit, GuardedChange, NewTable, Occupied, Op, SchemaChange, StoreError, TableId};
 use postcard::ser_flavors::Size;
@@ -10,26 +10,27 @@ use crate::placement::GroupChange;
 /// One entry.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Entry {
-    /// The leader's time, which replaces the proposers': expiry means the same on every copy. It never goes back.
+    /// The leader's time. It replaces the proposers' times, so that expiry is identical on every replica. It
+    /// never decreases.
     pub(crate) time_ms: u64,
     pub(crate) proposals: Vec<Proposal>,
 }
 
-/// Who proposes: a member since one of its starts.
+/// Identifies a proposer: a member and one of its starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Proposer {
     pub(crate) member: u64,
-    /// Grows from start to start.
+    /// Increases with every restart.
     pub(crate) start: u64,
 }
 
-/// Something a copy asks the group to do.
+/// A request from a replica to its group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Proposal {
     pub(crate) proposer: Proposer,
-    /// Counts a proposer's proposals from 1. They are applied in this order, each once.
+    /// The proposer's sequence number, from 1. Proposals are applied exactly once, in this order.
     pub(crate) number: u64,
-    /// The entry that the proposer had applied before it looked at a schema.
+    /// The proposer's applied index before it read any schema.
     pub(crate) made_at: u64,
     /// A [`Body`].
     #[serde(with = "serde_bytes")]
@@ -43,30 +44,30 @@ impl Proposal {
     }
 }
 
-/// What is asked for. Variants are appended only: their places are what the bytes say.
+/// The content of a proposal. Only append variants, because their positions are part of the log format.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Body<'a> {
     Commit(#[serde(borrow)] Commit<'a>),
     Schema(SchemaChange),
-    /// A table with all that belongs to it.
+    /// Creates a table with its definition and indexes.
     Table(NewTable),
-    /// Where a member is reached from now on.
+    /// Changes a member's address.
     Address {
         member: u64,
         address: String,
     },
-    /// What the proposer has of its own under the name of a reserved table.
+    /// Reports whether the proposer has local data under a reserved table's name.
     Vacated {
         table: TableId,
         occupied: Option<Occupied>,
     },
-    /// Changes nothing. Its answer says that most members have noted what the proposer knew of them.
+    /// A no-op. Its completion proves that a quorum has recorded the membership that the proposer saw.
     Nothing,
-    /// A change of which nodes have which groups.
+    /// Changes the placement of groups.
     Group(GroupChange),
-    /// A change of who has which names.
+    /// Changes the global names.
     Name(NameChange),
-    /// Where the proposer is.
+    /// Sets the proposer's zone.
     Zone(String),
     /// A conditional schema change.
     Guarded(GuardedChange),
@@ -80,12 +81,12 @@ impl Body<'_> {
     }
 }
 
-/// Bytes of one proposal, at most.
+/// Maximum size of one proposal, in bytes.
 pub(crate) const LONGEST_PROPOSAL: usize = 32 << 20;
-/// Bytes of proposals after which no more of them go together.
+/// Size limit for a batch of proposals, in bytes.
 const ENOUGH: usize = 1 << 20;
 
-/// Room for what links append to a frame.
+/// Space for the trailer that the links append to a frame.
 const TRAILER: usize = 16;
 
 /// Divides proposals into parts, each of which fits into one message between nodes.
@@ -103,7 +104,7 @@ pub(crate) fn in_parts(proposals: Vec<Proposal>) -> impl Iterator<Item = Vec<Pro
     })
 }
 
-/// An entry as it is applied: with the bodies of its proposals read, which borrow from its bytes.
+/// An entry with decoded proposal bodies, which borrow from the entry's bytes.
 pub(crate) struct DecodedEntry<'a> {
     pub(crate) time_ms: u64,
     pub(crate) proposals: Vec<(ProposalHead, Body<'a>)>,
@@ -128,7 +129,7 @@ impl<'a> DecodedEntry<'a> {
         Ok(Self { time_ms, proposals })
     }
 
-    /// Whether applying it takes a time that its length bounds, however large the tables and their values are.
+    /// Whether the time to apply the entry is bounded by its length, regardless of table and value sizes.
     pub(crate) fn is_bounded(&self) -> bool {
         let is_simple = |op: &Op<'_>| {
             matches!(
@@ -154,7 +155,7 @@ impl<'a> DecodedEntry<'a> {
     }
 }
 
-/// Measures first: to grow the buffer step by step takes longer.
+/// Computes the size first, which is faster than growing the buffer.
 pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, StoreError> {
     let encoded = postcard::serialize_with_flavor(value, Size::default())
         .and_then(|length| postcard::to_extend(value, Vec::with_capacity(length + TRAILER)));

@@ -1,9 +1,9 @@
-//! What can go wrong with a member of a group.
+//! Errors of a group member.
 
 use mnemon_disc::DiscError;
 use mnemon_store::StoreError;
 
-/// Why a member could not begin, or had to end.
+/// The reason why a member could not start or had to stop.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum GroupError {
@@ -13,21 +13,21 @@ pub enum GroupError {
     /// The directory belongs to no member.
     #[error("this node is no member of a cluster yet; let it found one or join one")]
     NotMember,
-    /// What is kept of the group cannot be read.
+    /// The group's stored state cannot be read.
     #[error(
         "this node's copy of the cluster's tables is damaged: {0}; move its directory away, and the node joins anew"
     )]
     Damaged(String),
-    /// The disc.
+    /// A disk error.
     #[error(transparent)]
     Disc(DiscError),
-    /// The operating system gives no thread.
+    /// A thread could not be spawned.
     #[error("no thread can be started: {0}")]
     Thread(std::io::Error),
-    /// The tables.
+    /// A store error.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The consensus library has refused a setting.
+    /// The Raft library rejected the configuration.
     #[error("the group cannot begin: {0}")]
     Raft(#[from] raft::Error),
 }

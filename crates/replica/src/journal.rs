@@ -1,11 +1,13 @@
-//! A member's records in its log on disc, and the snapshots that take their place.
+//! A member's on-disk Raft log, and its truncation by snapshots.
 //!
-//! What must stay true:
-//! - A member goes by a record when it and all before it are durable; one sync serves all that have come meanwhile.
-//! - Once a snapshot of this copy counts, the log behind it begins with a record of all that the snapshot lacks.
-//! - A snapshot of another member takes the place of the whole log, also of what stands behind it: see [`SnapshotMeta::age`].
+//! Invariants:
+//! - A member acts on a record only when it and all earlier records are durable. One sync covers all pending
+//!   records.
+//! - When a local snapshot is published, the log after it starts with a record of everything that the
+//!   snapshot lacks.
+//! - Another member's snapshot replaces the whole log, including later records; see [`SnapshotMeta::age`].
 //!
-//! A group in RAM has no log on disc. A member that starts anew has nothing, and is another member.
+//! A RAM group has no disk log. A restarted replica has no state and joins as a new member.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -29,17 +31,17 @@ const STREAM: StreamId = match StreamId::new(2) {
     None => StreamId::LOCAL,
 };
 
-/// A record as it stands in the log.
+/// The on-disk form of a record.
 #[derive(Serialize, Deserialize)]
 struct LogRecord<'a> {
-    /// That of the snapshot that it follows on.
+    /// The age of the snapshot that this record follows.
     age: u64,
     hard: HardStateRecord,
     #[serde(borrow)]
     entries: Vec<LogEntry<'a>>,
 }
 
-/// What a member finds behind its snapshot when it starts.
+/// The state recovered from the log after the snapshot.
 pub(crate) struct Found {
     pub(crate) hard: HardStateRecord,
     pub(crate) entries: Vec<Entry>,
@@ -58,23 +60,25 @@ pub(crate) struct Journal {
     /// `None`: the group is in RAM.
     log: Option<Log>,
     age: u64,
-    /// Where this start was noted; nothing that names it may be said before that is durable.
+    /// The position of this start's record. Nothing that uses the start number may be sent until it is
+    /// durable.
     start: Option<Position>,
-    /// For which there was no room yet.
+    /// Records waiting for log space.
     unwritten: VecDeque<Unwritten>,
-    /// Number and term of records that are not known to be durable; without a position, when nothing waits for them.
+    /// Number, term and position of records not yet known to be durable. The position is `None` if nothing
+    /// waits for the record.
     unsynced: VecDeque<(u64, u64, Option<Position>)>,
     syncs: VecDeque<Synced>,
-    /// Bytes that were written since the last snapshot was begun.
+    /// Bytes written since the last snapshot started.
     written: u64,
 }
 
-/// Where the log goes on behind a snapshot.
+/// The position at which the log continues after a snapshot.
 #[derive(Clone, Copy)]
 pub(crate) struct Behind(Option<Position>);
 
 impl Journal {
-    /// That of a member whose group is in RAM.
+    /// Creates the journal for a member of a RAM group.
     pub(crate) fn in_ram(directory: DataDirectory) -> Self {
         Self {
             directory,
@@ -92,10 +96,10 @@ impl Journal {
         self.log.is_none()
     }
 
-    /// Opens the log behind a snapshot, and notes that the member has started. The log's threads are to be started by the caller.
+    /// Opens the log after a snapshot and records this start. The caller must start the log's threads.
     ///
     /// # Errors
-    /// `Disc`, `Store` for records that cannot be read.
+    /// `Disc`, or `Store` for unreadable records.
     pub(crate) fn open(
         directory: DataDirectory,
         snapshot: &SnapshotMeta,
@@ -133,7 +137,8 @@ impl Journal {
         Ok((journal, opened, found))
     }
 
-    /// A number that grows from start to start, once it is certain that it is not given again.
+    /// This start's number, which increases with every restart. `None` until it is durable and cannot be
+    /// reused.
     pub(crate) fn start(&self) -> Option<u64> {
         match &self.log {
             Some(log) => self.start.filter(|start| log.is_durable(*start)).map(|start| start.sequence),
@@ -146,10 +151,11 @@ impl Journal {
         self.written
     }
 
-    /// Takes a record; [`Self::kept`] tells when it is durable. Where there is no room it waits for that, and the member with it.
+    /// Appends a record; `persisted` reports when it is durable. If the log has no space, the record is
+    /// queued and the member stalls.
     ///
     /// # Errors
-    /// `Disc` when the log takes nothing any more.
+    /// `Disc` if the log has failed or is closed.
     pub(crate) fn append(&mut self, record: &Record) -> Result<(), GroupError> {
         if self.is_in_ram() {
             self.unsynced.push_back((record.number, record.hard.term, None));
@@ -169,7 +175,7 @@ impl Journal {
         Ok(encode(&LogRecord { age: self.age, hard, entries: entries.map(LogEntry::of).collect() })?)
     }
 
-    /// Writes what there is room for.
+    /// Writes as many queued records as there is space for.
     pub(crate) fn write(&mut self) -> Result<(), GroupError> {
         let Some(log) = &self.log else { return Ok(()) };
         while let Some(record) = self.unwritten.front() {
@@ -184,7 +190,7 @@ impl Journal {
             self.written += record.bytes.len() as u64;
             self.unsynced.push_back((record.number, record.term, record.is_awaited.then_some(position)));
             if record.is_awaited {
-                // The newest of those that were not asked for yet stands for all.
+                // Only the newest sync is polled, because it covers the earlier ones.
                 self.syncs.push_back(log.synced(position));
             }
             self.unwritten.pop_front();
@@ -192,27 +198,27 @@ impl Journal {
         Ok(())
     }
 
-    /// Whether a record is on its way to the disc that something waits for.
+    /// Whether a record is unwritten, or an awaited record is not yet durable.
     pub(crate) fn is_syncing(&self) -> bool {
         let awaited = self.unsynced.iter().rev().find_map(|(_, _, position)| *position);
         !self.unwritten.is_empty() || awaited.is_some_and(|position| !self.is_durable(Behind(Some(position))))
     }
 
-    /// Why records have no room, if that is so.
+    /// The cause, if records are waiting for disk space.
     pub(crate) fn lacks_room(&self) -> Option<String> {
         let status = self.log.as_ref()?.status();
         status.no_space.filter(|_| !self.unwritten.is_empty())
     }
 
-    /// The last record that is durable with all before it, if there are new ones; with its term. `waker` is woken when there
-    /// may be more.
+    /// The number and term of the last record in the durable prefix, if that has advanced. `waker` is woken
+    /// when it may advance again.
     ///
     /// # Errors
     /// `Disc` when the log has failed.
     pub(crate) fn persisted(&mut self, waker: &Waker) -> Result<Option<(u64, u64)>, GroupError> {
         self.write()?;
         self.syncs.retain(|synced| !synced.is_durable());
-        // What has come together is synced together.
+        // Polling the newest sync commits all pending records together.
         if let Some(newest) = self.syncs.back_mut()
             && let Poll::Ready(Err(cause)) = Pin::new(newest).poll(&mut Context::from_waker(waker))
         {
@@ -228,7 +234,8 @@ impl Journal {
         Ok(last)
     }
 
-    /// Begins the log behind a snapshot that is still to be written: with all that it lacks. `None`: not now.
+    /// Starts the log for an upcoming snapshot with a record of everything that the snapshot will lack.
+    /// Returns `None` if there is no space yet.
     pub(crate) fn carry<'e>(
         &mut self,
         hard: HardStateRecord,
@@ -249,12 +256,12 @@ impl Journal {
     pub(crate) fn is_durable(&self, Behind(position): Behind) -> bool {
         match (&self.log, position) {
             (Some(log), Some(position)) => log.is_durable(position),
-            // Nothing waits for it.
+            // No sync is needed.
             _ => true,
         }
     }
 
-    /// Removes the snapshot of a group in RAM, which only a member needs that joins.
+    /// Deletes a RAM group's snapshot, which is needed only by a joining member.
     ///
     /// # Errors
     /// `Disc`.
@@ -262,7 +269,7 @@ impl Journal {
         Ok(self.directory.publish(1, Vec::new(), left.to_bytes()?)?)
     }
 
-    /// Lets a snapshot of this copy count, with the log from where it was [carried](Self::carry) on.
+    /// Publishes a local snapshot and purges the log before the [carried](Self::carry) record.
     ///
     /// # Errors
     /// `Disc`.
@@ -272,14 +279,14 @@ impl Journal {
         self.purge(from)
     }
 
-    /// Lets another member's snapshot count, and nothing else.
+    /// Publishes another member's snapshot and discards the whole log.
     ///
     /// # Errors
     /// `Disc`.
     pub(crate) fn begin_again(&mut self, snapshot: &mut Unpublished) -> Result<(), GroupError> {
         self.age = self.age.max(snapshot.snapshot.age) + 1;
         snapshot.snapshot.age = self.age;
-        // Records behind this one may have been written, and are void by their age.
+        // Later records may already be written. Their lower age invalidates them.
         let from = self.log.as_ref().map_or(1, Log::durable);
         snapshot.publish(&mut self.directory, from)?;
         self.unwritten.clear();
@@ -291,7 +298,7 @@ impl Journal {
     fn purge(&self, below: u64) -> Result<(), GroupError> {
         match self.log.as_ref().map_or(Ok(()), |log| log.purge(STREAM, below).map(drop)) {
             Err(cause @ (DiscError::Poisoned { .. } | DiscError::Closed)) => Err(cause.into()),
-            // Without room for the note it goes at the next snapshot.
+            // If there is no space to record the purge, the next snapshot repeats it.
             _ => Ok(()),
         }
     }

@@ -1,29 +1,33 @@
-//! The leader's lease: for how long it may answer reads without asking the others.
+//! The leader lease, during which the leader serves reads without contacting the other members.
 //!
-//! What must stay true: while a lease holds, no other member leads, and this copy has all that was acknowledged. So
-//! - it begins before the question that most voters have answered, and ends before one of them may vote again: a member that has heard a
-//!   leader gives no vote for an election's time, whatever else it hears, nor in the first election's time after a start;
-//! - it ends when the voters change, and there is none in the rest of a term in which another member was asked to lead: the answer to that
-//!   may come late, and such an election heeds no promise;
-//! - what is agreed on is noted here before it is acknowledged;
-//! - it lasts 80 % of an election timeout by a clock that also runs during a suspend ([`LeaseClock`](crate::LeaseClock)). The remainder
-//!   allows for different clock rates and for the granularity of ticks.
+//! Invariant: while a lease holds, no other member is leader and this replica has every acknowledged write.
+//! To ensure that:
+//! - The lease starts before a ReadIndex request that a quorum confirmed, and ends before any of those voters
+//!   may vote again. A member never votes within one election timeout of a leader's message or of its own
+//!   startup.
+//! - The lease ends when the voters change. After a leadership transfer is requested there is no lease for
+//!   the rest of the term, because the transfer may take effect late and its election ignores the promise not
+//!   to vote.
+//! - The commit index is recorded here before a write is acknowledged.
+//! - The lease lasts 80 % of an election timeout by a clock that also runs during a suspend
+//!   ([`LeaseClock`](crate::LeaseClock)). The remainder allows for different clock rates and for the
+//!   granularity of ticks.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// A lease, as those who read see it.
+/// The lease state that readers check.
 #[derive(Default)]
 pub(crate) struct Lease {
-    /// By the monotonic clock; 0: there is none.
+    /// Expiry on the monotonic clock, or 0 if there is no lease.
     until_ms: AtomicU64,
-    /// The last entry that was agreed on.
+    /// The commit index.
     committed: AtomicU64,
-    /// Somebody has read under it since it was last looked at.
+    /// Whether a read has used the lease since the last renewal check.
     is_used: AtomicBool,
 }
 
 impl Lease {
-    /// Whether a copy that has applied so much may answer reads now.
+    /// Whether a replica with this applied index may serve reads now.
     #[inline]
     pub(crate) fn holds(&self, applied: u64, now_ms: impl FnOnce() -> u64) -> bool {
         let until_ms = self.until_ms.load(Ordering::SeqCst);
@@ -45,12 +49,12 @@ impl Lease {
     }
 }
 
-/// What the copy's engine knows of its lease.
+/// The engine's side of the lease.
 #[derive(Default)]
 pub(crate) struct Leasing {
-    /// Only questions that were asked from then on count.
+    /// Only ReadIndex requests sent at or after this time extend the lease.
     since_ms: u64,
-    /// The term in which another member was asked to lead.
+    /// The last term in which a leadership transfer was requested.
     handed_over: u64,
     length_ms: u64,
 }
@@ -60,33 +64,33 @@ impl Leasing {
         Self { length_ms: election_ms * 4 / 5, ..Self::default() }
     }
 
-    /// The voters have changed.
+    /// Ends the lease because the voters have changed.
     pub(crate) fn begin_again(&mut self, lease: &Lease, now_ms: u64) {
         self.since_ms = now_ms + 1;
         lease.end();
     }
 
-    /// Another member is asked to lead.
+    /// Ends the lease because a leadership transfer was requested.
     pub(crate) fn hand_over(&mut self, lease: &Lease, term: u64) {
         self.handed_over = term;
         lease.end();
     }
 
-    /// Most voters have answered what the leader of this term had asked then.
+    /// Extends the lease after a quorum confirmed the request that this term's leader sent at `asked_ms`.
     pub(crate) fn answered(&self, lease: &Lease, term: u64, asked_ms: u64) {
         if term != self.handed_over && asked_ms >= self.since_ms {
             lease.until_ms.fetch_max(asked_ms + self.length_ms, Ordering::SeqCst);
         }
     }
 
-    /// This member does not lead.
+    /// Ends the lease because this member is not the leader.
     pub(crate) fn follow(&self, lease: &Lease) {
         if lease.until_ms.load(Ordering::Relaxed) > 0 {
             lease.end();
         }
     }
 
-    /// Whether a lease that is in use is to be renewed.
+    /// Whether the lease is in use and needs renewal.
     pub(crate) fn is_due(&self, lease: &Lease, now_ms: u64) -> bool {
         lease.until_ms.load(Ordering::Relaxed) < now_ms + self.length_ms / 2
             && lease.is_used.swap(false, Ordering::Relaxed)

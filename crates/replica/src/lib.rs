@@ -1,12 +1,13 @@
-//! Copies that agree: a group of stores on several nodes that apply the same commits in the same order.
+//! Strongly consistent replication: a Raft group of stores that apply the same commits in the same order.
 //!
-//! A [`RaftReplica`] is one copy of a group. To those above it is a [`Replica`](mnemon_store::Replica) like the local one, whose answers
-//! come later: a commit is proposed, the members order it by Raft, each applies it to its store, and its proposer is told when
-//! its own copy has done so. Whatever refuses a commit is judged when it is applied, and alike on all copies.
+//! A [`RaftReplica`] is one replica of a group. To higher layers it is a [`Replica`](mnemon_store::Replica)
+//! like the local one, but asynchronous: a commit is proposed, ordered by Raft and applied by every member,
+//! and the caller receives the result once its own replica has applied it. A commit's preconditions are
+//! checked when it is applied, with the same outcome on every replica.
 //!
-//! Each member keeps the group's log in a [directory](GroupDirectory) of its own, and now and then a snapshot of all tables, behind which the
-//! log begins anew. A member that lacks too much of the log gets the snapshot of another one. A commit is answered once a majority has
-//! synced it. How members reach each other is left to [`Links`].
+//! Each member stores the log and periodic snapshots of all tables in its own [directory](GroupDirectory). A
+//! snapshot truncates the log, and a member that lags too far receives another member's snapshot. A commit is
+//! acknowledged once a quorum has synced it. [`Links`] provides the transport.
 
 mod acknowledgements;
 mod clock;

@@ -1,4 +1,4 @@
-//! A member's log as the `raft` library reads it: in memory, from the last snapshot that it may need on.
+//! The in-memory log that the `raft` library reads, starting at the oldest entry that may still be needed.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -8,24 +8,24 @@ use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError, u
 
 use crate::wire::{HardStateRecord, Voters, raft_snapshot};
 
-/// The tables as of one entry, on disc.
+/// Identifies a snapshot on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SnapshotMark {
     pub(crate) index: u64,
     pub(crate) term: u64,
-    /// Who was a member then.
+    /// The configuration at that index.
     pub(crate) voters: Voters,
 }
 
 /// The entries and the hard state.
 pub(crate) struct MemoryLog {
-    /// The entry before the first one here.
+    /// Index and term of the entry before the first retained one.
     before: (u64, u64),
     entries: VecDeque<Entry>,
     bytes: u64,
     hard: HardState,
     snapshot: SnapshotMark,
-    /// Somebody needs a newer snapshot than there is.
+    /// Set when a member needs a newer snapshot than the current one.
     is_snapshot_wanted: Cell<bool>,
 }
 
@@ -34,9 +34,9 @@ fn bytes_of(entry: &Entry) -> u64 {
 }
 
 impl MemoryLog {
-    /// The log of a member that has this snapshot, and nothing behind it yet.
+    /// Creates an empty log that follows `snapshot`.
     pub(crate) fn new(snapshot: SnapshotMark, hard: HardStateRecord) -> Self {
-        // A snapshot is written of what was agreed, which the last record need not have known.
+        // A snapshot holds only committed entries, but the last record may have an older commit index.
         let hard = HardStateRecord { commit: hard.commit.max(snapshot.index), ..hard };
         Self {
             before: (snapshot.index, snapshot.term),
@@ -48,11 +48,11 @@ impl MemoryLog {
         }
     }
 
-    /// Adds entries; each takes the place of all from its index on.
+    /// Appends entries. Each replaces any existing entries at or after its index.
     pub(crate) fn append(&mut self, entries: impl IntoIterator<Item = Entry>) {
         for entry in entries {
             if entry.index <= self.before.0 {
-                // A snapshot has it.
+                // Already covered by a snapshot.
                 continue;
             }
             let place = usize::try_from(entry.index - self.before.0 - 1).unwrap_or(usize::MAX);
@@ -75,7 +75,7 @@ impl MemoryLog {
         &self.snapshot
     }
 
-    /// A snapshot takes the place of the whole log.
+    /// Replaces the whole log with a snapshot.
     pub(crate) fn begin_again(&mut self, snapshot: SnapshotMark) {
         self.entries.clear();
         self.bytes = 0;
@@ -84,19 +84,20 @@ impl MemoryLog {
         self.is_snapshot_wanted.set(false);
     }
 
-    /// There is a newer snapshot of this copy. Entries up to `unneeded` go, none that the snapshot lacks.
+    /// Records a newer local snapshot, and drops the entries up to `unneeded` that it covers.
     pub(crate) fn set_snapshot(&mut self, snapshot: SnapshotMark, unneeded: u64) {
         self.forget(unneeded.min(snapshot.index));
         self.snapshot = snapshot;
         self.is_snapshot_wanted.set(false);
     }
 
-    /// Entries up to this one go, though no snapshot has them: a member that needs them waits until there is one.
+    /// Drops the entries up to `until`, even if no snapshot covers them. A member that needs them waits for
+    /// one.
     pub(crate) fn forget(&mut self, until: u64) {
         self.shorten(until, 0);
     }
 
-    /// The same for no more of them than it takes to get down to so many bytes.
+    /// Like `forget`, but stops once the log has shrunk to `bytes`.
     pub(crate) fn shorten(&mut self, until: u64, bytes: u64) {
         while let Some(first) =
             self.entries.front().filter(|entry| entry.index <= until && self.bytes > bytes)
@@ -107,27 +108,27 @@ impl MemoryLog {
         }
     }
 
-    /// The memory that the entries take.
+    /// The memory used by the entries.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The snapshot is there no more.
+    /// Records that the snapshot was deleted.
     pub(crate) fn forget_snapshot(&mut self) {
         self.snapshot.index = 0;
     }
 
-    /// Entries behind this one.
+    /// The entries after `index`.
     pub(crate) fn after(&self, index: u64) -> impl Iterator<Item = &Entry> {
         self.entries.iter().filter(move |entry| entry.index > index)
     }
 
-    /// Whether a member can only go on from a snapshot that has still to be made.
+    /// Whether a member is waiting for a new snapshot.
     pub(crate) fn is_snapshot_wanted(&self) -> bool {
         self.is_snapshot_wanted.get()
     }
 
-    /// Term and number of the last entry.
+    /// Term and index of the last entry.
     pub(crate) fn last_entry(&self) -> (u64, u64) {
         self.entries.back().map_or((self.before.1, self.before.0), |last| (last.term, last.index))
     }
@@ -187,7 +188,7 @@ impl Storage for MemoryLog {
         Ok(self.last())
     }
 
-    /// A snapshot that a member can begin with: one that knows it.
+    /// Returns the snapshot only if its configuration includes member `to`. Otherwise requests a new one.
     fn snapshot(&self, request_index: u64, to: u64) -> Result<Snapshot> {
         let snapshot = &self.snapshot;
         if snapshot.index < request_index.max(self.before.0) || !snapshot.voters.contains(to) {

@@ -1,11 +1,13 @@
-//! One member of a group around the `raft` library: what is saved, sent and applied, and in which order.
+//! A wrapper around the `raft` library that defines what a member persists, sends and applies, and in which
+//! order.
 //!
-//! What must stay true, because the library's promises rest on it:
-//! - The full hard state goes into every record, also when the library names no change.
-//! - What a follower or candidate says leaves when the record made with it, and all before, are kept; what a leader says leaves at
-//!   once, but not before its own term is kept. A leader of one that has forgotten its term would take it again.
-//! - Between `ready` and `advance_append_async` nothing else is called.
-//! - After a snapshot was taken over nothing else is called before it is kept.
+//! The library's guarantees depend on these invariants:
+//! - Every record contains the full hard state, even if the library reports no change.
+//! - A follower's or candidate's messages are sent only after their record and all earlier ones are durable.
+//!   A leader's messages are sent immediately, but not before its term is durable. Otherwise a sole voter
+//!   could lose its term in a crash and reuse it.
+//! - Nothing else is called between `ready` and `advance_append_async`.
+//! - After a snapshot is accepted, nothing else is called until it is durable.
 
 use std::collections::VecDeque;
 
@@ -18,45 +20,46 @@ use crate::log::{MemoryLog, SnapshotMark};
 use crate::members::MemberChange;
 use crate::wire::{HardStateRecord, Voters};
 
-/// Entries that a follower may lack and still be given a vote.
+/// Maximum number of entries by which a learner may lag and still be promoted.
 const NEARLY_ALL: u64 = 256;
 
-/// What has to be kept as a whole before the member goes by it. Entries replace those that were kept from the first one's index on.
+/// State that must be persisted atomically before the member acts on it. Its entries replace any stored
+/// entries from their first index on.
 pub(crate) struct Record {
     pub(crate) number: u64,
     pub(crate) hard: HardStateRecord,
     pub(crate) entries: Vec<Entry>,
-    /// Whether anything waits for it. What does not is kept with the next one that is waited for.
+    /// Whether the record needs a sync. If not, it becomes durable with the next record that does.
     pub(crate) is_awaited: bool,
 }
 
-/// What a member has to say and do, in this order.
+/// A member's pending work, to be done in field order.
 pub(crate) struct Work {
-    /// A snapshot that takes the place of all there was.
+    /// A snapshot that replaces all existing state.
     pub(crate) snapshot: Option<SnapshotMark>,
     pub(crate) record: Record,
     pub(crate) messages: Vec<Message>,
     pub(crate) committed: Vec<Entry>,
-    /// Questions of [`Member::ask`] that are answered, each with the entry that has to be applied before.
+    /// Completed [`Member::ask`] requests, each with the index that must be applied before the read.
     pub(crate) reads: Vec<(u64, Vec<u8>)>,
 }
 
 /// A member.
 pub(crate) struct Member {
     node: RawNode<MemoryLog>,
-    /// Messages that wait for the record of this number.
+    /// Messages held until the record with the given number is durable.
     held: VecDeque<(u64, Vec<Message>)>,
-    /// The term of the last record that is kept.
+    /// The term of the last durable record.
     persisted_term: u64,
-    /// Who votes and follows, by the entries that were applied.
+    /// The voters and learners as of the applied entries.
     voters: Voters,
 }
 
 impl Member {
-    /// A member that goes on from a log, beginning behind its snapshot.
+    /// Creates a member from a log, with the snapshot's index as its applied index.
     ///
     /// # Errors
-    /// The library's, for settings that cannot be.
+    /// The library's error for an invalid configuration.
     pub(crate) fn new(id: u64, log: MemoryLog, election_ticks: usize) -> raft::Result<Self> {
         let config = Config {
             id,
@@ -69,7 +72,7 @@ impl Member {
             pre_vote: true,
             max_committed_size_per_ready: 16 << 20,
             max_uncommitted_size: 256 << 20,
-            // The next entry tells it, or a heartbeat when there is none: see `announce_committed`.
+            // The next entry carries the commit index. If there is none, `announce_committed` sends it.
             skip_bcast_commit: true,
             ..Config::default()
         };
@@ -82,7 +85,7 @@ impl Member {
         self.node.tick();
     }
 
-    /// Takes a message of another member. One that cannot be is dropped, as if it had been lost.
+    /// Processes a message from another member. An invalid message is dropped as if it were lost.
     pub(crate) fn step(&mut self, message: Message) {
         let (kind, from) = (message.get_msg_type(), message.from);
         if let Err(cause) = self.node.step(message) {
@@ -90,22 +93,22 @@ impl Member {
         }
     }
 
-    /// Puts an entry into the log; `false`: not now, or this member does not lead.
+    /// Appends an entry. Returns `false` if this member is not the leader or the library refuses it for now.
     pub(crate) fn propose(&mut self, data: Vec<u8>) -> bool {
         self.is_leader() && self.node.propose(Vec::new(), data).is_ok()
     }
 
-    /// Proposes a change of the members. Whether it comes to that is seen by the members only.
+    /// Proposes a membership change. The outcome is visible only in the resulting membership.
     pub(crate) fn propose_change(&mut self, change: &MemberChange) -> Result<(), StoreError> {
         if self.is_leader() && !self.voters.is_joint() {
             let (raft, context) = change.to_raft()?;
-            // Refused while another one is under way.
+            // The library refuses it while another change is pending.
             drop(self.node.propose_conf_change(context, raft));
         }
         Ok(())
     }
 
-    /// Takes note of a change that was agreed on. `false`: it cannot be, and is none.
+    /// Applies a committed change. Returns `false` if it is invalid and has no effect.
     pub(crate) fn apply_change(&mut self, change: Option<&MemberChange>) -> Result<bool, StoreError> {
         let raft = match change {
             Some(change) => change.to_raft()?.0,
@@ -117,26 +120,27 @@ impl Member {
         }
         let raft = &mut self.node.raft;
         if raft.state == StateRole::Leader && raft.prs().get(raft.id).is_none() {
-            // One that was removed may not lead, and the library takes that for impossible. Its vote may still be needed by those who do
-            // not know yet that it has none.
+            // A removed member must not stay leader, and the library does not handle that case. Members that
+            // have not applied the removal may still need its vote.
             raft.become_follower(raft.term, 0);
         }
         Ok(applied.is_ok())
     }
 
-    /// Lets the others know up to where entries were agreed on. By an empty append: a heartbeat tells a follower no more than it has acknowledged.
+    /// Sends the commit index to the followers. Uses an empty append, because a heartbeat carries at most the
+    /// index that the follower has acknowledged.
     pub(crate) fn announce_committed(&mut self) {
         if self.is_leader() {
             self.node.raft.bcast_append();
         }
     }
 
-    /// The last entry that was agreed on, as far as this member knows.
+    /// This member's commit index.
     pub(crate) fn committed(&self) -> u64 {
         self.node.raft.raft_log.committed
     }
 
-    /// The last entry of the log, those included that have just been proposed.
+    /// The last log index, including entries that were just proposed.
     pub(crate) fn last_index(&self) -> u64 {
         self.node.raft.raft_log.last_index()
     }
@@ -152,12 +156,12 @@ impl Member {
         raft.become_follower(raft.term, 0);
     }
 
-    /// Who votes and follows.
+    /// The current voters and learners.
     pub(crate) fn voters(&self) -> &Voters {
         &self.voters
     }
 
-    /// The followers that have caught up and may vote from now on, as far as a leader can tell.
+    /// On the leader, the learners that have caught up and can be promoted.
     pub(crate) fn next_voters(&self) -> Vec<u64> {
         if !self.is_leader() || self.voters.is_joint() {
             return Vec::new();
@@ -171,7 +175,7 @@ impl Member {
         self.voters.learners.iter().copied().filter(has_caught_up).collect()
     }
 
-    /// Whether this leader has a majority without that follower, of voters that are further ahead.
+    /// Whether this leader and the voters ahead of `follower` form a quorum without it.
     pub(crate) fn is_spare(&self, follower: u64) -> bool {
         let (raft, voters) = (&self.node.raft, &self.voters.voters);
         let rank = |number: u64| (raft.prs().get(number).map(|progress| progress.matched), number);
@@ -179,19 +183,19 @@ impl Member {
         ahead.count() > voters.len() / 2
     }
 
-    /// Another member that votes and has answered this leader lately.
+    /// Another voter that has recently replied to this leader.
     pub(crate) fn present_voter(&self) -> Option<u64> {
         let (prs, own) = (self.node.raft.prs(), self.node.raft.id);
         let is_present = |number: &u64| prs.get(*number).is_some_and(|progress| progress.recent_active);
         self.voters.voters.iter().copied().find(|number| *number != own && is_present(number))
     }
 
-    /// How many entries the slowest member that was there lately has still to get, as far as a leader can tell.
+    /// On the leader, the number of entries by which the slowest recently active member lags.
     pub(crate) fn ahead_of_slowest(&self) -> u64 {
         self.log().last_entry().1.saturating_sub(self.known_by_present())
     }
 
-    /// The entry up to which all members have the log that were there lately, as far as a leader can tell.
+    /// On the leader, the lowest match index of the recently active members. Otherwise `u64::MAX`.
     pub(crate) fn known_by_present(&self) -> u64 {
         if !self.is_leader() {
             return u64::MAX;
@@ -200,7 +204,7 @@ impl Member {
         present.map(|(_, progress)| progress.matched).min().unwrap_or(u64::MAX)
     }
 
-    /// The same for the other members that `counts` picks.
+    /// Like `known_by_present`, for the other members selected by `counts`.
     pub(crate) fn known_by(&self, counts: impl Fn(u64) -> bool) -> u64 {
         let raft = &self.node.raft;
         let picked = raft
@@ -210,13 +214,14 @@ impl Member {
         picked.map(|(_, progress)| progress.matched).min().unwrap_or(u64::MAX)
     }
 
-    /// The other members, as far as a leader can tell.
+    /// The IDs of the other members.
     pub(crate) fn others(&self) -> Vec<u64> {
         let members = self.node.raft.prs().iter().map(|(number, _)| *number);
         members.filter(|number| *number != self.node.raft.id).collect()
     }
 
-    /// Whether there is a leader, and all entries were agreed on; and if it is this member, whether all others have them.
+    /// Whether there is a leader and all entries are committed. On the leader, all members must also have
+    /// them.
     pub(crate) fn has_settled(&self) -> bool {
         let (raft, last) = (&self.node.raft, self.log().last_entry().1);
         let has_all = |number: &u64| raft.prs().get(*number).is_some_and(|progress| progress.matched == last);
@@ -227,8 +232,9 @@ impl Member {
             && (!self.is_leader() || self.others().iter().all(has_all))
     }
 
-    /// Asks the leader which entry has to be applied here before a read is not of the past. Answered by [`Work::reads`], or not at all.
-    /// No two questions of a group may be equal, those of earlier starts included.
+    /// Sends a ReadIndex request for the index that must be applied here before a linearizable read. The
+    /// result appears in [`Work::reads`] unless the request is lost. `question` must be unique in the group,
+    /// even across restarts.
     pub(crate) fn ask(&mut self, question: Vec<u8>) {
         self.node.read_index(question);
     }
@@ -237,48 +243,48 @@ impl Member {
         self.node.raft.state == StateRole::Leader
     }
 
-    /// The term, and who leads in it; 0 as long as nobody does.
+    /// The term and its leader, or 0 if there is no leader.
     pub(crate) fn leader(&self) -> (u64, u64) {
         (self.node.raft.term, self.node.raft.leader_id)
     }
 
-    /// Whether the present term is on disc.
+    /// Whether the current term is durable.
     #[cfg(test)]
     pub(crate) fn has_kept_term(&self) -> bool {
         self.persisted_term == self.node.raft.term
     }
 
-    /// Ticks without a leader after which this member wants to lead, until its term or part changes.
+    /// Sets the election timeout in ticks. It applies until the member's term or role changes.
     #[cfg(test)]
     pub(crate) fn set_patience(&mut self, ticks: usize) {
         self.node.raft.set_randomized_election_timeout(ticks);
     }
 
-    /// Asks the others for their votes.
+    /// Starts an election.
     #[cfg(test)]
     pub(crate) fn campaign(&mut self) {
         drop(self.node.campaign());
     }
 
-    /// Leads at once, if it is the only one that votes.
+    /// Becomes leader immediately if this member is the only voter.
     pub(crate) fn lead_alone(&mut self, id: u64) {
         if self.voters.voters == [id] {
-            // A refusal would only mean to wait for the election's time.
+            // If this fails, the election timeout starts an election later.
             drop(self.node.campaign());
         }
     }
 
-    /// Another member is to lead.
+    /// Transfers leadership to another member.
     pub(crate) fn hand_over(&mut self, to: u64) {
         self.node.transfer_leader(to);
     }
 
-    /// What was sent to this member may be lost.
+    /// Reports that messages to `member` may have been lost.
     pub(crate) fn lost(&mut self, member: u64) {
         self.node.report_unreachable(member);
     }
 
-    /// Whether a snapshot has arrived at this member.
+    /// Reports whether `member` received a snapshot.
     pub(crate) fn report_snapshot(&mut self, member: u64, has_arrived: bool) {
         let status = if has_arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
         self.node.report_snapshot(member, status);
@@ -292,7 +298,7 @@ impl Member {
         self.node.mut_store()
     }
 
-    /// All records up to this one, of this term, are kept. Gives the messages that were held for them.
+    /// Marks all records up to `number`, which has `term`, as durable. Returns the messages held for them.
     pub(crate) fn persisted(&mut self, number: u64, term: u64) -> Vec<Message> {
         self.persisted_term = term;
         self.node.on_persist_ready(number);
@@ -300,12 +306,12 @@ impl Member {
         self.held.drain(..due).flat_map(|(_, messages)| messages).collect()
     }
 
-    /// Everything up to this entry has been applied.
+    /// Marks all entries up to `index` as applied.
     pub(crate) fn applied(&mut self, index: u64) {
         self.node.advance_apply_to(index);
     }
 
-    /// What there is to be done now. The agreed entries are to be [applied](Self::applied) in their order.
+    /// Returns the pending work, if any. The committed entries must be [applied](Self::applied) in order.
     pub(crate) fn work(&mut self) -> Option<Work> {
         if !self.node.has_ready() {
             return None;
@@ -346,18 +352,18 @@ impl Member {
     }
 }
 
-/// Whether only a leader says this.
+/// Whether only a leader sends this message.
 pub(crate) fn is_word_of_leader(message: &Message) -> bool {
     matches!(message.get_msg_type(), MessageType::MsgAppend | MessageType::MsgHeartbeat)
 }
 
-/// Whether the message asks for a vote, and not because the leader wants it so.
+/// Whether the message is a vote request other than for a leadership transfer.
 pub(crate) fn asks_for_vote(message: &Message) -> bool {
     matches!(message.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
         && message.context != CAMPAIGN_TRANSFER
 }
 
-/// Whether the message brings a snapshot, whose tables go another way.
+/// Whether this is a snapshot message. Its tables are transferred separately.
 pub(crate) fn is_snapshot(message: &Message) -> bool {
     message.get_msg_type() == MessageType::MsgSnapshot
 }

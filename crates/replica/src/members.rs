@@ -1,4 +1,4 @@
-//! Who has a copy of the group, and the changes of that: as the group agrees on them, for all copies alike.
+//! Group membership and membership changes, which are replicated through the log.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,32 +9,34 @@ use serde::{Deserialize, Serialize};
 
 use crate::entry::{decode, encode};
 
-/// Members that vote, at most. More would not make a group safer, and each commit wait for more of them; all others follow.
+/// Maximum number of voters. More would slow every commit for little gain in safety. Other members are
+/// learners.
 pub const VOTERS_MAX: usize = 5;
 
-/// A node that has a copy.
+/// A node that has a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its number in the group, never given twice.
+    /// Its member ID in the group. IDs are never reused.
     pub number: u64,
-    /// The lasting number of its data directory.
+    /// The permanent node ID of its data directory.
     pub node: u128,
     /// Its name.
     pub name: String,
-    /// Where it is reached by the others.
+    /// The address at which other members reach it.
     pub address: String,
 }
 
-/// A change of the members. One that takes a vote away gives none: two votes that change at once can leave a group without leaders.
+/// A membership change. No change both adds and removes a vote, because changing two votes at once can leave
+/// a group unable to elect a leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum MemberChange {
-    /// A new member, which follows until it has caught up. It may take the place of another one of its name.
+    /// Adds a member as a learner. It may replace a member with the same name.
     Add { member: Member, replaces: Option<u64> },
-    /// A member that has caught up votes from now on.
+    /// Promotes a learner that has caught up to a voter.
     Promote(u64),
-    /// A member goes.
+    /// Removes a member.
     Remove(u64),
-    /// A member follows from now on, and votes no more.
+    /// Demotes a voter to a learner.
     Demote(u64),
 }
 
@@ -56,7 +58,7 @@ impl fmt::Display for MemberChange {
 }
 
 impl MemberChange {
-    /// The change as the library knows it, and as its entry carries it to the others.
+    /// Converts the change to the library's type, and encodes it as the entry's context.
     pub(crate) fn to_raft(&self) -> Result<(ConfChangeV2, Vec<u8>), StoreError> {
         let single = |kind, number| {
             let mut single = ConfChangeSingle { node_id: number, ..ConfChangeSingle::default() };
@@ -79,7 +81,8 @@ impl MemberChange {
         Ok((change, encode(self)?))
     }
 
-    /// Reads what an entry carries; `None` for the end of a change in two steps, which the library proposes by itself.
+    /// Decodes an entry's context. Returns `None` for the entry that leaves a joint configuration, which the
+    /// library proposes itself.
     ///
     /// # Errors
     /// `Encoding`.
@@ -88,40 +91,40 @@ impl MemberChange {
     }
 }
 
-/// How a group stands, as a copy of it knows.
+/// A replica's view of its group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
-    /// All members, by their numbers.
+    /// All members, in order of ID.
     pub members: Vec<Member>,
-    /// Numbers of those that vote.
+    /// The IDs of the voters.
     pub voters: Vec<u64>,
-    /// The one that leads; `None` while there is none.
+    /// The leader, if any.
     pub leader: Option<u64>,
-    /// The highest number that a member has had.
+    /// The highest member ID ever assigned.
     pub last_member: u64,
-    /// From so many voters on others need not vote.
+    /// The number of voters at which further members need not vote.
     pub enough: usize,
-    /// Where the members are that have said it, by their numbers.
+    /// The zones of the members that have one, by member ID.
     pub zones: BTreeMap<u64, String>,
     /// Whether this replica is [fenced](crate::RaftReplica::fence).
     pub is_fenced: bool,
 }
 
 impl Status {
-    /// Whether the members have let this one go.
+    /// Whether member `number` was removed.
     #[must_use]
     pub fn was_removed(&self, number: u64) -> bool {
         number <= self.last_member && self.members.iter().all(|member| member.number != number)
     }
 
-    /// Where the members reach one of them; `None`: it is no member.
+    /// A member's address, or `None` if it is not a member.
     #[must_use]
     pub fn address_of(&self, number: u64) -> Option<&String> {
         self.members.iter().find(|member| member.number == number).map(|member| &member.address)
     }
 
-    /// Whether a member has the part that it will keep: it votes, or enough others do.
+    /// Whether a member has its final role: it is a voter, or the group has enough voters.
     #[must_use]
     pub fn is_settled(&self, number: u64) -> bool {
         self.enough > 0 && self.voters.len() >= self.enough || self.voters.contains(&number)

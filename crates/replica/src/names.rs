@@ -1,8 +1,8 @@
-//! Names that one member at a time has, as the group of all nodes agrees on them.
+//! Global names, replicated by the main group. Each is held by one member at a time.
 //!
-//! What must stay true: a name has one holder. Who holds one makes sure that it can still reach most members, and ends what runs under the
-//! name when it has not for [`GIVEN_UP_AFTER`]. Only [later](FREED_AFTER) the leader frees it for others. A holder that has ended, left or
-//! started anew has no names.
+//! Invariant: a name has at most one holder. The holder keeps checking that it can reach a quorum, and stops
+//! the named process after [`GIVEN_UP_AFTER`] without one. The leader releases the name only
+//! [later](FREED_AFTER). A member loses its names when it stops, leaves or restarts.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -16,14 +16,15 @@ use crate::entry::{Body, Proposer};
 use crate::proposals::Answer;
 use crate::raft_replica::{RaftReplica, ended};
 
-/// How long a holder that does not reach most members may act as one. It counts from when it last asked them with success.
+/// How long a holder may keep its names without reaching a quorum, measured from the start of its last
+/// successful check.
 pub const GIVEN_UP_AFTER: Duration = Duration::from_secs(6);
-/// How long the leader hears nothing of a member before it frees its names.
+/// How long a member must be silent before the leader releases its names.
 pub(crate) const FREED_AFTER: Duration = Duration::from_secs(8);
-/// Names that there can be at once: all are part of what a new member gets before it takes part.
+/// Maximum number of names. They are all in the snapshot metadata that a new member must receive first.
 pub const NAMES_MAX: usize = 65_536;
 
-/// That a member has a name.
+/// A member's claim to a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     by: Proposer,
@@ -37,7 +38,7 @@ impl Claim {
         self.by.member
     }
 
-    /// Grows from claim to claim, whatever the name.
+    /// A sequence number that increases across all claims.
     #[must_use]
     pub fn number(&self) -> u64 {
         self.number
@@ -47,22 +48,22 @@ impl Claim {
 /// All names that are taken.
 pub type Names = BTreeMap<String, Claim>;
 
-/// A change of the names. Variants are appended only.
+/// A change to the names. Only append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum NameChange {
-    /// The proposer wants to have this name.
+    /// Claims a name for the proposer.
     Take(String),
-    /// This claim has ended.
+    /// Releases one claim.
     Free { name: String, claim: u64 },
-    /// Nothing is heard of a member that had these claims or earlier ones.
+    /// Releases a silent member's claims up to number `up_to`.
     FreeAll { member: u64, up_to: u64 },
 }
 
-/// What all copies know of the names.
+/// The replicated state of the names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Claims {
     names: Names,
-    /// Claims that were ever made.
+    /// Total number of claims ever made.
     made: u64,
 }
 
@@ -80,7 +81,8 @@ impl Claims {
         self.made
     }
 
-    /// Gives the claim that holds the name after it, and whether that is a new one. `None`: there can be no more names, or it is freed.
+    /// Applies a change. Returns the name's resulting claim and whether it is new, or `None` for a release or
+    /// when the name limit is reached.
     pub(crate) fn change(
         &mut self,
         change: NameChange,
@@ -119,7 +121,7 @@ impl Claims {
         }
     }
 
-    /// A member is none any more, or has started anew.
+    /// Releases the names of a member that was removed or has restarted.
     pub(crate) fn member_has_ended(&mut self, member: u64, tell: &watch::Sender<Names>) {
         self.free(tell, |claim| claim.by.member == member);
     }
@@ -134,14 +136,14 @@ impl Claims {
 }
 
 impl RaftReplica {
-    /// Who has which name; and whenever that changes. Known to the group of all nodes.
+    /// Watches the names and their holders. Only the main group has names.
     #[must_use]
     pub fn names(&self) -> watch::Receiver<Names> {
         self.shared.names.subscribe()
     }
 
-    /// Takes a name for this member, if nobody has it. Gives the claim that holds it then, and whether that is the new one. `None`: there are
-    /// [`NAMES_MAX`].
+    /// Claims a name for this member if it is free. Returns the name's resulting claim and whether it is new,
+    /// or `None` if there are already [`NAMES_MAX`] names.
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`, `Closed`.
@@ -152,7 +154,7 @@ impl RaftReplica {
         self.name_answer(NameChange::Take(name.to_owned()))
     }
 
-    /// Gives a name back.
+    /// Releases a name.
     ///
     /// # Errors
     /// As [`take_name`](Self::take_name).
@@ -165,7 +167,7 @@ impl RaftReplica {
         async move { freed.await.map(drop) }
     }
 
-    /// Frees the names that this member had before it started anew.
+    /// Releases the names that this member held before it restarted.
     ///
     /// # Errors
     /// As [`take_name`](Self::take_name).
@@ -173,7 +175,7 @@ impl RaftReplica {
         let own = self.shared.proposals.lock().proposer();
         let is_earlier = |claim: &Claim| claim.by.member == own.member && claim.by.start < own.start;
         if self.shared.names.borrow().values().any(is_earlier) {
-            // The first proposal of a start ends what was before it.
+            // The first proposal after a restart releases the claims of earlier starts.
             self.confirm_members().await?;
         }
         Ok(())

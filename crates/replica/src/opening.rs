@@ -1,4 +1,4 @@
-//! A member from its directory to the moment from which it takes part.
+//! Opens a member from its directory and starts it.
 
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock};
@@ -23,7 +23,7 @@ use crate::shared::Shared;
 use crate::snapshots::Arrivals;
 use crate::timing::Timing;
 
-/// A member that has been opened and does not take part yet.
+/// A member that is open but not yet started.
 pub struct Opening {
     raft_replica: Arc<RaftReplica>,
     pub(crate) engine: Engine,
@@ -32,24 +32,25 @@ pub struct Opening {
     pub(crate) inbox: Receiver<Input>,
 }
 
-/// What a member works with.
+/// A member's dependencies and settings.
 pub struct Setup {
-    /// Empty: the tables come from the directory.
+    /// An empty store. The tables are loaded from the directory.
     pub store: Store,
-    /// The ways to the others.
+    /// The transport to the other members.
     pub links: Arc<dyn Links>,
-    /// Who follows which tables there are.
+    /// Notified when tables are created, changed or dropped.
     pub watcher: Option<Arc<dyn SchemaWatcher>>,
-    /// That of the store, if it is to follow the leader's time.
+    /// The store's clock, if it should follow the leader's time.
     pub clock: Option<Arc<GroupClock>>,
-    /// How fast things go.
+    /// Timeouts and intervals.
     pub timing: Timing,
-    /// Whether the rows and the log are in RAM only. Then the directory has to be a new one: a member that has ended never comes back.
+    /// Whether the rows and the log are in RAM only. If so, the directory must be new, because a stopped RAM
+    /// member never rejoins.
     pub in_ram: bool,
 }
 
 impl RaftReplica {
-    /// Opens a member's directory and reads its log. The member takes part from [`Opening::start`] on. Blocks.
+    /// Opens a member's directory and reads its log. Call [`Opening::start`] to run the member. Blocks.
     ///
     /// # Errors
     /// `NotMember`, `Damaged`, `Disc`.
@@ -94,17 +95,17 @@ impl RaftReplica {
 }
 
 impl Opening {
-    /// The member, for those that are to know it before it takes part.
+    /// The member, for callers that must register it before it starts.
     #[must_use]
     pub fn member(&self) -> &Arc<RaftReplica> {
         &self.raft_replica
     }
 
-    /// Loads the tables and lets the member take part, on a thread of its own; one in RAM also on the present tokio runtime, if there is
-    /// one. Blocks while tables are loaded.
+    /// Loads the tables and starts the member on its own thread. A RAM member also gets a task on the current
+    /// tokio runtime, if there is one. Blocks while the tables load.
     ///
     /// # Errors
-    /// `Disc` when there are no threads; `Damaged` when the tables cannot be loaded.
+    /// `Disc` or `Thread` if a thread cannot be spawned; `Damaged` if the tables cannot be loaded.
     pub fn start(self) -> Result<(), GroupError> {
         let Self { raft_replica, mut engine, opened, inbox } = self;
         engine.load()?;

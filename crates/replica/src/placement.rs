@@ -1,7 +1,7 @@
-//! Which nodes have which tables: groups of some of the cluster's nodes, as the group of all nodes agrees on them.
+//! The placement of replica groups on nodes, replicated by the main group.
 //!
-//! What must stay true: a group is founded once. Its first node does that, and the others join it when all nodes know that it was done; a
-//! node that comes back without its disc is another one, and joins like them.
+//! Invariant: a group is founded once, by its first node. The other nodes join after the main group has
+//! recorded that. A node that returns without its disk has a new ID and joins like any other node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -17,18 +17,18 @@ use crate::proposals::Answer;
 use crate::raft_replica::{RaftReplica, ended};
 use crate::registry::{RegistryChange, ReplicaPhase, ReplicaRegistry};
 
-/// A group of some of the cluster's nodes.
+/// The placement of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placed {
-    /// The lasting numbers of its nodes, the one that founds it first.
+    /// The IDs of its nodes, founder first.
     pub nodes: Vec<u128>,
-    /// How many nodes are to have it; `None`: those that were named.
+    /// The requested replica count, or `None` if the nodes were named explicitly.
     pub copies: Option<u16>,
-    /// Whether all nodes know that it was founded.
+    /// Whether the founding has been recorded.
     pub is_founded: bool,
-    /// Members of the group that vote no more, by their numbers in it: see [`RaftReplica::exclude_member`].
+    /// The IDs of members excluded from voting; see [`RaftReplica::exclude_member`].
     pub excluded: BTreeSet<u64>,
-    /// Whether its tables are in RAM only. Snapshots have it behind the rest.
+    /// Whether its tables are in RAM only. Snapshots store it after the original fields.
     #[serde(skip)]
     pub in_ram: bool,
     /// The replicas of a RAM group; empty for a group on disk. Snapshots store it after `in_ram`.
@@ -36,20 +36,20 @@ pub struct Placed {
     pub registry: ReplicaRegistry,
 }
 
-/// A change of the groups.
+/// A change to the groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum GroupChange {
-    /// There is to be a group of these nodes. One that is there already will do.
+    /// Creates a group on these nodes, or reuses an existing one.
     Make { nodes: Vec<u128>, copies: Option<u16> },
-    /// Its first node has founded it.
+    /// Records that the group's first node has founded it.
     Founded(u32),
-    /// This node is to have none of them any more.
+    /// Removes this node from all groups.
     Vacate(u128),
-    /// One of its two voters goes on without the other.
+    /// Excludes one of two voters, so that the other can continue alone.
     Exclude { group: u32, member: u64, by: u64 },
-    /// Other nodes have it from now on.
+    /// Moves the group to other nodes.
     Place { group: u32, nodes: Vec<u128>, copies: Option<u16> },
-    /// As `Make`, of a group in RAM.
+    /// Like `Make`, for a RAM group.
     MakeInRam { nodes: Vec<u128>, copies: Option<u16> },
     /// Occurs only in logs of earlier versions, and has no effect.
     FoundAnew(u32),
@@ -57,7 +57,7 @@ pub(crate) enum GroupChange {
     Registry { group: u32, change: RegistryChange },
 }
 
-/// All groups by their numbers, that of all nodes left out.
+/// All groups except the main group, by number.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Groups {
     pub(crate) placed: BTreeMap<u32, Placed>,
@@ -65,10 +65,10 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
-    /// Gives the number of the group.
+    /// Applies a change and returns the group's number.
     ///
     /// # Errors
-    /// `Exists` when no further number is free, and for nodes that have another group; `NoGroup`.
+    /// `Exists` if the group numbers are exhausted or the nodes already have another group; `NoGroup`.
     pub(crate) fn change(
         &mut self,
         change: GroupChange,
@@ -144,7 +144,8 @@ impl Groups {
         self.placed.iter().find(|(_, placed)| is_same(placed)).map(|(group, _)| *group)
     }
 
-    /// Lets another node have what only this one has and may be anywhere. It gets the rows of this one.
+    /// Adds a second node to each group that is only on `node` and is placed by count, so that it can copy
+    /// the rows.
     fn hand_on(&mut self, node: u128, others: &BTreeMap<u64, Member>) {
         let is_last = |placed: &Placed| placed.copies.is_some() && placed.nodes == [node];
         let last: Vec<u32> =
@@ -157,12 +158,12 @@ impl Groups {
         }
     }
 
-    /// Gives the copies of a node that is gone to the one that has taken its place, or else to another one.
+    /// Reassigns a removed node's replicas to its replacement `by`, or otherwise to other nodes.
     pub(crate) fn replace(&mut self, gone: u128, by: Option<u128>, members: &BTreeMap<u64, Member>) {
         for placed in self.placed.values_mut() {
             let Some(place) = placed.nodes.iter().position(|node| *node == gone) else { continue };
             match by {
-                // Nobody has the rows: the group is lost.
+                // No other node has the rows, so the group is lost.
                 Some(_) if placed.nodes.len() == 1 && placed.is_founded => placed.nodes.clear(),
                 Some(by) => placed.nodes[place] = by,
                 None => drop(placed.nodes.remove(place)),
@@ -178,14 +179,14 @@ impl Groups {
         }
     }
 
-    /// Gives groups that lack copies to nodes that have few.
+    /// Adds the least loaded nodes to groups that have too few replicas.
     pub(crate) fn fill(&mut self, members: &BTreeMap<u64, Member>) {
         let lacking: Vec<u32> = self
             .placed
             .iter()
             .filter(|(_, placed)| {
                 let lacks = placed.copies.is_some_and(|copies| placed.nodes.len() < usize::from(copies));
-                // One without any nodes is lost: nobody could get its rows.
+                // A group without nodes is lost: there is no source for its rows.
                 lacks && !placed.nodes.is_empty()
             })
             .map(|(group, _)| *group)
@@ -200,7 +201,7 @@ impl Groups {
         }
     }
 
-    /// Of the nodes that do not have the group the one with the fewest others.
+    /// The node with the fewest groups among those that do not have `group`.
     fn next_for(&self, group: u32, members: &BTreeMap<u64, Member>) -> Option<u128> {
         let has = |placed: &Placed, member: &Member| placed.nodes.contains(&member.node);
         let load = |member: &Member| self.placed.values().filter(|placed| has(placed, member)).count();
@@ -211,16 +212,17 @@ impl Groups {
 }
 
 impl RaftReplica {
-    /// The groups of some of the nodes, by their numbers; and whenever they change. Known to the group of all nodes.
+    /// Watches the placement of the groups, by number. Only the main group has this state.
     #[must_use]
     pub fn groups(&self) -> watch::Receiver<BTreeMap<u32, Placed>> {
         self.shared.groups.subscribe()
     }
 
-    /// The number of the group that these nodes have, which is made if there is none. `copies`, `in_ram`: as in [`Placed`].
+    /// Returns the number of the group on these nodes, creating it if necessary. See [`Placed`] for `copies`
+    /// and `in_ram`.
     ///
     /// # Errors
-    /// `NoQuorum`, `OutcomeUnknown`, `Closed`, `Exists` when there are too many.
+    /// `NoQuorum`, `OutcomeUnknown`, `Closed`, or `Exists` if there are too many groups.
     pub fn make_group(
         &self,
         nodes: Vec<u128>,
@@ -252,7 +254,7 @@ impl RaftReplica {
         }
     }
 
-    /// Notes that a group was founded.
+    /// Records that a group was founded.
     ///
     /// # Errors
     /// As [`make_group`](Self::make_group); `NoGroup`.
@@ -263,11 +265,11 @@ impl RaftReplica {
         self.group_answer(GroupChange::Founded(group))
     }
 
-    /// Excludes a member of a group for good, at the wish of the other one that votes in it, which [goes on](RaftReplica::go_on_without) alone
-    /// then. Of two that ask for it at the same time one is refused.
+    /// Permanently excludes `member` at the request of the group's other voter, `by`, which then [continues
+    /// alone](RaftReplica::go_on_without). If both ask concurrently, one is refused.
     ///
     /// # Errors
-    /// As [`make_group`](Self::make_group); `NoGroup`; `Closed` when the one that asks was excluded itself.
+    /// As [`make_group`](Self::make_group); `NoGroup`; `Closed` if `by` was itself excluded.
     pub fn exclude_member(
         &self,
         group: u32,
@@ -277,7 +279,7 @@ impl RaftReplica {
         self.group_answer(GroupChange::Exclude { group, member, by })
     }
 
-    /// Gives the groups of a node that is about to leave to others. Those that nobody else is to have go to nobody.
+    /// Reassigns the groups of a leaving node. Groups with explicitly named nodes get no replacement.
     ///
     /// # Errors
     /// As [`make_group`](Self::make_group).
@@ -285,10 +287,10 @@ impl RaftReplica {
         self.group_answer(GroupChange::Vacate(node))
     }
 
-    /// Gives a group to other nodes, which get its tables while they are in use.
+    /// Moves a group to other nodes. Its tables stay available during the move.
     ///
     /// # Errors
-    /// As [`make_group`](Self::make_group); `NoGroup`; `Exists` when these nodes have another group.
+    /// As [`make_group`](Self::make_group); `NoGroup`; `Exists` if these nodes already have another group.
     pub fn place_group(
         &self,
         group: u32,
@@ -359,7 +361,7 @@ mod tests {
         }
         let nodes = |groups: &Groups| groups.placed.values().map(|of| of.nodes.clone()).collect::<Vec<_>>();
         groups.replace(20, None, &members(&[1, 3, 4]));
-        // What was placed by name stays with those that were named.
+        // A group placed by name gets no replacement node.
         assert_eq!(nodes(&groups), [vec![10, 30], vec![30], vec![40, 10]]);
         groups.replace(10, Some(50), &members(&[3, 4, 5]));
         assert_eq!(nodes(&groups), [vec![50, 30], vec![30], vec![40, 50]]);

@@ -1,10 +1,11 @@
-//! What a copy has proposed and not been answered yet.
+//! A replica's pending proposals.
 //!
-//! A proposal may be lost with a leader, and may be applied though its leader is gone. So all that wait are sent again to the next
-//! leader, in their order, and the group applies a proposer's numbers one after the other: none twice, none before an earlier one.
+//! When a leader fails, a proposal may be lost or may still be applied. All pending proposals are therefore
+//! resent in order to the next leader, and the group applies each proposer's numbers exactly once and in
+//! sequence.
 //!
-//! Who waits too long is told: that nothing was proposed, if that is so, and else that nobody knows the outcome. In the second case the
-//! proposal goes on, as those behind it cannot be applied without it.
+//! On timeout the caller receives `NoQuorum` if the proposal was never sent, and `OutcomeUnknown` otherwise.
+//! In the second case the proposal stays queued, because later ones cannot be applied without it.
 
 use std::collections::VecDeque;
 
@@ -22,13 +23,13 @@ pub(crate) enum Answer {
     Table(Result<TableId, StoreError>),
     Group(Result<u32, StoreError>),
     Name(Option<(Claim, bool)>),
-    /// Nothing came of it in time.
+    /// The proposal timed out or its result is unknown.
     Failed(StoreError),
 }
 
 struct Waiting {
     proposal: Proposal,
-    /// Taken when its caller has been told something.
+    /// `None` once the caller has received a reply.
     answer: Option<oneshot::Sender<Answer>>,
     since_ms: u64,
 }
@@ -44,14 +45,14 @@ impl Waiting {
     }
 }
 
-/// The proposals of one copy, oldest first.
+/// A replica's proposals, oldest first.
 pub(crate) struct Proposals {
     proposer: Proposer,
     last: u64,
     /// The highest number that has ever been sent to a leader.
     sent: u64,
     waiting: VecDeque<Waiting>,
-    /// Answers that have come, until [`Proposals::take_answered`].
+    /// Results buffered until [`Proposals::take_answered`].
     answered: Vec<(oneshot::Sender<Answer>, Answer)>,
     is_closed: bool,
 }
@@ -61,7 +62,7 @@ impl Proposals {
         Self { proposer, last: 0, sent: 0, waiting: VecDeque::new(), answered: Vec::new(), is_closed: false }
     }
 
-    /// From here on it is known which start this is; nothing may be sent before.
+    /// Sets the proposer once the start number is known. Nothing may be sent before that.
     pub(crate) fn begin(&mut self, proposer: Proposer) {
         self.proposer = proposer;
         self.waiting.iter_mut().for_each(|waiting| waiting.proposal.proposer = proposer);
@@ -71,7 +72,8 @@ impl Proposals {
         self.proposer
     }
 
-    /// Gives where the answer will come, `None` when this copy has closed. Dropping that withdraws nothing.
+    /// Queues a proposal and returns the receiver for its result, or `None` if the replica is closed.
+    /// Dropping the receiver does not withdraw the proposal.
     pub(crate) fn add(
         &mut self,
         made_at: u64,
@@ -88,13 +90,13 @@ impl Proposals {
         Some(answer)
     }
 
-    /// Ends the waiting for answers that will not come.
+    /// Drops all pending proposals, which wakes their callers.
     pub(crate) fn close(&mut self) {
         self.is_closed = true;
         self.waiting.clear();
     }
 
-    /// Those with a number above this one, to be sent to the leader.
+    /// Returns the proposals numbered above `number`, and marks them as sent.
     pub(crate) fn send_after(&mut self, number: u64) -> Vec<Proposal> {
         let first = self.oldest().unwrap_or(0);
         let skipped = usize::try_from((number + 1).saturating_sub(first)).unwrap_or(usize::MAX);
@@ -113,7 +115,8 @@ impl Proposals {
         self.waiting.is_empty()
     }
 
-    /// Notes the answer to the oldest one. Its caller is told later: see [`take_answered`](Self::take_answered).
+    /// Records the result of the oldest proposal. It is delivered later; see
+    /// [`take_answered`](Self::take_answered).
     pub(crate) fn answer(&mut self, number: u64, answer: Answer) {
         if self.waiting.front().is_some_and(|waiting| waiting.proposal.number == number)
             && let Some(Waiting { answer: Some(sender), .. }) = self.waiting.pop_front()
@@ -122,12 +125,13 @@ impl Proposals {
         }
     }
 
-    /// The answers that are to be sent, now that this copy says that it has applied what they are about.
+    /// Takes the buffered results. Call it after publishing the applied index that covers them.
     pub(crate) fn take_answered(&mut self) -> Vec<(oneshot::Sender<Answer>, Answer)> {
         std::mem::take(&mut self.answered)
     }
 
-    /// Those up to this number have been applied, in a snapshot that this copy has taken over: what came of them is not known here.
+    /// Fails the proposals up to `number`. An installed snapshot already includes them, so their results are
+    /// unknown here.
     pub(crate) fn skip_to(&mut self, number: u64) {
         while self.waiting.front().is_some_and(|waiting| waiting.proposal.number <= number) {
             if let Some(Waiting { answer: Some(sender), .. }) = self.waiting.pop_front() {
@@ -141,7 +145,8 @@ impl Proposals {
         self.waiting.iter().any(|waiting| waiting.is_older_than(time_ms))
     }
 
-    /// Tells those that have waited since before this time. `missing` says what the group lacks. Returns how many were never proposed.
+    /// Fails the proposals that have been waiting since before `time_ms`, with `missing` as the cause.
+    /// Returns how many were never sent.
     pub(crate) fn fail_before(&mut self, time_ms: u64, missing: &str) -> u64 {
         let (sent, mut refused) = (self.sent, 0);
         for waiting in self.waiting.iter_mut().filter(|waiting| waiting.is_older_than(time_ms)) {
@@ -155,7 +160,7 @@ impl Proposals {
                 let _ = sender.send(Answer::Failed(cause));
             }
         }
-        // Nobody has seen the numbers behind the last that was sent.
+        // Unsent proposals can be dropped and renumbered, because no leader has seen their numbers.
         self.waiting.retain(|waiting| waiting.answer.is_some() || waiting.proposal.number <= sent);
         let mut last = sent;
         for waiting in self.waiting.iter_mut().filter(|waiting| waiting.proposal.number > sent) {
@@ -197,7 +202,7 @@ mod tests {
         assert_eq!(numbers(&mut proposals, 2), [3]);
         answer(&mut proposals, 1);
         assert!(matches!(answers[0].try_recv(), Ok(Answer::Schema(Ok(())))));
-        // It was applied before, under an earlier leader.
+        // A duplicate: it was already applied under an earlier leader.
         proposals.answer(1, Answer::Schema(Ok(())));
         assert_eq!(numbers(&mut proposals, 0), [2, 3]);
         assert_eq!(numbers(&mut proposals, 3), [0; 0]);
@@ -227,7 +232,7 @@ mod tests {
         assert_eq!(proposals.fail_before(5, "nobody leads"), 1);
         assert!(matches!(sent.try_recv(), Ok(Answer::Failed(StoreError::OutcomeUnknown(_)))));
         assert!(matches!(unsent.try_recv(), Ok(Answer::Failed(StoreError::NoQuorum(_)))));
-        // The one that may have been applied comes again, and no number is missing behind it.
+        // The proposal that may have been applied is resent, and the numbers after it have no gap.
         assert_eq!(numbers(&mut proposals, 0), [1, 2]);
         answer(&mut proposals, 1);
         answer(&mut proposals, 2);

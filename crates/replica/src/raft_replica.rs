@@ -1,4 +1,5 @@
-//! A replica of a Raft group as those above know it: commits are proposed, and their answers come when this copy has applied them.
+//! The public handle of a Raft replica. Commits are proposed, and complete when this replica has applied
+//! them.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -26,16 +27,16 @@ use crate::shared::Shared;
 use crate::snapshots::Arrivals;
 use crate::wire::decode_frame;
 
-/// How often it is looked whether proposals are under way.
+/// How often `idle` checks for pending proposals.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
-/// One copy of a group whose copies agree.
+/// One replica of a Raft group.
 pub struct RaftReplica {
     pub(crate) membership: Membership,
     pub(crate) shared: Arc<Shared>,
     pub(crate) links: Arc<dyn Links>,
     pub(crate) inbox: Sender<Input>,
-    /// Of a group in RAM, while its task runs.
+    /// Set for a RAM group while its task runs.
     pub(crate) task: OnceLock<Weak<Driver>>,
     pub(crate) arrivals: Mutex<Arrivals>,
     pub(crate) running: Mutex<Option<Running>>,
@@ -48,7 +49,7 @@ pub(crate) struct Running {
 }
 
 impl RaftReplica {
-    /// Takes what another member has sent. What cannot be is dropped, as if it had been lost.
+    /// Handles a frame from another member. An invalid frame is dropped as if it were lost.
     pub fn receive(&self, from: u64, frame: &[u8]) {
         match decode_frame(from, frame) {
             Ok(frame) => self.tell(Input::Frame(frame)),
@@ -56,10 +57,10 @@ impl RaftReplica {
         }
     }
 
-    /// Takes a part of the tables that another member has sent. Blocks for as long as the disc takes.
+    /// Stores one part of a snapshot from another member. Blocks on disk I/O.
     ///
     /// # Errors
-    /// Why it was not taken, for the sender.
+    /// The reason for rejecting the part, to be returned to the sender.
     pub fn receive_part(&self, from: u64, part: &[u8]) -> Result<(), GroupError> {
         let arrived = self.arrivals.lock().take(from, part, self.shared.published())?;
         if let Some(arrived) = arrived {
@@ -68,35 +69,36 @@ impl RaftReplica {
         Ok(())
     }
 
-    /// What was sent to this member may be lost.
+    /// Reports that messages to `member` may have been lost.
     pub fn lost(&self, member: u64) {
         self.tell(Input::Lost(member));
     }
 
-    /// The connection from this node to that of a member has ended, or nothing has come through it for `silence`. To be told of each end: a
-    /// member that sleeps relies on it.
+    /// Reports that the connection to a member's node has closed or has been silent for `silence`. Must be
+    /// called for every closed connection, because a sleeping member relies on it.
     pub fn parted(&self, member: u64, silence: Duration) {
         let silent_ms = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
         self.tell(Input::Parted(member, silent_ms));
     }
 
-    /// Asks the group to be led by another member.
+    /// Requests a leadership transfer to member `to`.
     pub fn hand_over(&self, to: u64) {
         self.tell(Input::HandOver(to));
     }
 
-    /// Has a node taken in, if this member leads; its number is given by the group, or by the registry of a RAM group. It is seen in the [status](Self::status) when it is a
-    /// member, and may have to be asked for again. It takes the place of a member that is `replaces`.
+    /// Proposes adding a node, if this member is the leader. The group assigns the member ID, or the registry
+    /// does for a RAM group. Watch the [status](Self::status) for the result and retry if necessary. The new
+    /// member replaces member `replaces`, if given.
     pub fn add_member(&self, member: members::Member, replaces: Option<u64>) {
         self.tell(Input::Change(MemberChange::Add { member, replaces }));
     }
 
-    /// Has a member go, if this one leads; as [`Self::add_member`].
+    /// Proposes removing a member, if this member is the leader. See [`Self::add_member`].
     pub fn remove_member(&self, number: u64) {
         self.tell(Input::Change(MemberChange::Remove(number)));
     }
 
-    /// Notes where this member is reached from now on.
+    /// Records this member's new address.
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`, `Closed`.
@@ -105,7 +107,7 @@ impl RaftReplica {
         self.schema_answer(&change)
     }
 
-    /// Notes where this member is: members of one zone may fail together.
+    /// Records this member's failure zone.
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`, `Closed`.
@@ -113,7 +115,8 @@ impl RaftReplica {
         self.schema_answer(&Body::Zone(zone))
     }
 
-    /// Waits until most members have noted who they are, as this copy knows it. Those that were removed may end then.
+    /// Waits until a quorum has recorded the membership that this replica sees. Removed members may then
+    /// stop.
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`, `Closed`.
@@ -121,20 +124,21 @@ impl RaftReplica {
         self.schema_answer(&Body::Nothing)
     }
 
-    /// Waits until none of this copy's proposals is under way. New ones are waited for as well.
+    /// Waits until this replica has no pending proposals, including any made during the wait.
     pub async fn idle(&self) {
         while !self.shared.proposals.lock().is_empty() && self.closed().is_none() {
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }
 
-    /// Tells which members vote no more, by the decision of the group of all nodes. If this one is the only other that votes, it goes on alone.
+    /// Reports the members that the main group has excluded. If this member is the only other voter, it
+    /// continues alone.
     pub fn go_on_without(&self, excluded: BTreeSet<u64>) {
         self.tell(Input::Excluded(excluded));
     }
 
-    /// Lets this member vote alone from now on, though the others may have agreed on what it lacks: for when they are lost for good. To be
-    /// asked for until it leads.
+    /// Forces this member to be the only voter after the others are permanently lost, even if they committed
+    /// entries that it lacks. Repeat the call until it is the leader.
     pub fn stand_alone(&self) {
         self.tell(Input::Alone);
     }
@@ -149,14 +153,15 @@ impl RaftReplica {
         self.tell(Input::StartGeneration(own, last_member));
     }
 
-    /// Term and number of the last entry in this member's log. Of several survivors the one with the highest has the most.
+    /// Term and index of this member's last log entry. Among survivors, the highest has the most complete
+    /// log.
     #[must_use]
     pub fn last_entry(&self) -> (u64, u64) {
         *self.shared.last.lock()
     }
 
-    /// How many entries are still on their way: those that this member has to apply, and if it leads, those that the slowest member it
-    /// reaches has to get.
+    /// The replication lag in entries: the larger of this member's unapplied entries and, on the leader, the
+    /// lag of the slowest reachable member.
     #[must_use]
     pub fn lag(&self) -> u64 {
         let unapplied = self.last_entry().1.saturating_sub(self.applied());
@@ -169,25 +174,25 @@ impl RaftReplica {
         (self.shared.store.now_ms(), self.shared.store.monotonic_ms())
     }
 
-    /// Proposals that were refused since the start, as too few members could be reached.
+    /// Number of proposals refused for lack of a quorum since startup.
     #[must_use]
     pub fn refused(&self) -> u64 {
         self.shared.refused.load(Ordering::Relaxed)
     }
 
-    /// Which member this is, and of which cluster.
+    /// This member's ID and its cluster's ID.
     #[must_use]
     pub fn membership(&self) -> Membership {
         self.membership
     }
 
-    /// Who the members are and who leads, as this copy knows; and whenever that changes.
+    /// Watches this replica's view of the members and the leader.
     #[must_use]
     pub fn status(&self) -> watch::Receiver<Status> {
         self.shared.status.subscribe()
     }
 
-    /// Waits until this copy has ended, and says why if nobody asked for it.
+    /// Waits until this replica closes. Returns the cause if it failed.
     pub fn ended(&self) -> impl Future<Output = Option<String>> + Send + use<> {
         let mut closed = self.shared.closed.subscribe();
         async move {
@@ -196,41 +201,42 @@ impl RaftReplica {
         }
     }
 
-    /// The last entry that this copy has applied.
+    /// This replica's applied index.
     #[must_use]
     pub fn applied(&self) -> u64 {
         self.shared.applied()
     }
 
-    /// The member that leads the group, as far as this copy knows.
+    /// The group's leader, as seen by this replica.
     #[must_use]
     pub fn leader(&self) -> Option<u64> {
         Some(self.shared.leader()).filter(|leader| *leader > 0)
     }
 
-    /// Whether this copy has ended, and why if nobody asked for it.
+    /// `Some` if this replica has closed, with the cause if it failed.
     #[must_use]
     pub fn closed(&self) -> Option<Option<String>> {
         self.shared.closed.borrow().clone()
     }
 
-    /// For how long nobody has led the group, as far as this copy knows, if that is so.
+    /// How long this replica has seen no leader, or `None` if there is one.
     #[must_use]
     pub fn without_leader_ms(&self) -> Option<u64> {
         let since_ms = self.shared.without_since_ms.load(Ordering::Relaxed);
         self.leader().is_none().then(|| self.shared.store.monotonic_ms().saturating_sub(since_ms))
     }
 
-    /// Ends the member. What it has promised is on disc; requests that still wait are told that their outcome is not known. Blocks.
+    /// Stops the member. Everything that it acknowledged is on disk. Pending requests fail with an unknown
+    /// outcome. Blocks.
     pub fn close(&self) {
         self.tell(Input::End);
         if let Some(Running { engine, workers }) = self.running.lock().take() {
-            // The last to let go of the copy may be the engine itself, which then ends by itself.
+            // The engine may drop the last reference itself. It then exits without being joined.
             if engine.thread().id() == std::thread::current().id() {
                 return;
             }
             let ended = engine.join();
-            // A panic was reported by the thread itself.
+            // The thread has already logged any panic.
             let closed = match (workers, ended.ok().flatten()) {
                 (Some(workers), Some(committer)) => workers.close_with(committer),
                 (Some(workers), None) => workers.close(),
@@ -242,7 +248,8 @@ impl RaftReplica {
         }
     }
 
-    /// The engine ends before its callers do only when it cannot go on; then they are told by their answers.
+    /// Sends an input to the engine. Send errors are ignored: if the engine has failed, callers learn that
+    /// from their results.
     fn tell(&self, input: Input) {
         match self.task.get().and_then(Weak::upgrade) {
             Some(task) if matches!(input, Input::Frame(_) | Input::Look) => task.queue(input),
@@ -250,7 +257,7 @@ impl RaftReplica {
         }
     }
 
-    /// The proposal is under way when this returns.
+    /// The proposal is queued by the time this returns.
     pub(crate) fn propose(
         &self,
         made_at: u64,
@@ -285,7 +292,7 @@ impl RaftReplica {
 
     fn propose_commit(&self, mut commit: Commit<'_>) -> CommitResult<Result<Applied, StoreError>> {
         let made_at = self.applied();
-        // Epochs are counted by each copy for itself: from here on `made_at` stands for them.
+        // Schema epochs are local to each replica, so check them here. In the log, `made_at` replaces them.
         for check in &commit.checks {
             if let Check::SchemaEpoch { table, epoch } = check
                 && let Err(refused) = self.shared.store.copy(*table).and_then(|copy| copy.check_epoch(*epoch))
@@ -307,7 +314,7 @@ impl RaftReplica {
     }
 }
 
-/// The proposal may have been agreed on.
+/// The error for a proposal whose replica closed. It may have been committed.
 pub(crate) fn ended() -> StoreError {
     StoreError::OutcomeUnknown("this copy has closed before it applied the commit".to_owned())
 }

@@ -1,16 +1,18 @@
-//! Reads that must not be of the past: they wait until this copy has all that was agreed on before they asked.
+//! Linearizable reads with Raft's ReadIndex: a read waits until this replica has applied every entry
+//! committed before it started.
 //!
-//! All that have come together share one question to the leader. A question may be lost with a leader, and is asked anew then.
+//! Concurrent reads share one request to the leader. A request may be lost in a leader change, and is then
+//! retried.
 
 use mnemon_store::StoreError;
 use tokio::sync::oneshot;
 
 use crate::entry::Proposer;
 
-/// Where a read hears that it may go on.
+/// Notifies a read that it may proceed.
 pub(crate) type Reader = oneshot::Sender<Result<(), StoreError>>;
 
-/// After how long a question is asked anew.
+/// Retry interval for a ReadIndex request.
 const PATIENCE_MS: u64 = 150;
 
 struct Question {
@@ -20,12 +22,12 @@ struct Question {
     readers: Vec<Reader>,
 }
 
-/// The reads that wait at one copy.
+/// The pending reads of one replica.
 pub(crate) struct Reads {
     proposer: Proposer,
     last: u64,
     asked: Vec<Question>,
-    /// By the entry that has to be applied.
+    /// Readers with the index that must be applied first.
     answered: Vec<(u64, Vec<Reader>)>,
 }
 
@@ -34,7 +36,7 @@ impl Reads {
         Self { proposer, last: 0, asked: Vec::new(), answered: Vec::new() }
     }
 
-    /// Whether it is known which start this is. Before, nothing can be asked.
+    /// Whether the start number is known. No request can be sent before that.
     pub(crate) fn has_begun(&self) -> bool {
         self.proposer.start > 0
     }
@@ -46,14 +48,14 @@ impl Reads {
             .collect()
     }
 
-    /// One question for these readers.
+    /// Registers one request for these readers and returns its context.
     pub(crate) fn ask(&mut self, readers: Vec<Reader>, now_ms: u64) -> Vec<u8> {
         self.last += 1;
         self.asked.push(Question { number: self.last, asked_ms: now_ms, since_ms: now_ms, readers });
         self.context(self.last)
     }
 
-    /// Questions to ask anew.
+    /// Renumbers the overdue requests and returns their new contexts.
     pub(crate) fn ask_again(&mut self, now_ms: u64) -> Vec<Vec<u8>> {
         let mut last = self.last;
         for question in self.asked.iter_mut().filter(|question| question.asked_ms + PATIENCE_MS <= now_ms) {
@@ -64,7 +66,8 @@ impl Reads {
         (first..=last).map(|number| self.context(number)).collect()
     }
 
-    /// The question of this context is answered: its readers may go on once `index` is applied. Gives when it was asked.
+    /// Records the reply to a request: its readers may proceed once `index` is applied. Returns when it was
+    /// sent.
     pub(crate) fn answered(&mut self, context: &[u8], index: u64) -> Option<u64> {
         let place = self.asked.iter().position(|question| self.context(question.number) == context)?;
         let question = self.asked.swap_remove(place);
@@ -74,27 +77,27 @@ impl Reads {
         Some(question.asked_ms)
     }
 
-    /// Lets those go on that waited for entries up to this one.
+    /// Releases the readers that were waiting for entries up to `index`.
     pub(crate) fn applied(&mut self, index: u64) {
         for (_, readers) in self.answered.extract_if(.., |(wanted, _)| *wanted <= index) {
             for reader in readers {
-                // It may have gone.
+                // The reader may have been dropped.
                 let _ = reader.send(Ok(()));
             }
         }
     }
 
-    /// Whether nobody waits, and no question is under way.
+    /// Whether no read or request is pending.
     pub(crate) fn is_idle(&self) -> bool {
         self.asked.is_empty() && self.answered.is_empty()
     }
 
-    /// Whether any question is from before this time.
+    /// Whether any request has been pending since before `time_ms`.
     pub(crate) fn are_older_than(&self, time_ms: u64) -> bool {
         self.asked.iter().any(|question| question.since_ms < time_ms)
     }
 
-    /// Tells those that have waited since before this time. `missing` says what the group lacks.
+    /// Fails the reads that have been waiting since before `time_ms`, with `missing` as the cause.
     pub(crate) fn fail_before(&mut self, time_ms: u64, missing: &str) {
         for question in self.asked.extract_if(.., |question| question.since_ms < time_ms) {
             for reader in question.readers {

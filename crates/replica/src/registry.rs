@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The part that a registered replica has in its group.
+/// A registered replica's phase in its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplicaPhase {
     /// It belongs to the current generation.
@@ -36,7 +36,7 @@ pub enum ReplicaPhase {
 pub struct Registration {
     /// The ID of its node.
     pub node: u128,
-    /// Its part in the group.
+    /// Its phase.
     pub phase: ReplicaPhase,
 }
 

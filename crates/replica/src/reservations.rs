@@ -1,4 +1,5 @@
-//! Tables that are to come: who has asked for them, and who still has to make room.
+//! Table reservations: before a table is created, the members confirm that they have no local data under its
+//! name.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -14,9 +15,9 @@ use crate::members::Member;
 use crate::proposals::Answer;
 use crate::raft_replica::{RaftReplica, ended};
 
-/// How long the other members are waited for.
+/// Timeout for the other members' confirmations.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// How often those that have not answered are looked for.
+/// How often the missing confirmations are rechecked.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// How long a member must be unreachable before the leader aborts its move.
 const ABORT_AFTER_MS: u64 = 2_000;
@@ -86,7 +87,7 @@ impl Group for RaftReplica {
                         names.join(", ")
                     )));
                 }
-                // Who can be reached changes by itself.
+                // Also poll, because reachability changes do not signal this channel.
                 let _ = tokio::time::timeout(LOOK_EVERY, reserved.changed()).await;
             }
         })
@@ -138,7 +139,7 @@ impl Group for RaftReplica {
     }
 
     fn answer_reservation(&self, table: TableId, occupied: Option<Occupied>) {
-        // Closed: then this node is to answer again when it is back.
+        // If the replica is closed, this node replies again after it restarts.
         drop(self.propose(self.applied(), &Body::Vacated { table, occupied }));
     }
 }

@@ -1,4 +1,4 @@
-//! What a copy's engine and its callers have in common.
+//! State shared between a replica's engine and its callers.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,36 +16,36 @@ use crate::proposals::Proposals;
 use crate::reads::Reader;
 use crate::state_machine::{Effects, Reservation, StateMachine, WriteLock};
 
-/// What the engine and its callers have in common.
+/// State shared between the engine and its callers.
 pub(crate) struct Shared {
     pub(crate) store: Store,
     pub(crate) proposals: Mutex<Proposals>,
     pub(crate) readers: Mutex<Vec<Reader>>,
-    /// The last entry that the store has.
+    /// The store's applied index.
     applied: AtomicU64,
-    /// This member leads and its disc is full; and why.
+    /// Whether this member is the leader and its disk is full. `full` holds the cause.
     pub(crate) is_full: AtomicBool,
     pub(crate) full: Mutex<Option<String>>,
-    /// Term and number of the last entry in this member's log.
+    /// Term and index of this member's last log entry.
     pub(crate) last: Mutex<(u64, u64)>,
-    /// Entries that the slowest member has still to get, if this one leads.
+    /// On the leader, the number of entries by which the slowest member lags.
     pub(crate) ahead: AtomicU64,
-    /// Who leads, as far as this member knows; 0: nobody.
+    /// The known leader, or 0 if there is none.
     leader: AtomicU64,
-    /// Since when nobody leads.
+    /// When the group became leaderless.
     pub(crate) without_since_ms: AtomicU64,
-    /// Snapshots that have been published since the start.
+    /// Number of snapshots published since startup.
     published: AtomicU64,
     pub(crate) lease: Lease,
-    /// Proposals that were refused for want of a majority.
+    /// Number of proposals refused for lack of a quorum.
     pub(crate) refused: AtomicU64,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) reserved: watch::Sender<BTreeMap<TableId, Reservation>>,
     pub(crate) write_locks: Mutex<Vec<WriteLock>>,
     pub(crate) groups: watch::Sender<BTreeMap<u32, Placed>>,
-    /// Kept in step with those of the machine, change by change.
+    /// An incrementally updated copy of the state machine's names.
     pub(crate) names: watch::Sender<Names>,
-    /// Set when the engine has ended; with its cause, when nobody asked for that.
+    /// Set when the engine stops, with the cause if it failed.
     pub(crate) closed: watch::Sender<Option<Option<String>>>,
 }
 
@@ -83,7 +83,7 @@ impl Shared {
         self.applied.store(index, Ordering::SeqCst);
     }
 
-    /// Whether this copy has all that anybody was told, without asking the others.
+    /// Whether the lease guarantees that this replica has every acknowledged write.
     #[inline]
     pub(crate) fn has_lease(&self) -> bool {
         self.lease.holds(self.applied(), || self.store.monotonic_ms())
@@ -112,7 +112,7 @@ impl Shared {
         });
     }
 
-    /// Where the effects of entries go.
+    /// The targets that applied entries affect.
     pub(crate) fn effects<'e>(&'e self, watcher: Option<&'e dyn SchemaWatcher>) -> Effects<'e> {
         Effects { store: &self.store, own: &self.proposals, watcher, names: &self.names }
     }
@@ -129,7 +129,7 @@ impl Shared {
         std::mem::take(&mut self.readers.lock())
     }
 
-    /// Nobody is left waiting.
+    /// Marks the replica as closed and wakes all waiting callers.
     pub(crate) fn close(&self, failure: Option<String>) {
         self.closed.send_replace(Some(failure));
         self.proposals.lock().close();
@@ -137,7 +137,7 @@ impl Shared {
     }
 }
 
-/// Tells those who watch, if it is new.
+/// Publishes `value` if it has changed.
 fn note<T: Clone + PartialEq>(to: &watch::Sender<T>, value: &T) {
     to.send_if_modified(|known| {
         let is_new = known != value;

@@ -1,6 +1,7 @@
-//! A group in one thread, in a seeded storm: members lose power and come back with what their discs had kept, syncs are late, frames are
-//! lost, late, doubled and out of order, snapshots are made all the time, nodes join and are removed, leaders too. Then calm: all copies must
-//! become equal, with every acknowledged commit in them, once.
+//! A seeded, single-threaded simulation of a group. During the storm, members lose power and restart from
+//! their disks, syncs are delayed, frames are lost, delayed, duplicated and reordered, snapshots are
+//! frequent, and nodes (including leaders) are added and removed. After the faults stop, all replicas must
+//! converge and contain every acknowledged commit exactly once.
 
 mod announcing;
 mod leases;
@@ -30,31 +31,31 @@ const ELECTION_TICKS: usize = 10;
 const TICK_MS: u64 = 50;
 const TABLE: TableId = TableId::of_group(0, mnemon_store::group::FIRST_UNNUMBERED);
 const STEPS: u64 = 20_000;
-/// Rounds of calm in which everything has to be settled.
+/// Number of fault-free rounds within which the group must settle.
 const CALM_ROUNDS: usize = 4_000;
 
 struct Storm {
-    /// How many members the group begins with. There is one node more, which joins. Who was removed joins anew, as another one.
+    /// The initial number of members. One extra node joins later, and removed nodes rejoin with new IDs.
     founders: u64,
     nodes: Vec<Node>,
     frames: Frames,
     present: Present,
     random: Random,
-    /// One for all: their clocks run at one speed.
+    /// Shared by all members, so their clocks run at the same rate.
     clock: Arc<ManualClock>,
-    /// Keys of commits, each with where its answer comes.
+    /// The key of each commit, with the receiver for its result.
     asked: Vec<(String, Awaited<Answer>)>,
     leaders: BTreeMap<u64, u64>,
     identities: u64,
-    /// The member that no frame reaches or leaves; 0: none.
+    /// The member that is partitioned from the others, or 0 for none.
     cut_off: u64,
-    /// Of a thousand steps, how many write: some groups are quiet.
+    /// Writes per thousand steps. Some groups are nearly idle.
     writes: u64,
-    /// How often a member was found that might have answered reads alone.
+    /// How often a member was observed holding a lease.
     leases: u64,
-    /// Members that vote no more, as a group of all nodes would have decided it.
+    /// The excluded members, standing in for the main group's decision.
     excluded: BTreeSet<u64>,
-    /// How often one of two voters has gone on alone.
+    /// How often one of two voters continued alone.
     survivals: u64,
     /// What has been applied anywhere, by the entry's index.
     committed: BTreeMap<u64, Vec<u8>>,
@@ -91,7 +92,7 @@ impl Storm {
         storm
     }
 
-    /// A table that one member reserves; it never opens it, so it goes when the member has crashed.
+    /// Reserves a table and never opens it, so it is dropped after the member crashes.
     fn reserve(&self, at: usize, name: &str) -> Option<Awaited<Answer>> {
         let (spec, definition) = (TableOptions::new(Kind::Set), name.as_bytes().to_vec());
         let name = name.to_owned();
@@ -118,7 +119,7 @@ impl Storm {
         self.nodes.iter().filter_map(|node| Some(&node.running.as_ref()?.engine))
     }
 
-    /// Lets a member that was removed go for good, once a majority of the others know that it was, and begin anew.
+    /// Wipes a removed member once a quorum has confirmed its removal, so that it can rejoin as a new one.
     fn let_go(&mut self, at: usize) {
         let number = self.nodes[at].number;
         if number == 0 {
@@ -174,7 +175,7 @@ impl Storm {
         running.engine.propose_for_test(encode(body).unwrap())
     }
 
-    /// One commit, by the member of this place if it is there.
+    /// Proposes one commit on the node at index `at`, if it is running.
     fn ask(&mut self, at: usize) {
         let key = format!("k{}", self.asked.len());
         let op = Op::Increment { key: key.as_bytes().into(), by: 1 };
@@ -184,7 +185,7 @@ impl Storm {
         }
     }
 
-    /// One of two voters wants to go on without the other, which it may only take to be gone.
+    /// One of two voters asks to continue without the other, which may in fact still be running.
     fn survive(&mut self, at: usize, is_certain: bool) {
         let Some(running) = &self.nodes[at].running else { return };
         let (own, voters) = (self.nodes[at].number, &running.engine.member.voters().voters);
@@ -196,11 +197,11 @@ impl Storm {
             self.survivals += 1;
             self.excluded.extend(others);
         }
-        // It may be told late.
+        // The decision may arrive late.
         running.raft_replica.go_on_without(self.excluded.clone());
     }
 
-    /// The leader lets excluded members go.
+    /// The leader removes excluded members.
     fn remove_excluded(&self) {
         for running in self.nodes.iter().filter_map(|node| node.running.as_ref()) {
             let members = running.engine.machine.members.keys();
@@ -221,7 +222,7 @@ impl Storm {
                 let place = usize::try_from(self.random.below(waiting)).unwrap();
                 let (from, to, _) = self.frames.lock()[place];
                 match self.random.below(100) {
-                    // Some of what waits at a cut cable comes late, the rest never.
+                    // Some frames on a cut link are delayed, and the rest are lost.
                     fate if [from, to].contains(&self.cut_off) => {
                         if fate < 20 {
                             drop(self.frames.lock().swap_remove(place));
@@ -238,7 +239,7 @@ impl Storm {
             0..720 => self.nodes[at].running.iter_mut().for_each(Running::sync),
             720..740 => self.nodes[at].running.iter_mut().for_each(Running::finish_job),
             740..800 => self.tick(),
-            // Answered under a lease, or a question to the leader.
+            // Served under a lease or by a ReadIndex request.
             800..880 => {
                 if let Some(Running { raft_replica, .. }) = &self.nodes[at].running {
                     drop(raft_replica.read());
@@ -280,7 +281,7 @@ impl Storm {
         self.work();
     }
 
-    /// Time passes for all; members that are held up miss a tick, and do not make up for it.
+    /// Advances time for all members. A stalled member misses the tick.
     fn tick(&mut self) {
         self.clock.advance(TICK_MS);
         for node in &mut self.nodes {
@@ -289,7 +290,7 @@ impl Storm {
         }
     }
 
-    /// Lets every member do what it has to, and looks who leads.
+    /// Runs every member's pending work and checks the leaders.
     fn work(&mut self) {
         for node in &mut self.nodes {
             let Some(running) = &mut node.running else { continue };
@@ -314,7 +315,7 @@ impl Storm {
                     "a lease at entry {applied}, and {last:?} is applied elsewhere"
                 );
             }
-            // What one has said that forgets its term in a crash has not left it.
+            // A leader whose term is not yet durable has sent no messages, so it does not count.
             if leads && engine.member.has_kept_term() {
                 let leader = *self.leaders.entry(term).or_insert(node.number);
                 assert_eq!(leader, node.number, "two lead in term {term}");
@@ -322,7 +323,7 @@ impl Storm {
         }
     }
 
-    /// Everybody is there and everything arrives, until nobody waits for anything.
+    /// Runs without faults until no request is pending.
     fn calm(&mut self) {
         self.cut_off = 0;
         for _ in 0..CALM_ROUNDS {
@@ -350,7 +351,7 @@ impl Storm {
         );
     }
 
-    /// Everything that is under way arrives.
+    /// Delivers all frames in flight.
     fn round(&mut self) {
         for running in self.nodes.iter_mut().filter_map(|node| node.running.as_mut()) {
             running.sync();
@@ -402,7 +403,7 @@ impl Storm {
                     acknowledged += 1;
                     assert_eq!(times, Some(&b"1"[..]), "{key} was acknowledged: {applied:?}");
                 }
-                // Its proposer has crashed, or has got the result with a snapshot.
+                // Its proposer crashed, or received the result only as part of a snapshot.
                 Err(TryRecvError::Closed) | Ok(Answer::Failed(StoreError::OutcomeUnknown(_))) => {
                     assert!(times.is_none_or(|times| times == b"1"), "{key} was applied twice: {times:?}");
                 }
@@ -465,7 +466,7 @@ fn nothing_acknowledged_is_lost_or_done_twice_whatever_crashes() {
     let seed = Seed::of("nothing_acknowledged_is_lost_or_done_twice_whatever_crashes");
     let cases = u64::from(mnemon_sim::cases(10));
     let (mut last_member, mut leases, mut acknowledged, mut changes) = (None, 0, 0, 0);
-    // As many storms as it takes until everything has happened that may.
+    // Run storms until every kind of event has occurred.
     for number in 0..20 * cases {
         let mut storm = Storm::new(3, seed.random(number));
         for _ in 0..STEPS {

@@ -1,6 +1,6 @@
-//! Snapshots of the tables on their ways: from memory to the disc, from there to another member, and into its directory.
+//! Snapshot jobs: writing a snapshot to disk, sending it to another member, and receiving it there.
 //!
-//! None of it holds the group up: it is done beside the engine, which is told how it ended.
+//! These run outside the engine, so they do not block the group. The engine is notified of the result.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use crate::entry::{decode, encode};
 use crate::error::GroupError;
 use crate::wire::{Frame, decode_frame, encode_message};
 
-/// A part of a snapshot, as one member sends it to another.
+/// One message of a snapshot transfer.
 #[derive(Debug, Serialize, Deserialize)]
 enum Part<'a> {
-    /// All but the rows.
+    /// The snapshot's metadata.
     Begin { transfer: u64, snapshot: Cow<'a, Bytes> },
-    /// Rows of a table. Those of one table follow one another.
+    /// Rows of one table. A table's parts are sent consecutively.
     Rows {
         transfer: u64,
         table: u64,
@@ -31,17 +31,17 @@ enum Part<'a> {
         #[serde(borrow)]
         rows: Vec<&'a Bytes>,
     },
-    /// There is no more. With the message that has the member take the snapshot over.
+    /// The last part, with the Raft message that makes the member install the snapshot.
     End { transfer: u64, message: Cow<'a, Bytes> },
 }
 
-/// Something that takes its time.
+/// Slow work that runs on a separate thread.
 pub(crate) enum Job {
     Write(Box<Writing>),
     Send(Box<Sending>),
 }
 
-/// How a job has ended.
+/// The result of a job.
 pub(crate) enum Done {
     Written(Result<Box<Unpublished>, StoreError>),
     Sent { to: u64, has_arrived: bool },
@@ -63,7 +63,7 @@ impl Job {
     }
 }
 
-/// A snapshot of this copy that is to be written.
+/// A job that writes a local snapshot.
 pub(crate) struct Writing {
     pub(crate) snapshot: SnapshotMeta,
     pub(crate) tables: GroupSnapshot,
@@ -79,7 +79,8 @@ impl Writing {
     }
 }
 
-/// The snapshot that counts, for a member that lacks too much. Its files stay readable when a newer one takes its place.
+/// A job that sends the current snapshot to a lagging member. Its files stay readable if a newer snapshot
+/// replaces it.
 pub(crate) struct Sending {
     message: Message,
     snapshot: Vec<u8>,
@@ -88,7 +89,7 @@ pub(crate) struct Sending {
 
 impl Sending {
     /// # Errors
-    /// `Disc`; `Damaged` when the message means an older snapshot.
+    /// `Disc`; `Damaged` if the message refers to an older snapshot.
     pub(crate) fn new(directory: &DataDirectory, message: Message) -> Result<Self, GroupError> {
         let manifest = directory.manifest();
         let snapshot = SnapshotMeta::read(&manifest.meta)?;
@@ -101,7 +102,7 @@ impl Sending {
     }
 
     fn run(self, links: &dyn Links) -> Result<(), String> {
-        // Two transfers of the same snapshot are the same.
+        // The index can serve as the transfer ID, because two transfers of one snapshot are identical.
         let transfer = self.message.get_snapshot().get_metadata().index;
         let send = |part: &Part<'_>| {
             let part = encode(part).map_err(|cause| cause.to_string())?;
@@ -122,15 +123,16 @@ impl Sending {
     }
 }
 
-/// A snapshot that has arrived whole, and the message that has the member take it over.
+/// A completely received snapshot, with the Raft message that installs it.
 pub(crate) struct Arrived {
     pub(crate) snapshot: Unpublished,
     pub(crate) message: Box<Message>,
-    /// How many snapshots had been published here when it began to arrive: publishing one removes the files of others.
+    /// The count of published snapshots when the transfer began. Publishing a snapshot deletes the files of
+    /// others.
     pub(crate) published: u64,
 }
 
-/// A snapshot that arrives.
+/// A snapshot that is being received.
 struct Arriving {
     transfer: u64,
     snapshot: SnapshotMeta,
@@ -139,7 +141,7 @@ struct Arriving {
     published: u64,
 }
 
-/// Where snapshots of other members arrive, one at a time.
+/// Receives snapshots from other members, one at a time.
 pub(crate) struct Arrivals {
     place: (Arc<dyn Disc>, NodeId),
     arriving: Option<Arriving>,
@@ -150,10 +152,11 @@ impl Arrivals {
         Self { place, arriving: None }
     }
 
-    /// Takes a part that the member `from` has sent. Gives the snapshot with its last one.
+    /// Stores a part sent by member `from`. Returns the snapshot after its last part.
     ///
     /// # Errors
-    /// `Damaged` for a part that does not follow on those before; `Disc`. The sender begins again.
+    /// `Damaged` if the part does not belong to the current transfer; `Disc`. The sender then restarts the
+    /// transfer.
     pub(crate) fn take(
         &mut self,
         from: u64,

@@ -1,4 +1,4 @@
-//! A copy as a state machine: what an entry does depends on the entries before it and on nothing else.
+//! The replicated state machine. An entry's effect depends only on the entries before it.
 
 mod guards;
 
@@ -18,38 +18,39 @@ use crate::proposals::{Answer, Proposals};
 use guards::Guards;
 pub(crate) use guards::WriteLock;
 
-/// Proposals whose rows are fetched from memory together.
+/// Number of proposals whose rows are prefetched together.
 const PREFETCHED: usize = 16;
 
-/// What a copy knows beside its rows: a part of every snapshot.
+/// A replica's state apart from its rows. It is part of every snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StateMachine {
     /// The time of the last entry.
     pub(crate) time_ms: u64,
-    /// The latest start of each member that has proposed something, and the last of its proposals that was applied.
+    /// For each member that has proposed: its latest start number and its last applied proposal number.
     applied: BTreeMap<u64, (u64, u64)>,
-    /// The entry after which plain writers were let into a table again whose records had been given another shape.
+    /// For each reshaped table, the index of the entry that reopened it to ordinary writes.
     reshaped_at: BTreeMap<TableId, u64>,
-    /// Tables that plain writers are kept out of, and who keeps them out.
+    /// Tables that refuse ordinary writes, each with the owner of the lock.
     sealed: BTreeMap<TableId, Proposer>,
     names: BTreeMap<String, TableId>,
     pub(crate) reserved: BTreeMap<TableId, Reservation>,
     tables_made: u32,
     pub(crate) members: BTreeMap<u64, Member>,
-    /// The highest number that a member has had.
+    /// The highest member ID ever assigned.
     pub(crate) last_member: u64,
-    /// The entry of the last change of the members.
+    /// The index of the last membership change.
     pub(crate) changed_at: u64,
-    /// The last entry of which it is certain that those who vote know that it was agreed on.
+    /// The highest index that the voters certainly know to be committed.
     confirmed: u64,
-    /// This group's number; 0: that of all nodes.
+    /// This group's number. The main group is 0.
     pub(crate) group: u32,
-    /// Of the group of all nodes: the others.
+    /// Main group only: the placement of the other groups.
     pub(crate) groups: Groups,
-    /// Of the group of all nodes: who has which names. Snapshots have it [behind the rest](crate::directory::SnapshotMeta::to_bytes).
+    /// Main group only: the global names. Snapshots store them [after the original
+    /// fields](crate::directory::SnapshotMeta::to_bytes).
     #[serde(skip)]
     pub(crate) claims: Claims,
-    /// Where the members are, as the claims.
+    /// The members' zones. Stored like `claims`.
     #[serde(skip)]
     pub(crate) zones: BTreeMap<u64, String>,
     /// Stored after the zones.
@@ -57,16 +58,16 @@ pub(crate) struct StateMachine {
     pub(crate) guards: Guards,
 }
 
-/// A table that is to come.
+/// A table that is reserved but not yet open.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reservation {
     pub(crate) name: String,
     by: Proposer,
-    /// The other members that have said what they have of their own under the name.
+    /// The other members' reports of any local data under the name.
     pub(crate) answers: BTreeMap<u64, Option<Occupied>>,
 }
 
-/// Where the effects of entries go.
+/// The targets that applied entries affect.
 pub(crate) struct Effects<'e> {
     pub(crate) store: &'e Store,
     pub(crate) own: &'e Mutex<Proposals>,
@@ -75,7 +76,7 @@ pub(crate) struct Effects<'e> {
 }
 
 impl Effects<'_> {
-    /// Tells of a table that another member has reserved.
+    /// Notifies the watcher of a table that another member has reserved.
     pub(crate) fn tell_reserved(&self, table: TableId, reservation: &Reservation) {
         let is_own = self.own.lock().proposer().member == reservation.by.member;
         if let Some(watcher) = self.watcher.filter(|_| !is_own) {
@@ -90,7 +91,7 @@ impl Effects<'_> {
     }
 }
 
-/// Has the rows fetched that the next commits begin with, if they are of one table.
+/// Prefetches the row of each upcoming commit's first operation, for one table only.
 fn prefetch(store: &Store, proposals: &[(ProposalHead, Body<'_>)]) {
     let ops = proposals.iter().take(PREFETCHED).filter_map(|(_, body)| match body {
         Body::Commit(commit) => commit.ops.first(),
@@ -103,14 +104,14 @@ fn prefetch(store: &Store, proposals: &[(ProposalHead, Body<'_>)]) {
 }
 
 impl StateMachine {
-    /// That of a copy which knows nothing yet but its group and who the others are.
+    /// The initial state, with only the group number and the members.
     pub(crate) fn knowing(group: u32, members: &[Member]) -> Self {
         let last_member = members.iter().map(|member| member.number).max().unwrap_or(0);
         let members = members.iter().map(|member| (member.number, member.clone())).collect();
         Self { members, last_member, group, ..Self::default() }
     }
 
-    /// The last proposal of a start that was applied.
+    /// The last applied proposal number of a member's start.
     pub(crate) fn last_of(&self, member: u64, start: u64) -> u64 {
         self.applied.get(&member).filter(|(known, _)| *known == start).map_or(0, |(_, number)| *number)
     }
@@ -120,10 +121,11 @@ impl StateMachine {
         self.sealed.contains_key(&table)
     }
 
-    /// Applies an entry, and answers those of its proposals that were made here. Gives whether a member is reached elsewhere from now on.
+    /// Applies an entry and records the results of local proposals. Returns whether a member's address or
+    /// zone changed.
     ///
     /// # Errors
-    /// Those of the store, after which this copy must not go on.
+    /// A store error, which is fatal for this replica.
     pub(crate) fn apply(
         &mut self,
         to: &Effects<'_>,
@@ -147,10 +149,11 @@ impl StateMachine {
                 self.claims.member_has_ended(proposal.proposer.member, to.names);
             }
             if !self.is_next(proposal) {
-                // Repeated, or an earlier one was lost: then both come again.
+                // A duplicate, or an earlier proposal was lost and both will be resent.
                 continue;
             }
-            // Who led had applied that entry, and has told it to all who have got this one.
+            // The leader had applied that entry, so every member that received this one knows that it is
+            // committed.
             self.confirmed = self.confirmed.max(proposal.made_at);
             let is_own = proposal.proposer == own;
             let answer = match body {
@@ -175,12 +178,12 @@ impl StateMachine {
         Ok(has_moved)
     }
 
-    /// Whether all who vote know who votes.
+    /// Whether the voters know the current membership.
     pub(crate) fn has_confirmed_members(&self) -> bool {
         self.confirmed >= self.changed_at
     }
 
-    /// Whether it is this proposal's turn; if so it has had it.
+    /// Whether this is the proposer's next proposal. If so, marks it as applied.
     fn is_next(&mut self, proposal: &ProposalHead) -> bool {
         let last = self.applied.entry(proposal.proposer.member).or_default();
         if last.0 < proposal.proposer.start {
@@ -210,7 +213,7 @@ impl StateMachine {
             }
             Body::Commit(mut commit) => {
                 commit.time_ms = self.time_ms;
-                // The state before it is for those who wait for the answer.
+                // Only the proposer's caller needs the previous values.
                 commit.with_before &= is_own;
                 Answer::Commit(match self.outdated(&commit, proposal.made_at) {
                     Some(table) => Err(StoreError::WriteLocked(table)),
@@ -224,14 +227,14 @@ impl StateMachine {
                 }
                 Answer::Schema(Ok(()))
             }
-            // Where a member is was noted before.
+            // Addresses and zones were already handled by `apply`.
             Body::Nothing | Body::Address { .. } | Body::Zone(_) => Answer::Schema(Ok(())),
             Body::Group(change) => Answer::Group(self.groups.change(change, &self.members)),
             Body::Name(change) => Answer::Name(self.claims.change(change, proposal.proposer, to.names)),
         })
     }
 
-    /// A table of the commit whose records have another shape since the commit was made.
+    /// A table in the commit that was reshaped after the commit was proposed, if any.
     fn outdated(&self, commit: &Commit<'_>, made_at: u64) -> Option<TableId> {
         if self.reshaped_at.is_empty() {
             return None;
@@ -267,7 +270,7 @@ impl StateMachine {
                 to.tell_of(*table);
             }
             SchemaChange::Replace { table, replaces, .. } => {
-                // It opens at the same moment.
+                // The new table is unsealed by the same entry.
                 let version = to.store.copy(*table)?.schema_version() + 1;
                 to.store.change_schema(&SchemaChange::Version { table: *table, version, sealed: false })?;
                 self.reserved.remove(table);
@@ -299,7 +302,7 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Makes a table that nobody sees yet.
+    /// Creates a table that is not yet visible.
     fn reserve(
         &mut self,
         to: &Effects<'_>,
@@ -329,7 +332,7 @@ impl StateMachine {
         Ok(table)
     }
 
-    /// A number that no table has.
+    /// Allocates an unused table ID.
     fn next_table(&mut self, to: &Effects<'_>) -> TableId {
         loop {
             let table = TableId::of_group(self.group, FIRST_UNNUMBERED.wrapping_add(self.tables_made));
@@ -340,7 +343,7 @@ impl StateMachine {
         }
     }
 
-    /// Drops what a member has reserved that has ended or gone since, and lets writers in where it has kept them out.
+    /// Drops the reservations and releases the write locks of a member that has restarted or was removed.
     fn end_reservations(&mut self, to: &Effects<'_>, member: u64) -> Result<(), StoreError> {
         let ended: Vec<TableId> = self
             .reserved
@@ -360,10 +363,10 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Notes who is a member from now on.
+    /// Applies a membership change.
     ///
     /// # Errors
-    /// Those of the store, which all copies have alike.
+    /// A store error, which is the same on all replicas.
     pub(crate) fn change_members(
         &mut self,
         to: &Effects<'_>,

@@ -1,24 +1,24 @@
-//! How a group's patience is set.
+//! A group's timing settings.
 
 use std::time::Duration;
 
-/// How fast a group notices that its leader is gone, and how long it is waited for.
+/// How quickly a group detects a failed leader, and how long requests wait for a new one.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
-    /// The time between two ticks; a leader says that it is there every two.
+    /// The tick interval. A leader sends a heartbeat every two ticks.
     pub tick: Duration,
-    /// Ticks without a leader, at least, before a member wants to lead; at most twice as many.
+    /// The minimum election timeout in ticks. The actual timeout is randomized up to twice this value.
     pub election_ticks: usize,
     /// How long a request waits for a leader before it is refused.
     pub patience: Duration,
-    /// Bytes of log after which the tables are written as a whole.
+    /// Log size in bytes that triggers a snapshot.
     pub snapshot_bytes: u64,
     /// How long a busy group in RAM polls for its next message before it sleeps.
     pub busy_poll: Duration,
 }
 
 impl Default for Timing {
-    /// A new leader after one to two seconds.
+    /// Elects a new leader within one to two seconds.
     fn default() -> Self {
         Self {
             tick: Duration::from_millis(50),
@@ -35,7 +35,7 @@ impl Timing {
         u64::try_from(self.tick.as_millis()).unwrap_or(u64::MAX).max(1)
     }
 
-    /// How long a member that has heard a leader waits for more, at least.
+    /// The minimum election timeout in milliseconds.
     pub(crate) fn election_ms(&self) -> u64 {
         self.tick_ms().saturating_mul(self.election_ticks as u64)
     }

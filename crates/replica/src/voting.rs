@@ -1,30 +1,32 @@
-//! Which members of the group of all nodes vote: three, or five where there are as many, of those that run, and in as many zones as there are.
+//! Chooses the main group's voters: three, or five if there are that many members. Voters are running
+//! members, spread over as many zones as possible.
 //!
-//! More would make every entry wait for more discs, and an even number tolerates no more failures than one less.
+//! More voters would make every entry wait for more disks, and an even number tolerates no more failures than
+//! the odd number below it.
 
 use std::collections::BTreeMap;
 
 use crate::members::MemberChange;
 
-/// Members that vote where there are fewer than [`FOR_FIVE`].
+/// The number of voters in a group with fewer than [`FOR_FIVE`] members.
 pub(crate) const FEW: usize = 3;
-/// From so many members on five vote.
+/// The group size at which there are five voters.
 const FOR_FIVE: usize = 5;
 
-/// A member as it is chosen.
+/// A member's properties that affect voter selection.
 #[derive(Clone, Debug)]
 pub(crate) struct Candidate<'z> {
     pub(crate) number: u64,
-    /// Where it is; those of one zone may fail together.
+    /// Its failure zone.
     pub(crate) zone: &'z str,
     pub(crate) votes: bool,
-    /// It has all that was agreed on, nearly.
+    /// It has nearly all committed entries.
     pub(crate) has_caught_up: bool,
-    /// Nothing was heard of it for long.
+    /// It has been silent for a long time.
     pub(crate) is_silent: bool,
 }
 
-/// The next change of who votes, for the leader `own`; `None`: all is as it should be, or has to wait.
+/// The next voter change for leader `own`, or `None` if none is needed or possible yet.
 pub(crate) fn next_change(members: &[Candidate<'_>], own: u64) -> Option<MemberChange> {
     let voters = || members.iter().filter(|member| member.votes);
     let mut of_zone: BTreeMap<&str, usize> = BTreeMap::new();
@@ -38,7 +40,7 @@ pub(crate) fn next_change(members: &[Candidate<'_>], own: u64) -> Option<MemberC
         return Some(MemberChange::Demote(worst.number));
     }
     let best = free().min_by_key(|member| (crowd(member), member.number))?;
-    // Not to an even number, unless the next one follows.
+    // Promote to an even number of voters only if another promotion can follow.
     let is_lacking = count < FEW || count < wanted && free().count() >= wanted - count;
     let is_replaced = || voters().any(|voter| voter.is_silent);
     let is_spread = || voters().any(|voter| voter.number != own && crowd(voter) > crowd(best) + 1);
@@ -53,7 +55,7 @@ mod tests {
         Candidate { number, zone, votes: false, has_caught_up: true, is_silent: false }
     }
 
-    /// Makes all changes; gives who votes then.
+    /// Applies all changes and returns the resulting voters.
     fn settle(members: &mut [Candidate<'_>]) -> Vec<u64> {
         for _ in 0..100 {
             let Some(change) = next_change(members, 1) else {
@@ -109,7 +111,7 @@ mod tests {
         assert_eq!(settle(&mut members), [1, 2, 3]);
         members[3].has_caught_up = true;
         assert_eq!(settle(&mut members), [1, 2, 4]);
-        // Back again, it follows.
+        // After it returns, it stays a learner.
         members[2].is_silent = false;
         assert_eq!(settle(&mut members), [1, 2, 4]);
     }

@@ -1,8 +1,8 @@
-//! What members send each other and keep in their logs, as bytes. The format is ours: nothing that comes over a link or from the disc is
-//! read as protobuf, which is the `raft` library's own.
+//! The wire and log encoding of Raft messages and entries. It is Mnemon's own format: no bytes from a link or
+//! from disk are parsed as the `raft` library's protobuf.
 //!
-//! What must stay true: of a member's messages only those kinds are taken that members send one another; the library panics on some
-//! others.
+//! Invariant: only the message types that members send to each other are accepted, because the library panics
+//! on some others.
 
 use std::borrow::Cow;
 
@@ -17,7 +17,7 @@ use crate::entry::{Proposal, decode, encode};
 pub(crate) struct LogEntry<'a> {
     index: u64,
     term: u64,
-    /// Whether it changes the members: then `data` is a change of ours.
+    /// Whether this is a membership change. If so, `data` is an encoded `MemberChange`.
     is_change: bool,
     #[serde(borrow, with = "serde_bytes")]
     data: Cow<'a, [u8]>,
@@ -26,7 +26,7 @@ pub(crate) struct LogEntry<'a> {
 impl<'a> LogEntry<'a> {
     pub(crate) fn of(entry: &'a Entry) -> Self {
         let is_change = entry.get_entry_type() != EntryType::EntryNormal;
-        // What the library keeps in `data` of such an entry, the context says in our words.
+        // For a membership change, the context holds Mnemon's encoding of the library's `data`.
         let data: &[u8] = if is_change { &entry.context } else { &entry.data };
         Self { index: entry.index, term: entry.term, is_change, data: Cow::Borrowed(data) }
     }
@@ -63,12 +63,12 @@ impl From<HardStateRecord> for HardState {
     }
 }
 
-/// Who votes and who only follows.
+/// The Raft configuration: voters and learners.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Voters {
     pub(crate) voters: Vec<u64>,
     pub(crate) learners: Vec<u64>,
-    /// Of a change that is under way.
+    /// Used during a joint configuration.
     outgoing: Vec<u64>,
     learners_next: Vec<u64>,
     auto_leave: bool,
@@ -86,7 +86,7 @@ impl Voters {
             .any(|list| list.contains(&member))
     }
 
-    /// Whether a change is under way.
+    /// Whether this is a joint configuration.
     pub(crate) fn is_joint(&self) -> bool {
         !self.outgoing.is_empty()
     }
@@ -94,7 +94,7 @@ impl Voters {
 
 impl From<&ConfState> for Voters {
     fn from(state: &ConfState) -> Self {
-        // The library's lists are in no order, and equal copies are to be equal.
+        // The library's lists are unordered. Sort them, so that equal configurations compare equal.
         let sorted = |list: &[u64]| {
             let mut list = list.to_vec();
             list.sort_unstable();
@@ -123,7 +123,7 @@ impl From<&Voters> for ConfState {
     }
 }
 
-/// The library's messages, as far as members send them.
+/// The Raft message types that members send to each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Kind {
     Append,
@@ -181,7 +181,7 @@ pub(crate) struct RaftMessage<'a> {
 }
 
 impl<'a> RaftMessage<'a> {
-    /// `None` for what members do not send.
+    /// Returns `None` for message types that members do not send.
     fn of(message: &'a Message) -> Option<Self> {
         let (kind, _) = KINDS.iter().find(|(_, kind)| *kind == message.get_msg_type())?;
         let snapshot = message.get_snapshot().get_metadata();
@@ -239,7 +239,7 @@ impl<'a> RaftMessage<'a> {
     }
 }
 
-/// What the library must know of a snapshot. The tables are sent apart from it.
+/// Builds the snapshot metadata for the library. The tables are sent separately.
 pub(crate) fn raft_snapshot(index: u64, term: u64, voters: &Voters) -> Snapshot {
     let mut snapshot = Snapshot::default();
     let metadata = snapshot.mut_metadata();
@@ -249,22 +249,22 @@ pub(crate) fn raft_snapshot(index: u64, term: u64, voters: &Voters) -> Snapshot 
     snapshot
 }
 
-/// What one member sends another.
+/// The wire form of a frame.
 #[derive(Debug, Serialize, Deserialize)]
 #[allow(clippy::large_enum_variant, reason = "it lives for as long as it is encoded or decoded")]
 enum Sent<'a> {
-    /// The library's, and the sender's time in milliseconds since the epoch.
+    /// The sender's time in milliseconds since the epoch, and a Raft message.
     Raft(u64, #[serde(borrow)] RaftMessage<'a>),
     /// For the leader; other members drop it.
     Proposals(Vec<Proposal>),
-    /// To whom, and the sender's term.
+    /// The recipient, the sender's term, and a quiescence message.
     Quiesce(u64, u64, Quiesce),
 }
 
-/// How members put their group to sleep and wake it. Offers are counted.
+/// Quiescence messages. The number identifies the offer's round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Quiesce {
-    /// The leader has nothing to do. Has this member?
+    /// The idle leader asks whether this member is idle too.
     Offer(u64),
     Agree(u64),
     /// All have agreed.
@@ -272,14 +272,14 @@ pub(crate) enum Quiesce {
     Wake,
 }
 
-/// What has come from another member.
+/// A decoded frame from another member.
 pub(crate) enum Frame {
     Raft { time_ms: u64, message: Box<Message> },
     Proposals(Vec<Proposal>),
     Quiesce { from: u64, to: u64, term: u64, word: Quiesce },
 }
 
-/// A message as bytes; `None` for what members do not send.
+/// Encodes a message. Returns `None` for message types that members do not send.
 pub(crate) fn encode_message(time_ms: u64, message: &Message) -> Option<Vec<u8>> {
     encode(&Sent::Raft(time_ms, RaftMessage::of(message)?)).ok()
 }
@@ -292,10 +292,10 @@ pub(crate) fn encode_quiesce(to: u64, term: u64, word: Quiesce) -> Result<Vec<u8
     encode(&Sent::Quiesce(to, term, word))
 }
 
-/// Reads what the member `from` has sent.
+/// Decodes a frame from member `from`.
 ///
 /// # Errors
-/// `Encoding` for bytes that no member sends.
+/// `Encoding` if the frame is invalid.
 pub(crate) fn decode_frame(from: u64, bytes: &[u8]) -> Result<Frame, StoreError> {
     match decode(bytes)? {
         Sent::Proposals(proposals) => Ok(Frame::Proposals(proposals)),
@@ -364,7 +364,7 @@ mod tests {
         let mut message = Message { from: 2, to: 1, ..Message::default() };
         message.set_msg_type(MessageType::MsgPropose);
         assert!(encode_message(0, &message).is_none());
-        // The library panics on a question without a context.
+        // The library panics on a ReadIndex request without a context.
         message.set_msg_type(MessageType::MsgReadIndex);
         let bytes = encode_message(0, &message).unwrap();
         assert!(decode_frame(2, &bytes).is_err());

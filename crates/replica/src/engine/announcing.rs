@@ -1,25 +1,26 @@
-//! When a leader tells its followers what was committed.
+//! Decides when the leader sends its commit index to the followers.
 //!
-//! The next entry tells it without a message of its own. So where only the leader's own callers waited, it gives them a moment to propose
-//! one: that saves half of all messages when commits come one after another. Reads do not wait for it, as a read index tells the same.
+//! The next entry carries the commit index without an extra message. If only the leader's own callers were
+//! waiting, the leader therefore briefly waits for another proposal, which halves the message count for
+//! sequential commits. Reads are not delayed, because a ReadIndex reply also carries the commit index.
 
 use raft::eraftpb::{Entry, EntryType};
 
 use super::Engine;
 
-/// How long the next entry is waited for.
+/// How long to wait for the next entry.
 pub(super) const LINGER_MS: u64 = 2;
 
 #[derive(Default)]
 pub(super) struct Announcement {
-    /// The last entry for which callers on other members wait, or that changes more than rows.
+    /// The last entry that has callers on other members, or that changes more than rows.
     pub(super) awaited: u64,
-    /// When the followers are told; `None`: they know.
+    /// When to send the commit index, or `None` if the followers are up to date.
     pub(super) due_ms: Option<u64>,
 }
 
 impl Engine {
-    /// These entries have just been committed.
+    /// Schedules the announcement of newly committed entries.
     pub(super) fn plan_announcement(&mut self, committed: &[Entry]) {
         if committed.is_empty() || !self.member.is_leader() {
             return;
@@ -33,7 +34,7 @@ impl Engine {
         self.announcement.due_ms = Some(self.announcement.due_ms.map_or(due_ms, |known| known.min(due_ms)));
     }
 
-    /// Tells the followers if that is due. `has_more`: an entry does it, now or soon.
+    /// Sends the commit index if due. `has_more` means that an entry will carry it now or soon.
     pub(super) fn announce(&mut self, has_more: bool) {
         let Some(due_ms) = self.announcement.due_ms else { return };
         if has_more {

@@ -1,4 +1,4 @@
-//! Applying an entry that most members have: commits go to the tables, changes of members to the group itself.
+//! Applies committed entries: commits to the tables, and membership changes to the Raft configuration.
 
 use raft::eraftpb::{Entry as LogEntry, EntryType};
 
@@ -9,7 +9,8 @@ use crate::error::GroupError;
 use crate::members::MemberChange;
 
 impl Engine {
-    /// Applies what was committed, and answers the callers. The task stops before an entry that may take long.
+    /// Applies committed entries and replies to their callers. The task stops before a potentially slow
+    /// entry.
     pub(super) fn apply_committed(&mut self, runner: Runner) -> Result<(), GroupError> {
         let mut last = None;
         while let Some(entry) = self.unapplied.pop_front() {
@@ -32,14 +33,14 @@ impl Engine {
         let answered = self.around.shared.proposals.lock().take_answered();
         self.answered += answered.len();
         for (caller, answer) in answered {
-            // It may have gone.
+            // The caller may have dropped the receiver.
             let _ = caller.send(answer);
         }
         self.reads.applied(last);
         Ok(())
     }
 
-    /// `false`: it is left to the thread.
+    /// Returns `false` if the entry is deferred to the thread.
     fn apply(&mut self, entry: &LogEntry, runner: Runner) -> Result<bool, GroupError> {
         if entry.get_entry_type() != EntryType::EntryNormal {
             return if runner == Runner::Task {
@@ -48,7 +49,7 @@ impl Engine {
                 self.apply_member_change(entry).map(|()| true)
             };
         }
-        // A new leader begins with an empty one.
+        // A new leader first appends an empty entry.
         if entry.data.is_empty() {
             return Ok(runner == Runner::Thread);
         }

@@ -1,36 +1,40 @@
-//! Busy polling for groups in RAM: while inputs come in quick succession, the engine's task polls for the next one instead of sleeping.
+//! Busy polling for RAM groups: while inputs arrive in quick succession, the engine's task polls for the next
+//! one instead of sleeping.
 //!
-//! Waking a sleeping processor takes longer than all else in such a commit. Erlang's schedulers wait busily for the same reason.
+//! Waking a sleeping CPU takes longer than the rest of a RAM commit. Erlang's schedulers busy-wait for the
+//! same reason.
 //!
-//! What must stay true: other tasks and threads run meanwhile; a group with little traffic, or on a slow network, does not poll.
+//! Invariants: other tasks and threads can run during polling, and a group with little traffic or a slow
+//! network does not poll.
 
 use std::time::{Duration, Instant};
 
 use super::announcing::LINGER_MS;
 
-/// Short waits after which polling begins. One proves nothing: followers answer a heartbeat at the same time.
+/// Number of short waits after which polling starts. One is not enough, because followers reply to a
+/// heartbeat simultaneously.
 const ENOUGH: u8 = 2;
-/// Short waits that are remembered. A long one halves them.
+/// Cap on the count of short waits. A long wait halves the count.
 const MOST: u8 = 8;
 
-/// The waits of one task.
+/// The polling state of one task.
 pub(super) struct BusyPoll {
     /// The longest wait that is spent polling.
     window: Duration,
     short_waits: u8,
 }
 
-/// A wait for the next input, since this time.
+/// The start time of a wait for the next input.
 #[derive(Clone, Copy)]
 pub(super) struct Wait(Instant);
 
 impl BusyPoll {
     pub(super) fn new(window: Duration) -> Self {
-        // The task's timer waits meanwhile.
+        // Capped because polling delays the task's linger timer.
         Self { window: window.min(Duration::from_millis(LINGER_MS)), short_waits: 0 }
     }
 
-    /// Begins a wait. If the last ones were short, polls as long as `goes_on` says so and the window lasts.
+    /// Starts a wait. If recent waits were short, polls while `goes_on` returns true, up to the window.
     #[expect(
         clippy::disallowed_methods,
         reason = "polling has to end also while a test's clock stands still"
@@ -38,15 +42,15 @@ impl BusyPoll {
     pub(super) async fn begin_wait(&self, goes_on: impl Fn() -> bool) -> Wait {
         let since = Instant::now();
         while self.short_waits >= ENOUGH && goes_on() && since.elapsed() < self.window {
-            // The node that is waited for may need this processor.
+            // The peer node may need this CPU.
             std::thread::yield_now();
-            // The runtime looks at its sockets before it comes back.
+            // Yielding lets the runtime poll its sockets.
             tokio::task::yield_now().await;
         }
         Wait(since)
     }
 
-    /// The input has come.
+    /// Ends a wait when input arrives.
     pub(super) fn end_wait(&mut self, Wait(since): Wait) {
         self.note(since.elapsed());
     }
@@ -65,7 +69,7 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3_600);
 
-    /// How often it looks for an input that comes at the fifth look.
+    /// Counts the polls for an input that arrives at the fifth poll.
     async fn looks(busy_poll: &BusyPoll) -> u32 {
         let count = Cell::new(0);
         busy_poll.begin_wait(|| count.replace(count.get() + 1) < 4).await;

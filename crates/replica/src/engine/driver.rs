@@ -1,9 +1,11 @@
-//! What runs an engine: a thread, and for a group in RAM also a task beside the links.
+//! Runs an engine on a thread and, for a RAM group, also on a task of the links' runtime.
 //!
-//! A commit in RAM costs little more than the wake-ups on its way. So frames and proposals go to the task, on the runtime where they arrive,
-//! and it does what is short. The thread keeps the time and does all that may block: schemas, members, snapshots, long commits.
+//! Wake-ups dominate the cost of a RAM commit. Frames and proposals therefore go to the task, on the runtime
+//! that received them, and it handles short work. The thread runs the ticks and everything that may block:
+//! schema and membership changes, snapshots, and long commits.
 //!
-//! What must stay true: the task never waits for the engine's lock; frames reach the engine in their order, whichever of the two takes them.
+//! Invariants: the task never blocks on the engine's lock, and frames reach the engine in order, whether the
+//! task or the thread takes them.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -29,39 +31,39 @@ const SHORT_BYTES: usize = 128 << 10;
 /// An engine, shared by its thread and its task.
 pub(crate) struct Driver {
     state: Mutex<State>,
-    /// What has come for the task.
+    /// Inputs queued for the task.
     queue: Mutex<Vec<Input>>,
     queued: Notify,
     /// The thread that has received the last frame.
     receiver: Mutex<Option<ThreadId>>,
-    /// To the thread.
+    /// Sends inputs to the thread.
     outlet: Sender<Input>,
     busy_poll: Duration,
 }
 
 enum State {
     Running(Box<Engine>),
-    /// The task has failed, and the thread closes the copy.
+    /// The task failed. The thread will close the replica.
     Failed(String),
     Ended,
 }
 
-/// Which of the two runs the engine.
+/// Whether the thread or the task is running the engine.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Runner {
     Thread,
     Task,
 }
 
-/// How a turn of the task has ended.
+/// The outcome of one turn of the task.
 enum Progress {
-    /// Whether something is to be sent soon.
+    /// All work is done. `lingers` is set if a delayed message is due soon.
     Done {
         lingers: bool,
     },
-    /// So many callers were answered, and nothing was proposed since.
+    /// This many callers received replies, and nothing has been proposed since.
     Answered(usize),
-    /// Entries are still to be applied, once what was sent has left.
+    /// Entries remain to be applied after the sent messages have been flushed.
     Sent,
     LeftToThread,
     Ended,
@@ -72,7 +74,7 @@ pub(super) fn is_short(work: &Work) -> bool {
         && work.committed.iter().map(|entry| entry.data.len()).sum::<usize>() <= SHORT_BYTES
 }
 
-/// The library panics on what it takes for impossible: that ends this copy, and no other.
+/// Catches panics of the Raft library, so that a violated invariant closes only this replica.
 fn guarded<T>(work: impl FnOnce() -> Result<T, GroupError>) -> Result<T, String> {
     match catch_unwind(AssertUnwindSafe(work)) {
         Ok(done) => done.map_err(|cause| cause.to_string()),
@@ -95,7 +97,7 @@ impl Driver {
         })
     }
 
-    /// Gives the task a frame, or has it look for proposals and reads.
+    /// Queues a frame for the task, or asks it to check for proposals and reads.
     pub(crate) fn queue(&self, input: Input) {
         if matches!(input, Input::Frame(_)) {
             *self.receiver.lock() = Some(thread::current().id());
@@ -114,7 +116,8 @@ impl Driver {
         queued.into_iter().try_for_each(|input| engine.take(input))
     }
 
-    /// The thread. Works until it is told to end, or this copy cannot go on: then it says why. Gives back the writer of the log.
+    /// The thread's main function. Runs until `Input::End` or a fatal error. Returns the error, if any, and
+    /// the log's committer.
     pub(crate) fn run_thread(&self, inbox: &Receiver<Input>) -> (Option<String>, Option<Committer>) {
         let mut state = self.state.lock();
         let failure = guarded(|| self.serve(&mut state, inbox)).err();
@@ -136,7 +139,8 @@ impl Driver {
                 engine.carry_out(work)?;
                 engine.apply_committed(Runner::Thread)?;
             }
-            // All that waits, so that it shares an entry and a message. The task's queue comes last: a `Resume` is sent after it was filled.
+            // Drain all inputs, so that they share one entry and one message. The task's queue is drained
+            // last, because `Resume` is sent after it is filled.
             for input in first.into_iter().chain(inbox.try_iter()) {
                 if matches!(input, Input::End) {
                     return Ok(());
@@ -146,7 +150,7 @@ impl Driver {
             self.take_queued(engine)?;
             let (now_ms, tick_ms) = (engine.now_ms(), engine.around.timing.tick_ms());
             if now_ms >= *next_tick_ms.get_or_insert(now_ms + tick_ms) && !engine.is_asleep() {
-                // Ticks that were missed are not made up for.
+                // Missed ticks are skipped.
                 next_tick_ms = Some(now_ms + tick_ms);
                 engine.tick()?;
             }
@@ -169,7 +173,7 @@ impl Driver {
         for job in engine.jobs.drain(..) {
             let (shared, links, outlet) =
                 (engine.around.shared.clone(), engine.around.links.clone(), self.outlet.clone());
-            // An engine that has ended needs not know.
+            // Ignore the send error if the engine has stopped.
             let work = move || drop(outlet.send(Input::Done(job.run(&shared.store, &*links))));
             thread::Builder::new()
                 .name("group-snapshot".to_owned())
@@ -179,7 +183,7 @@ impl Driver {
         Ok(())
     }
 
-    /// The task. Ends with the thread.
+    /// The task's main function. Exits when the thread does.
     pub(crate) async fn run_task(self: Arc<Self>) {
         let linger = sleep(Duration::ZERO);
         tokio::pin!(linger);
@@ -214,14 +218,14 @@ impl Driver {
         }
     }
 
-    /// Not when there is input, nor when another thread of the runtime reads the sockets: that one has to wake up anyway, and a task that sleeps
-    /// is resumed on it.
+    /// False if input is queued, or if another runtime thread reads the sockets. That thread must wake up
+    /// anyway, and a sleeping task is resumed on it.
     fn is_worth_polling(&self) -> bool {
         self.queue.lock().is_empty() && *self.receiver.lock() == Some(thread::current().id())
     }
 
-    /// Lets callers that were just answered propose again, as long as they keep coming. Else they would split into two waves, each of which
-    /// waits for the entry of the other.
+    /// Yields while the callers that just received replies keep submitting proposals. Otherwise they would
+    /// split into two batches, each waiting for the other's entry.
     async fn gather(&self, callers: usize) {
         let mut seen = 0;
         while seen < callers {
@@ -236,7 +240,7 @@ impl Driver {
     fn work_briefly(&self, may_gather: bool) -> Progress {
         let Some(mut state) = self.state.try_lock() else { return Progress::LeftToThread };
         let State::Running(engine) = &mut *state else { return Progress::Ended };
-        // A member that wakes needs its ticks again.
+        // A member that wakes up needs the thread to resume its ticks.
         if engine.is_asleep() || engine.postponed.is_some() {
             return Progress::LeftToThread;
         }
@@ -249,7 +253,8 @@ impl Driver {
             self.take_queued(engine)?;
             engine.end_lease_of_follower();
             engine.carry_out_all(Runner::Task)?;
-            // A follower sends its own proposals also while entries wait: more may come all the time.
+            // A follower sends its proposals even while entries are unapplied, because new entries may keep
+            // arriving.
             if engine.postponed.is_none() && (engine.unapplied.is_empty() || !engine.member.is_leader()) {
                 if may_gather && engine.answered > 0 && engine.answered + engine.waiting.len() > 1 {
                     return Ok(Progress::Answered(engine.answered));

@@ -1,16 +1,16 @@
-//! A leader whose disc is full: another member is to lead, and until then its callers are told.
+//! Handles a full disk on the leader: it transfers leadership, and fails new proposals until then.
 //!
-//! A follower without room keeps nobody from agreeing: it acknowledges nothing until there is some.
+//! A follower with a full disk does not block the group. It acknowledges nothing until it has space.
 
 use std::sync::atomic::Ordering;
 
 use super::Engine;
 
-/// Ticks between two attempts to let another member lead. All discs may be full.
+/// Ticks between leadership transfer attempts. Every member's disk may be full.
 const HAND_OVER_TICKS: u64 = 200;
 
 impl Engine {
-    /// Looks whether this member can still lead.
+    /// Checks whether this leader has disk space for its log.
     pub(super) fn watch_room(&mut self) {
         let cause = self.journal.lacks_room().filter(|_| self.member.is_leader());
         let shared = &self.around.shared;

@@ -1,4 +1,4 @@
-//! Who the members are: changes that are asked of this copy, and those who are told.
+//! Proposes membership changes and publishes the current membership.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::error::GroupError;
 use crate::members::{self, MemberChange, Status, VOTERS_MAX};
 use crate::voting::{Candidate, FEW, next_change};
 
-/// How long nothing is heard of a member before another one votes in its place.
+/// How long a voter must be silent before another member replaces it.
 pub(super) const AWAY_AFTER: Duration = Duration::from_secs(30);
 
 impl Engine {
@@ -28,7 +28,7 @@ impl Engine {
                 }
                 MemberChange::Add { member, replaces }
             }
-            // The last one that votes stays: without it nobody could decide anything.
+            // Never remove the last voter, because the group could no longer commit.
             MemberChange::Remove(number)
                 if !self.machine.members.contains_key(&number) || self.member.voters().voters == [number] =>
             {
@@ -39,17 +39,18 @@ impl Engine {
         Ok(self.member.propose_change(&change)?)
     }
 
-    /// Lets those who vote know who votes since this entry. Nobody waits for it.
+    /// Proposes a no-op that confirms the voters have seen the membership change at `changed_at`. Does not
+    /// wait.
     pub(super) fn confirm_members(&self, changed_at: u64) -> Result<(), GroupError> {
         let nothing = encode(&Body::Nothing)?;
         drop(self.around.shared.proposals.lock().add(changed_at, nothing, self.now_ms()));
         Ok(())
     }
 
-    /// Tells the links and those who ask who the members are.
+    /// Publishes the membership to the links and to status watchers.
     pub(crate) fn tell_members(&self) {
         let mut members = self.machine.members.clone();
-        // A member that has just started may need those to go on whom entries let in that it cannot apply yet.
+        // Include members added by unapplied entries: a restarted member may need them to form a quorum.
         for entry in self.member.log().after(self.around.shared.applied()) {
             if entry.get_entry_type() != EntryType::EntryNormal
                 && let Ok(Some(MemberChange::Add { member, .. })) = MemberChange::from_entry(&entry.context)
@@ -61,8 +62,8 @@ impl Engine {
         self.note_status(self.machine.members.values().cloned().collect());
     }
 
-    /// The term, and who leads in it; 0: nobody, or one that was silent for longer than an election takes. A member without a vote would
-    /// take it for the leader without end.
+    /// The term and its leader, or 0 if there is none or it has been silent for three election timeouts. A
+    /// learner never campaigns, so it would otherwise report a dead leader indefinitely.
     pub(super) fn leader(&self) -> (u64, u64) {
         let (term, leader) = self.member.leader();
         let silent = self.ticks - self.heard;
@@ -87,10 +88,11 @@ impl Engine {
         });
     }
 
-    /// The next change of who votes, if this member leads.
+    /// The next voter change to propose, if this member is the leader.
     pub(super) fn next_vote(&self) -> Option<MemberChange> {
         if self.machine.group > 0 {
-            // All who have a copy vote: each of them has to be one that the others can do without.
+            // Outside the main group, replicas vote up to the limit, so that the group can tolerate losing
+            // any one.
             let next = self.member.next_voters().first().copied();
             return next
                 .filter(|_| self.member.voters().voters.len() < VOTERS_MAX)

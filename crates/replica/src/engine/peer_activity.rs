@@ -1,4 +1,5 @@
-//! Which members the leader hears of, and what becomes of the names of those it does not.
+//! Tracks when the leader last received a message from each member, and releases silent members' global
+//! names.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,11 +9,11 @@ use crate::entry::{Body, encode};
 use crate::error::GroupError;
 use crate::names::{FREED_AFTER, NameChange};
 
-/// When members were last heard, in ticks of this one. Ticks that it has missed itself count for nobody's silence.
+/// The local tick of each member's last message. Ticks that this member missed do not count as silence.
 #[derive(Default)]
 pub(super) struct PeerActivity {
     heard: BTreeMap<u64, u64>,
-    /// The term that this member leads in, and since when.
+    /// The term in which this member is the leader, and the tick at which that began.
     leads: Option<(u64, u64)>,
 }
 
@@ -21,7 +22,8 @@ impl PeerActivity {
         self.heard.insert(member, tick);
     }
 
-    /// For how long nothing was heard of a member. Before this one led, others may have heard it.
+    /// Ticks since the member's last message, counted at most from this leader's election. The previous
+    /// leader may have been in contact with it until then.
     fn silence(&self, member: u64, tick: u64) -> u64 {
         let heard = self.heard.get(&member).copied().unwrap_or(0);
         let leads_since = self.leads.map_or(tick, |(_, since)| since);
@@ -30,7 +32,7 @@ impl PeerActivity {
 }
 
 impl Engine {
-    /// Whether this leader has heard nothing of another member for so long.
+    /// Whether this leader has received nothing from `member` for at least `within`.
     pub(super) fn is_silent(&self, member: u64, within: Duration) -> bool {
         member != self.base.own && self.peer_activity.silence(member, self.ticks) >= self.ticks_in(within)
     }
@@ -40,7 +42,7 @@ impl Engine {
         u64::try_from(time.as_millis() / tick_ms).unwrap_or(u64::MAX)
     }
 
-    /// Frees the names of members that have been silent for too long, if this one leads.
+    /// On the leader, releases the names of members that have been silent for too long.
     pub(super) fn free_names(&mut self) -> Result<(), GroupError> {
         let (term, now) = (self.member.leader().0, self.ticks);
         if !self.member.is_leader() {
@@ -53,7 +55,7 @@ impl Engine {
         let patience = self.ticks_in(FREED_AFTER);
         let is_lost = |member: &u64| {
             let silence = self.peer_activity.silence(*member, now);
-            // Once, and again as long as it has names: the first time may be lost with the leader.
+            // Repeat while the member holds names, because a proposal may be lost in a leader change.
             *member != self.base.own && silence >= patience && silence.is_multiple_of(patience)
         };
         let members = self.machine.members.keys().copied();
@@ -62,7 +64,7 @@ impl Engine {
             let up_to = self.machine.claims.made();
             tracing::warn!(member, "nothing is heard of a node, so its global names are free");
             let free = encode(&Body::Name(NameChange::FreeAll { member, up_to }))?;
-            // Nobody waits for it.
+            // No caller waits for the result.
             drop(self.around.shared.proposals.lock().add(self.around.shared.applied(), free, self.now_ms()));
         }
         Ok(())

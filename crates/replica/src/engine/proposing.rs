@@ -1,4 +1,4 @@
-//! The way of proposals and questions to the leader, and into the log.
+//! Sends proposals and read requests to the leader, and batches proposals into log entries.
 
 use super::{Engine, Sent};
 use crate::entry::{Entry, encode, in_parts};
@@ -42,20 +42,21 @@ impl Engine {
         }
     }
 
-    /// One entry for all proposals that wait, or a few if they are large. Whether there is one now or soon, by which the others learn what was
-    /// agreed on before.
+    /// Batches the queued proposals into one entry, or several if they are large. Returns whether an entry,
+    /// which carries the commit index to the followers, is sent now or soon.
     pub(super) fn propose(&mut self) -> bool {
         if !self.member.is_leader() {
-            // They are sent again by those who made them.
+            // Their proposers will resend them.
             self.waiting.clear();
         }
-        // A new leader first applies what those who propose have applied. So whatever they knew of the members when they proposed, a
-        // majority of those members has noted when the proposal is applied.
+        // A new leader first applies every entry that the proposers had applied. When a proposal is applied,
+        // a quorum has therefore recorded the membership that its proposer saw.
         let applied = self.around.shared.applied();
         if self.waiting.is_empty() {
             return false;
         }
-        // What comes while an entry is being synced shares the next one. In RAM the way to the followers takes the place of the sync.
+        // Proposals that arrive during a sync share the next entry. In a RAM group, replication plays the
+        // role of the sync.
         let is_replicating = self.journal.is_in_ram() && self.member.last_index() > self.member.committed();
         if self.journal.is_syncing()
             || is_replicating
@@ -65,7 +66,8 @@ impl Engine {
         }
         let store = &self.around.shared.store;
         if std::mem::replace(&mut self.timed_term, self.member.leader().0) != self.member.leader().0 {
-            // It goes on from that of the last leader. From then on it follows this node's clock, as `GroupTime` has it.
+            // Resume from the previous leader's time. After that the time follows this node's clock; see
+            // `GroupTime`.
             store.resume_time(self.machine.time_ms);
             self.has_time = true;
         }
@@ -86,7 +88,7 @@ impl Engine {
         true
     }
 
-    /// One question for all reads that wait.
+    /// Sends one ReadIndex request for all waiting reads.
     pub(super) fn ask(&mut self) {
         if self.reads.has_begun() {
             let readers = self.around.shared.take_readers();

@@ -1,15 +1,19 @@
-//! Groups without traffic fall asleep: their members count no time, and send each other nothing.
+//! Quiescence: the members of an idle group sleep, which stops their ticks and messages.
 //!
-//! When nothing has happened for a while, the leader offers it. A member that has applied all there is agrees, and when all have, the leader
-//! tells them to sleep and does so itself. Whatever comes then wakes a member: a request, a frame, or the end of a connection.
+//! After an idle period the leader offers to sleep. A member that has applied all entries agrees. Once all
+//! have agreed, the leader orders them to sleep and sleeps too. Any request, frame or closed connection wakes
+//! a member.
 //!
-//! One that is awake wakes the others. A leader does so by its heartbeats; another member tells its leader, and asks for votes when it hears none. So
-//! a group is stuck only if all who are left sleep while their leader is gone. What must stay true, so that this cannot be:
-//! - A follower hears of the end of the connection through which it has agreed ([`RaftReplica::parted`](crate::RaftReplica::parted)). That wakes it, or withdraws
-//!   what it has agreed to: the word to sleep may come later than the end of the leader that has sent it.
-//! - A frame wakes a member before anything else is made of it. Who has slept takes its leader to be there, and would ignore those who ask for votes
-//!   without end, as no time passes.
-//! - Only time that has passed counts. A leader's lease ends by the clock, and its followers have promised to give no votes before that.
+//! An awake member wakes the others: a leader by its heartbeats, and a follower by notifying its leader and
+//! campaigning if it gets no response. A group could thus get stuck only if all remaining members slept while
+//! their leader was gone. These invariants prevent that:
+//! - A follower is notified when the connection over which it agreed closes
+//!   ([`RaftReplica::parted`](crate::RaftReplica::parted)). That wakes it or withdraws its agreement, because
+//!   the sleep order may arrive after the leader that sent it has failed.
+//! - A frame wakes a member before it is processed. A sleeping member assumes that its leader is alive and,
+//!   without ticks, would ignore vote requests indefinitely.
+//! - Only time that has really elapsed is counted. A leader's lease expires by the clock, and its followers
+//!   have promised not to vote before then.
 
 use std::collections::BTreeSet;
 
@@ -19,23 +23,23 @@ use super::Engine;
 use crate::error::GroupError;
 use crate::wire::{Quiesce, encode_quiesce};
 
-/// For how many election times nothing has to happen in a group before it may sleep.
+/// Number of election timeouts that a group must be idle before it may sleep.
 const CALM_ELECTIONS: u64 = 3;
-/// When a sleeping member wakes by itself, as all do then: their clocks drift apart while they do not hear their leader's time.
+/// Maximum sleep duration. Member clocks drift apart while they do not receive the leader's time.
 pub(super) const LONGEST_SLEEP_MS: u64 = 600_000;
 
-/// What a member knows of its group's sleep.
+/// A member's quiescence state.
 #[derive(Default)]
 pub(super) struct Quiescence {
-    /// By the monotonic clock; `None`: it is awake.
+    /// Monotonic time at which the member fell asleep, or `None` while it is awake.
     asleep_since_ms: Option<u64>,
-    /// The tick at which something happened last.
+    /// The tick of the last activity.
     stirred: u64,
-    /// The leader's last offer, and when it was made; `None`: something has happened since.
+    /// The round of the leader's last offer and, in `offered`, its tick. Any activity resets `offered`.
     round: u64,
     offered: Option<u64>,
     agreed: BTreeSet<u64>,
-    /// The last offer of a leader that was agreed to, by its term and round, and whether that still holds.
+    /// The term and round of the last accepted offer, and whether that agreement still holds.
     promised: (u64, u64),
     has_promised: bool,
 }
@@ -45,13 +49,13 @@ impl Engine {
         self.quiescence.asleep_since_ms.is_some()
     }
 
-    /// Whether this member leads and has offered the others to sleep.
+    /// Whether this leader has an open offer to sleep.
     #[cfg(test)]
     pub(crate) fn has_offered_sleep(&self) -> bool {
         self.quiescence.offered.is_some() && !self.is_asleep()
     }
 
-    /// Something happens: a member that sleeps wakes, and none falls asleep before it is over.
+    /// Records activity: wakes the member if it is asleep, and cancels any pending offer or agreement.
     pub(super) fn stir(&mut self) {
         let state = &mut self.quiescence;
         state.stirred = self.ticks;
@@ -72,7 +76,8 @@ impl Engine {
         }
     }
 
-    /// Looks at a message of the library before anything is made of it. `false`: it was late, and is of no use any more.
+    /// Wakes the member, if necessary, before a Raft message is processed. Returns `false` for a stale
+    /// message that should be dropped.
     pub(super) fn stir_by(&mut self, message: &Message) -> bool {
         let is_beat = message.context.is_empty();
         match message.get_msg_type() {
@@ -86,8 +91,8 @@ impl Engine {
         true
     }
 
-    /// A connection to a member has ended, or nothing has come through it for so long. Those without a vote need not know: the next leader
-    /// tells them.
+    /// Handles a closed or silent connection to a member. Learners ignore it, because the next leader
+    /// contacts them.
     pub(super) fn parted(&mut self, member: u64, silent_ms: u64) -> Result<(), GroupError> {
         let voters = &self.member.voters().voters;
         if !voters.contains(&member) || !voters.contains(&self.base.own) {
@@ -96,7 +101,7 @@ impl Engine {
         let slept_ms = self.quiescence.asleep_since_ms.map_or(0, |since_ms| self.now_ms() - since_ms);
         self.stir();
         if member == self.member.leader().1 {
-            // As if this member had been awake, and had heard nothing of its leader.
+            // Replay the ticks as if this member had been awake during the leader's silence.
             let missed = slept_ms.min(silent_ms) / self.around.timing.tick_ms();
             for _ in 0..missed.min(self.around.timing.election_ticks as u64) {
                 self.tick()?;
@@ -105,7 +110,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Offers the others to sleep, if this member leads and nothing has happened for long enough. Once a tick.
+    /// Offers to sleep if this member is the leader and the group has been idle long enough. Called every
+    /// tick.
     pub(super) fn offer_sleep(&mut self) {
         let election_ticks = self.around.timing.election_ticks as u64;
         let is_calm = self.ticks - self.quiescence.stirred >= CALM_ELECTIONS * election_ticks;
@@ -126,8 +132,8 @@ impl Engine {
         self.sleep_if_agreed();
     }
 
-    /// Has those who vote wake their leader, if this member hears of none. One without a vote starts no election, by which they would notice.
-    /// Once a tick.
+    /// On a leaderless learner, asks the voters to wake their leader. A learner starts no election that would
+    /// alert them. Called every tick.
     pub(super) fn look_for_leader(&self) {
         let voters = &self.member.voters().voters;
         let is_due = self.ticks.is_multiple_of(self.around.timing.election_ticks as u64);
@@ -136,15 +142,15 @@ impl Engine {
         }
     }
 
-    /// Takes the word of another member.
+    /// Handles a quiescence message.
     pub(super) fn take_quiesce(&mut self, from: u64, term: u64, word: Quiesce) {
         let is_of_leader = (term, from) == self.member.leader();
         match word {
             Quiesce::Wake => self.stir(),
             Quiesce::Offer(round) if is_of_leader => {
-                // A member that offers it is awake.
+                // An offer proves that the leader is awake.
                 self.quiescence.asleep_since_ms = None;
-                // One that has been on its way for longer than a later one must not renew what was withdrawn.
+                // A delayed offer from an earlier round must not renew a withdrawn agreement.
                 if self.quiescence.promised < (term, round) && self.has_nothing_to_do() {
                     (self.quiescence.promised, self.quiescence.has_promised) = ((term, round), true);
                     self.tell_quiesce(from, Quiesce::Agree(round));
@@ -165,7 +171,7 @@ impl Engine {
                     self.tell_quiesce(from, Quiesce::Wake);
                 }
             }
-            // Of an earlier leader.
+            // Sent by an earlier leader.
             Quiesce::Offer(_) | Quiesce::Sleep(_) => {}
         }
     }
@@ -191,7 +197,8 @@ impl Engine {
         }
     }
 
-    /// Whether all there is has been agreed on and applied here, and if this member leads, everywhere.
+    /// Whether this member has no pending work and has applied all entries. On the leader, all members must
+    /// also have them.
     fn has_nothing_to_do(&self) -> bool {
         let shared = &self.around.shared;
         self.reads.has_begun()

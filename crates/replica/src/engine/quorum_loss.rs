@@ -1,14 +1,15 @@
-//! Members that go on without others: one of two voters, because the group of all nodes has excluded the other one, and the survivor of a group
-//! whose majority is lost for good, because an operator says so.
+//! Continuing without a quorum: one of two voters after the main group has excluded the other, or a survivor
+//! that an operator forces to continue after permanent quorum loss.
 //!
-//! Two voters need each other for every entry, so what was agreed on is in the logs of both, and neither can agree on anything while they are
-//! apart. So one of them may go on alone, if it is certain that the other one does not. The group of all nodes sees to that: it excludes a
-//! member for good, and never at the wish of one that was excluded itself.
+//! With two voters, every committed entry is in both logs, and neither can commit while they are separated.
+//! One may therefore continue alone if the other certainly does not. The main group guarantees that: an
+//! exclusion is permanent, and an excluded member cannot request one.
 //!
-//! What must stay true:
-//! - Only one of exactly two voters does this. If others could vote by an entry that stands in its log, it waits for them. And the other one
-//!   must know that there are only two: else it could lead with the vote of one that was removed.
-//! - The other one has no lease any more: it was silent for an election's time.
+//! Invariants:
+//! - Only one of exactly two voters does this. If an entry in its log could add voters, it waits for them.
+//!   The other voter must also know that there are only two, or it could be elected with a removed member's
+//!   vote.
+//! - The other voter holds no lease, because it has been silent for an election timeout.
 
 use std::collections::BTreeSet;
 
@@ -19,8 +20,8 @@ use crate::error::GroupError;
 use crate::members::MemberChange;
 
 impl Engine {
-    /// Takes the vote away from an excluded member, if this one is the only other that has one. That it is a member no more is an entry, which
-    /// this one can agree on from then on.
+    /// Removes an excluded member's vote if this member is the only other voter. This member can then commit
+    /// the entry that removes it from the group.
     pub(super) fn go_on_without(&mut self, excluded: &BTreeSet<u64>) -> Result<(), GroupError> {
         let (own, voters) = (self.base.own, self.member.voters());
         let other = match voters.voters[..] {
@@ -48,7 +49,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Takes the vote away from all others. An entry that gives one of them a vote may still come: then this is asked for again.
+    /// Removes all other voters. A pending entry may restore a vote, in which case the caller repeats the
+    /// request.
     pub(super) fn stand_alone(&mut self) -> Result<(), GroupError> {
         if self.member.is_leader() || self.is_bound() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Snapshots of a group's tables: when this copy writes one, and how it takes over that of another member.
+//! Decides when a replica writes a snapshot, and installs snapshots received from other members.
 
 use super::membership::AWAY_AFTER;
 use super::{Engine, EngineContext, SnapshotState};
@@ -8,13 +8,14 @@ use crate::log::SnapshotMark;
 use crate::snapshots::{Arrived, Done, Job, Writing};
 use crate::wire::HardStateRecord;
 
-/// A group in RAM keeps a sixteenth of `snapshot_bytes` in any case: the next leader may need it for a member that lags.
+/// A RAM group always retains a sixteenth of `snapshot_bytes`, which the next leader may need for a lagging
+/// member.
 const SHORT_LOG_SHARE: u64 = 16;
-/// Bytes of log that such a group keeps at most for a member that catches up.
+/// Maximum log bytes that a RAM group retains for a member that is catching up.
 const LONGEST_LOG: u64 = 1 << 30;
 
 impl Engine {
-    /// Takes note of how a job has ended.
+    /// Handles the result of a job.
     pub(crate) fn done(&mut self, done: Done) {
         match done {
             Done::Sent { to, has_arrived } => {
@@ -38,7 +39,7 @@ impl Engine {
         }
     }
 
-    /// Begins a snapshot when the log has grown or a member needs one, and publishes one that is written.
+    /// Publishes a finished snapshot, and starts one when the log has grown or a member needs it.
     pub(super) fn make_snapshot(&mut self) -> Result<(), GroupError> {
         if let SnapshotState::Written(from, _) = &self.writing
             && self.journal.is_durable(*from)
@@ -80,8 +81,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Bounds the log of a group in RAM, of which no member starts from a snapshot. It is short while all members keep up, as long as a log on
-    /// disc while one is away, and longer while one catches up: else that one would need one snapshot after the other.
+    /// Bounds the log of a RAM group, whose members never restart from a snapshot. The log is short while all
+    /// members keep up, and as long as a disk log while one is down. It is longer still while a member
+    /// catches up, which would otherwise need one snapshot after another.
     fn shorten_log(&mut self, applied: u64) {
         let usual = self.around.timing.snapshot_bytes;
         // A member is silent while it loads a snapshot.
@@ -96,7 +98,7 @@ impl Engine {
         log.shorten(applied, usual.max(LONGEST_LOG));
     }
 
-    /// Gives the disc back that the snapshot of a group in RAM has taken for a member that joined.
+    /// Frees the disk space of a snapshot that a RAM group wrote for a joining member.
     fn remove_snapshot(&mut self) {
         self.base.index = 0;
         self.member.log_mut().forget_snapshot();
@@ -105,10 +107,11 @@ impl Engine {
         }
     }
 
-    /// Lets the library look at a snapshot that has arrived whole.
+    /// Passes a completely received snapshot to the Raft library.
     pub(super) fn take_snapshot(&mut self, arrived: Arrived) -> Result<(), GroupError> {
         if arrived.published != self.around.shared.published() || arrived.message.to != self.base.own {
-            // Its files went when another one was published, and it comes again; or it was for the member that this node was before.
+            // Either publishing another snapshot deleted its files, and it will be resent, or it was
+            // addressed to this node's previous member ID.
             return Ok(());
         }
         if self.fence.blocks(arrived.message.from) {
@@ -119,19 +122,19 @@ impl Engine {
         while let Some(work) = self.member.work() {
             self.carry_out(work)?;
         }
-        // The library had no use for it.
+        // If it is still set, the library ignored it.
         self.arrived = None;
         Ok(())
     }
 
-    /// Takes over the tables of another member.
+    /// Installs a snapshot received from another member.
     pub(super) fn install(&mut self, mark: &SnapshotMark, hard: HardStateRecord) -> Result<(), GroupError> {
         let arrived = self.arrived.take().filter(|arrived| arrived.snapshot.index == mark.index);
         let mut arrived =
             arrived.ok_or_else(|| GroupError::Damaged("an image came without tables".to_owned()))?;
         (arrived.snapshot.own, arrived.snapshot.hard) = (self.base.own, hard);
         arrived.snapshot.voters = mark.voters.clone();
-        // What was written here meanwhile is of an older log.
+        // A local snapshot in progress belongs to the replaced log.
         self.writing = SnapshotState::None;
         self.journal.begin_again(&mut arrived)?;
         self.around.shared.note_published();
@@ -144,7 +147,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Makes the store what the snapshot in the directory says.
+    /// Loads the directory's snapshot into the store.
     pub(crate) fn load(&mut self) -> Result<(), GroupError> {
         let EngineContext { shared, .. } = &self.around;
         let directory = &self.journal.directory;

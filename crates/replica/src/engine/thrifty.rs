@@ -1,9 +1,11 @@
-//! Thrifty replication for groups in RAM: a leader sends an entry at once only to as many followers as make a majority.
+//! Thrifty replication for RAM groups: the leader sends an entry immediately to only enough followers for a
+//! quorum.
 //!
-//! The others get the entries of two milliseconds together, which costs them and the leader one wake-up instead of dozens. The followers
-//! that are furthest ahead are served at once, so one that stalls is replaced as soon as another has got its entries.
+//! The other followers receive two milliseconds of entries at a time, which costs them and the leader one
+//! wake-up instead of dozens. The most advanced followers are served immediately, so a stalled one is
+//! replaced as soon as another has caught up.
 //!
-//! What must stay true: the frames to one follower keep their order.
+//! Invariant: frames to one follower stay in order.
 
 use raft::eraftpb::{Message, MessageType};
 
@@ -13,21 +15,21 @@ use super::announcing::LINGER_MS;
 /// Longer frames gain nothing by waiting.
 const SHORT_FRAME: usize = 16 << 10;
 
-/// Frames that no commit waits for.
+/// Delayed frames that no commit depends on.
 #[derive(Default)]
 pub(super) struct Delayed {
-    /// Each with its follower.
+    /// Each frame with its recipient.
     frames: Vec<(u64, Vec<u8>)>,
     due_ms: Option<u64>,
 }
 
 impl Engine {
-    /// Sends the frame of a message, now or with the next ones.
+    /// Sends a message's frame immediately or adds it to the delayed batch.
     pub(super) fn send_or_delay(&mut self, message: &Message, frame: Vec<u8>) {
         let may_wait = self.journal.is_in_ram()
             && message.get_msg_type() == MessageType::MsgAppend
             && frame.len() <= SHORT_FRAME
-            // Callers on followers have been told of their commits.
+            // Followers with waiting callers have already been sent their commits.
             && self.member.committed() > self.announcement.awaited
             && self.member.is_spare(message.to);
         if may_wait {
@@ -49,7 +51,7 @@ impl Engine {
         }
     }
 
-    /// When something is to be sent, if nothing else happens before.
+    /// The time at which the next delayed frame or commit announcement is due.
     pub(super) fn next_send_ms(&self) -> Option<u64> {
         self.delayed.due_ms.into_iter().chain(self.announcement.due_ms).min()
     }

@@ -1,11 +1,11 @@
-//! Requests that have waited too long: whom they wait for, and what their callers are told.
+//! Fails requests that have timed out, with an explanation of the cause.
 
 use std::sync::atomic::Ordering;
 
 use super::Engine;
 
 impl Engine {
-    /// Tells those that have waited since before this time.
+    /// Fails the requests that have been waiting since before `time_ms`.
     pub(super) fn fail_before(&mut self, time_ms: u64) {
         let shared = self.around.shared.clone();
         if self.reads.are_older_than(time_ms) || shared.proposals.lock().are_older_than(time_ms) {
@@ -16,7 +16,7 @@ impl Engine {
         }
     }
 
-    /// What keeps the group from agreeing, for those who have waited for it.
+    /// Describes why the group cannot commit, for use in error messages.
     pub(super) fn missing(&self) -> String {
         let voters = &self.member.voters().voters;
         let silent: Vec<String> = voters

@@ -11,7 +11,7 @@ fn a_follower_that_acknowledges_last_hears_of_its_commit_without_a_heartbeat() {
     let all @ [leader, quick, slow] = storm.cast();
     storm.pass(4, &all, &[(leader, quick), (leader, slow)]);
     let mut answer = storm.propose(slow, &Body::Nothing).unwrap();
-    // Of the slow one's frames the first arrives, its proposal. Its acknowledgement does not.
+    // The slow member's first frame, its proposal, is delivered. Its acknowledgement is not.
     let (slow, mut has_proposed) = (storm.nodes[slow].number, false);
     for _ in 0..50 {
         storm.nodes.iter_mut().filter_map(|node| node.running.as_mut()).for_each(Running::sync);

@@ -1,13 +1,14 @@
-//! Schedules that a storm hits once in a long while: a leader that might answer reads while another one has written already.
+//! Schedules that a random storm rarely produces, in which a leader could serve reads after another leader
+//! has committed.
 //!
-//! [`Storm::work`] is the judge: it fails when a member has a lease and others have applied more.
+//! [`Storm::work`] is the checker: it fails if a member holds a lease while others have applied more entries.
 
 use mnemon_sim::Seed;
 use mnemon_store::Replica;
 
 use super::{ELECTION_TICKS, Storm};
 
-/// The leader and the two others, by their places.
+/// The node indexes of the leader and the two followers.
 pub(super) type Cast = [usize; 3];
 
 impl Storm {
@@ -19,7 +20,8 @@ impl Storm {
         [leader, (leader + 1) % 3, (leader + 2) % 3]
     }
 
-    /// So many ticks for these members, with everything delivered between the pairs of `reach`. The rest waits.
+    /// Ticks the given members `ticks` times, delivering frames only between the pairs in `reach`. Other
+    /// frames stay queued.
     pub(super) fn pass(&mut self, ticks: usize, ticking: &[usize], reach: &[(usize, usize)]) {
         let numbers: Vec<u64> = self.nodes.iter().map(|node| node.number).collect();
         let reaches = |from: u64, to: u64| {
@@ -45,7 +47,7 @@ impl Storm {
         }
     }
 
-    /// Somebody reads from the leader, so that it asks for a lease.
+    /// Reads from the leader, so that it requests a lease.
     fn read_from(&self, at: usize) {
         drop(self.nodes[at].running.as_ref().unwrap().raft_replica.read());
     }
@@ -54,7 +56,7 @@ impl Storm {
         self.nodes[at].running.as_ref().unwrap().raft_replica.shared.has_lease()
     }
 
-    /// A member wants to lead.
+    /// Makes a member start an election.
     fn campaign(&mut self, at: usize) {
         self.nodes[at].running.as_mut().unwrap().engine.member.campaign();
     }
@@ -63,7 +65,7 @@ impl Storm {
         self.nodes[at].running.as_ref().unwrap().engine.member.is_leader()
     }
 
-    /// The leader gets a lease from the second member, while the third hears nothing of it.
+    /// The leader gets a lease from the second member while the third is cut off.
     fn with_lease(name: &'static str) -> (Self, Cast) {
         let mut storm = Self::new(3, Seed::of(name).random(0));
         let [leader, other, third] = storm.cast();
@@ -86,7 +88,7 @@ fn a_member_that_has_just_started_gives_no_vote_while_a_lease_may_hold() {
     storm.campaign(third);
     storm.pass(3, &[other, third], &[(other, third)]);
     assert!(storm.has_lease(leader) && !storm.leads(third));
-    // It does once the lease is over. Two that ask for votes at the same time get none, and ask again.
+    // The election succeeds once the lease expires. Simultaneous candidates split the vote and retry.
     let elected = (0..100 * ELECTION_TICKS).any(|_| {
         storm.pass(1, &[other, third], &[(other, third)]);
         storm.leads(third) || storm.leads(other)
@@ -98,7 +100,7 @@ fn a_member_that_has_just_started_gives_no_vote_while_a_lease_may_hold() {
 fn a_lease_begins_with_the_question_however_late_the_answer_is() {
     let (mut storm, [leader, other, third]) =
         Storm::with_lease("a_lease_begins_with_the_question_however_late_the_answer_is");
-    // The question for the next lease arrives, and its answer stays on the way while the leader is held up.
+    // The lease renewal request arrives, but its reply is delayed while the leader is stalled.
     storm.frames.lock().clear();
     for _ in 0..ELECTION_TICKS - 2 {
         storm.read_from(leader);
@@ -130,7 +132,7 @@ fn there_is_no_lease_while_an_order_to_lead_may_still_arrive() {
     let to = storm.nodes[third].number;
     storm.nodes[leader].running.as_ref().unwrap().raft_replica.hand_over(to);
     storm.work();
-    // The order is late. The leader gives up waiting for the other one, and goes on.
+    // The transfer request is delayed. The leader abandons the transfer and remains leader.
     for _ in 0..3 * ELECTION_TICKS {
         storm.read_from(leader);
         storm.pass(1, &[leader, other], &[(leader, other)]);

@@ -1,4 +1,4 @@
-//! Global names whose holder is cut off: they are freed when it has given them up, and not before.
+//! The global names of a partitioned holder are released only after it has given them up.
 
 use mnemon_sim::Seed;
 
@@ -28,7 +28,8 @@ fn a_name_is_free_when_its_holder_was_silent_for_longer_than_it_acts_as_one() {
 
     storm.pass(ticks(GIVEN_UP_AFTER), &[leader, other, third], &[(leader, other)]);
     assert!(storm.has_name(other), "its holder may still act as one");
-    // Another leader has not heard the holder either, but cannot know when the last one did.
+    // A new leader has no message from the holder either, but cannot know when the previous leader last had
+    // one.
     let number = storm.nodes[other].number;
     let running = storm.nodes[leader].running.as_mut().unwrap();
     running.engine.take(Input::HandOver(number)).unwrap();

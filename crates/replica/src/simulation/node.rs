@@ -1,4 +1,4 @@
-//! A member of the storm: its disc, and what runs of it.
+//! A simulated node: its disk and its running member.
 
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -55,7 +55,7 @@ impl Links for Exit {
     fn members_changed(&self, _members: &[Member]) {}
 }
 
-/// A member that runs, with the threads that it would have.
+/// A running member, with the workers that would normally be threads.
 pub(super) struct Running {
     pub(super) raft_replica: Arc<RaftReplica>,
     pub(super) engine: Engine,
@@ -67,7 +67,7 @@ pub(super) struct Running {
 }
 
 impl Running {
-    /// The disc does what it has to.
+    /// Runs the pending disk work.
     pub(super) fn sync(&mut self) {
         if let Err(cause) = self.preparer.step() {
             assert!(cause.is_full(), "{cause}");
@@ -89,7 +89,7 @@ impl Running {
         self.jobs.append(&mut self.engine.jobs);
     }
 
-    /// One of the things that go on beside the engine comes to its end.
+    /// Completes one of the engine's background jobs.
     pub(super) fn finish_job(&mut self) {
         if let Some(job) = self.jobs.pop() {
             let done = job.run(self.raft_replica.store(), &*self.exit);
@@ -99,16 +99,16 @@ impl Running {
 }
 
 pub(super) struct Node {
-    /// Of its directory: another one whenever it begins anew.
+    /// Its directory's ID, which changes whenever the node is wiped.
     pub(super) identity: u64,
     /// How many members the group began with.
     founders: u64,
-    /// As a member; 0: it is none yet.
+    /// Its member ID, or 0 if it is not a member yet.
     pub(super) number: u64,
     pub(super) disc: FaultyDisc,
     pub(super) running: Option<Running>,
     pub(super) part: (u64, bool),
-    /// When this is answered, a majority of those that have removed it know that.
+    /// Completes when a quorum has confirmed this member's removal.
     pub(super) farewell: Option<Awaited<Answer>>,
 }
 

@@ -1,6 +1,6 @@
-//! Groups that sleep, or are about to, when something happens to a member: requests are served in time all the same.
+//! Requests are served in time even if a member fails while its group is asleep or falling asleep.
 //!
-//! Time goes by ticks here, and members are told of the ends of connections as the links do it.
+//! Time advances in ticks, and members are notified of closed connections as the real links would do.
 
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -17,10 +17,11 @@ use crate::entry::Body;
 use crate::proposals::Answer;
 
 const MEMBERS: usize = 3;
-/// Ticks within which a request is answered while most members are there: five seconds. Where frames are lost, elections fail now and then.
+/// The deadline in ticks (five seconds) for a request while a quorum is up. With frame loss, some elections
+/// fail and it takes longer.
 const SERVED_WITHIN: usize = 100;
 const SERVED_IN_SPITE_OF_LOSSES: usize = 400;
-/// Ticks of silence after which the links tell of it, and after which they end the connection.
+/// Ticks of silence after which the links report it, and after which they close the connection.
 const HUSHED: usize = 20;
 const SILENT: usize = 60;
 
@@ -38,15 +39,15 @@ const FAULTS: [Fault; 5] = [Fault::None, Fault::Killed, Fault::Restarted, Fault:
 
 struct Night {
     storm: Storm,
-    /// Of a hundred frames, how many are lost.
+    /// The percentage of frames lost.
     losses: u64,
     fault: Fault,
-    /// Whom it hits, and for how many ticks so far.
+    /// The affected node, and how many ticks the fault has lasted.
     victim: usize,
     lasts: usize,
-    /// What runs of it while it is frozen.
+    /// The victim's state while it is frozen.
     frozen: Option<Running>,
-    /// Ends of connections that are still to be told: to whom, of whom, and after how long a silence.
+    /// Pending disconnect notifications: recipient, peer and length of the silence.
     news: Vec<(usize, usize, Duration)>,
 }
 
@@ -74,7 +75,7 @@ impl Night {
         self.storm.frames.lock().iter().position(|(from, to, _)| !is_cut(*from) && !is_cut(*to))
     }
 
-    /// Lets so many frames arrive, and everybody work on them.
+    /// Delivers up to `most` frames and lets all members process them.
     fn deliver(&mut self, most: usize) {
         for _ in 0..most {
             self.storm.nodes.iter_mut().filter_map(|node| node.running.as_mut()).for_each(Running::sync);
@@ -97,11 +98,11 @@ impl Night {
         }
     }
 
-    /// The connections between the victim and the others are silent, or end.
+    /// Reports the victim's connections as silent or closed.
     fn part(&mut self, silence: Duration) {
         for other in (0..MEMBERS).filter(|other| *other != self.victim) {
             self.news.push((other, self.victim, silence));
-            // One that is frozen itself notices nothing before it goes on.
+            // A frozen member notices nothing until it resumes.
             if self.fault != Fault::Frozen || silence.is_zero() {
                 self.news.push((self.victim, other, silence));
             }
@@ -119,14 +120,14 @@ impl Night {
                 _ => {}
             }
         }
-        // Told late, now and then.
+        // Notifications are sometimes delayed.
         if self.storm.random.below(3) > 0 {
             self.tell_news();
         }
         self.deliver(usize::MAX);
     }
 
-    /// Lets nothing happen until all sleep, or until some of them are about to.
+    /// Idles until all members sleep, or until some are about to.
     fn pass_evening(&mut self, is_early: bool) {
         self.tell_news();
         for _ in 0..10 * ELECTION_TICKS {
@@ -165,7 +166,7 @@ impl Night {
             self.storm.nodes[self.victim].running = Some(running);
         }
         if matches!(self.fault, Fault::Frozen | Fault::CutOff) && self.lasts >= SILENT {
-            // What was on its way through connections that have ended.
+            // Drop the frames that were in flight on the closed connections.
             let victim = self.number(self.victim);
             self.storm.frames.lock().retain(|(from, to, _)| ![*from, *to].contains(&victim));
         }
@@ -173,14 +174,14 @@ impl Night {
         self.storm.start_all();
     }
 
-    /// A member that serves clients: one that runs and reaches another one.
+    /// Picks a member that can serve clients: it is running and reaches another member.
     fn server(&mut self) -> usize {
         let is_out = matches!(self.fault, Fault::Killed | Fault::Frozen | Fault::CutOff);
         let other = 1 + self.below(MEMBERS - 1);
         if is_out { (self.victim + other) % MEMBERS } else { self.below(MEMBERS) }
     }
 
-    /// Has a member write or read, and gives how many ticks that took.
+    /// Writes or reads on a member and returns the number of ticks taken.
     fn ask(&mut self, what: &str) -> usize {
         let at = self.server();
         let mut request = self.request(at);

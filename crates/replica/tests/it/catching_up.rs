@@ -6,12 +6,12 @@ use mnemon_term::{Record, TermRef};
 
 use crate::network::{Group, wait_until};
 
-/// Writes of which the log keeps a third.
+/// Number of writes. The log retains a third of them.
 const WRITES: u32 = 200;
-/// Some election timeouts, in each of which the library forgets which followers are there.
+/// Several election timeouts. The library resets its record of active followers after each.
 const TRANSFER_MS: u64 = 350;
 
-/// How many snapshots it takes until a member that was away has caught up.
+/// The number of snapshots that a returning member needs to catch up.
 fn snapshots_needed() -> usize {
     let group = Group::start(true);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();

@@ -1,4 +1,4 @@
-//! Groups of three copies in one process, whose messages go through memory.
+//! In-process groups of three replicas with an in-memory transport.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 

@@ -1,4 +1,4 @@
-//! Three copies and the ways between them, some of which a test cuts.
+//! Three replicas and the links between them, which tests can cut.
 
 use std::collections::HashSet;
 use std::pin::Pin;
@@ -29,7 +29,7 @@ struct Network {
     snapshot_senders: Mutex<HashSet<ThreadId>>,
 }
 
-/// The way out of one member.
+/// One member's outgoing links.
 struct Exit {
     from: u64,
     network: Arc<Network>,
@@ -116,7 +116,7 @@ impl Group {
         Self { catalog: Arc::new(catalog), copies, network, _runtime: runtime }
     }
 
-    /// Cuts a member off from the others; 0: nobody.
+    /// Cuts a member off from the others. 0 reconnects all.
     pub(crate) fn cut_off(&self, member: u64) {
         self.network.cut_off.store(member, Ordering::SeqCst);
     }
@@ -126,7 +126,7 @@ impl Group {
         self.network.snapshot_gate.lock()
     }
 
-    /// How many snapshots were sent or are under way.
+    /// The number of snapshot transfers started.
     pub(crate) fn snapshots_sent(&self) -> usize {
         self.network.snapshot_senders.lock().len()
     }
@@ -150,7 +150,7 @@ impl Group {
 }
 
 /// # Panics
-/// When the condition does not come true.
+/// If the condition is not met in time.
 pub(crate) fn wait_until(condition: impl Fn() -> bool, state: impl Fn() -> String) {
     let began_ms = SystemClock.now_ms();
     while !condition() {

@@ -1,4 +1,5 @@
-//! Money that moves by transactions while leaders come and go: none is lost, none is made, and every reader sees the whole sum.
+//! Bank transfers during leader changes: no money is lost or created, and every reader sees the correct
+//! total.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -40,7 +41,8 @@ async fn sum(table: &Table) -> i64 {
     all.iter().filter_map(|object| object.record().get(1).and_then(TermRef::as_int)).sum()
 }
 
-/// Moves money until the clerk's share is done and the group was disturbed enough; counts the transfers of all.
+/// Transfers money until this clerk's share is done and enough faults were injected. Updates the shared
+/// transfer count.
 async fn transfer(
     group: &Group,
     table: &Table,
@@ -69,13 +71,13 @@ async fn transfer(
     }
 }
 
-/// As [`run_on`], on a group whose copies are on disc and on one in RAM.
+/// Calls [`run_on`] with a disk group and with a RAM group.
 fn run<D: Fn(&Group, u64) -> bool + Sync>(seed: &Seed, disturb: impl Fn() -> D) {
     [false, true].into_iter().for_each(|in_ram| run_on(&Group::start(in_ram), seed, disturb()));
 }
 
-/// Lets clerks work while `disturb` is called again and again, each time with the number of transfers so far, and at least until it
-/// says that this was enough.
+/// Runs the clerks while repeatedly calling `disturb` with the transfer count, at least until it returns
+/// true.
 fn run_on(group: &Group, seed: &Seed, disturb: impl Fn(&Group, u64) -> bool + Sync) {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let table = &runtime().block_on(async {
