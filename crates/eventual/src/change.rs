@@ -1,4 +1,4 @@
-//! What nodes tell each other of a key: those of its parts that were written at one time, or all.
+//! The unit of replication: the parts of a key that were written at one time, or all of its parts.
 
 use std::borrow::Cow;
 
@@ -12,10 +12,10 @@ use crate::key_timestamps::{InitialRecord, Parts, Place, Share};
 
 pub(crate) type Bytes<'a> = Cow<'a, [u8]>;
 
-/// Parts of a key, each with its timestamp. To take it in twice, late or in another order changes nothing.
+/// Parts of a key, each with its timestamp. Merging is idempotent and independent of order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Change<'a> {
-    /// The number that the table has on all nodes.
+    /// The table's cluster-wide number.
     pub(crate) table: u32,
     #[serde(borrow, with = "serde_bytes")]
     pub(crate) key: Bytes<'a>,
@@ -28,7 +28,7 @@ pub(crate) struct Change<'a> {
     pub(crate) shares: Vec<(Place, Share)>,
     /// Sent with the shares of a record's attributes.
     pub(crate) initial: Option<Cow<'a, InitialRecord>>,
-    /// The elements are members of a set. In a message the kind of item says so.
+    /// Whether the elements are set members. On the wire, the `Item` variant encodes this.
     #[serde(skip)]
     pub(crate) is_set: bool,
 }
@@ -37,10 +37,10 @@ pub(crate) struct Change<'a> {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Whole<'a> {
     pub(crate) timestamp: HybridTimestamp,
-    /// Without what was counted since; `None`: it was deleted, or consists of the elements.
+    /// The value excluding later increments. `None` if it was deleted or consists of elements.
     #[serde(borrow, with = "serde_bytes")]
     pub(crate) body: Option<Bytes<'a>>,
-    /// Its time has passed where this is from, and another node may know that it lives longer.
+    /// The value has expired on the sender, but another node may have extended its TTL.
     pub(crate) is_lost: bool,
 }
 
@@ -50,12 +50,12 @@ pub(crate) struct Element<'a> {
     #[serde(borrow, with = "serde_bytes")]
     pub(crate) name: Bytes<'a>,
     pub(crate) timestamp: HybridTimestamp,
-    /// Without what was counted since; `None`: it was deleted.
+    /// The value excluding later increments, or `None` if it was deleted.
     #[serde(borrow, with = "serde_bytes")]
     pub(crate) value: Option<Bytes<'a>>,
 }
 
-/// A number as text without what was counted in it. What is no number stays: nothing can have been counted in.
+/// Subtracts `sum` from a decimal number. Other text cannot have been incremented and is returned unchanged.
 fn text_without(text: &[u8], sum: i64) -> Bytes<'_> {
     match decimal::parse_integer(text) {
         Some(number) if sum != 0 => number.wrapping_sub(sum).to_string().into_bytes().into(),
@@ -63,7 +63,7 @@ fn text_without(text: &[u8], sum: i64) -> Bytes<'_> {
     }
 }
 
-/// The value as it was written, without what was counted since.
+/// The value as it was written, excluding later increments.
 fn body_without<'r>(body: &'r [u8], parts: &Parts) -> Bytes<'r> {
     let mut written = text_without(body, parts.sum(&Place::Value).unwrap_or(0));
     for place in parts.shares.keys() {
@@ -79,7 +79,8 @@ fn body_without<'r>(body: &'r [u8], parts: &Parts) -> Bytes<'r> {
     written
 }
 
-/// The value of an element; `None`: it is not there. Members of sets and objects of bags are their own names.
+/// An element's value, or `None` if it is absent. Set members and bag objects have only a name, and an empty
+/// value.
 pub(crate) fn value_of<'r>(row: Option<&'r Row>, name: &[u8]) -> Option<&'r [u8]> {
     match row?.value() {
         Value::Collection(Collection::Hash(hash)) => hash.get(name),
@@ -103,13 +104,13 @@ pub(crate) fn is_set(row: Option<&Row>) -> bool {
     matches!(row.map(Row::value), Some(Value::Collection(Collection::Set(_))))
 }
 
-/// Which parts of a key are to be told.
+/// Selects the parts of a key to send.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Told<'n> {
     All,
-    /// Those with this timestamp; of the elements these only, if they are named.
+    /// The parts with this timestamp, limited to the named elements if any are given.
     At(HybridTimestamp, Option<&'n [Box<[u8]>]>),
-    /// Those that this node wrote after this time.
+    /// The parts that this node wrote after this timestamp.
     WrittenBy(u64, HybridTimestamp),
 }
 
@@ -124,7 +125,7 @@ impl Told<'_> {
 }
 
 impl<'a> Change<'a> {
-    /// What is to be told of a key.
+    /// Builds the change for the selected parts of a key.
     pub(crate) fn of(
         table: u32,
         key: &'a [u8],
@@ -133,10 +134,10 @@ impl<'a> Change<'a> {
         told: Told<'a>,
     ) -> Self {
         let shares = shares_of(parts, told);
-        // Nothing can be counted in a record that is not there.
+        // Attribute counters need their record, so send it too.
         let is_in_record = shares.iter().any(|(place, _)| matches!(place, Place::Attribute(_)));
         let whole = (told.has(parts.whole) || is_in_record).then(|| {
-            // Of a value that is lost here only what was counted in it since may be there.
+            // If the value expired here, the row can hold only later increments.
             let body = row.filter(|_| !parts.is_lost).and_then(|row| match row.value() {
                 Value::Bytes(body) => Some(body_without(body, parts)),
                 _ => None,
@@ -158,25 +159,25 @@ impl<'a> Change<'a> {
         whole.chain(elements).chain(shares).max().unwrap_or_default().max(self.expiry)
     }
 
-    /// When the last of its elements was written or counted in; `None`: it adds no element.
+    /// When an element was last written or incremented, or `None` if the change adds no element.
     pub(crate) fn latest_element(&self) -> Option<HybridTimestamp> {
         let written = self.elements.iter().filter(|element| element.value.is_some());
         let counted = self.shares.iter().filter(|(place, _)| matches!(place, Place::Field(_)));
         written.map(|element| element.timestamp).chain(counted.map(|(_, share)| share.last)).max()
     }
 
-    /// The same with elements that were deleted; `None`: it names no element.
+    /// Like `latest_element`, but includes deleted elements.
     pub(crate) fn latest_element_or_deletion(&self) -> Option<HybridTimestamp> {
         self.elements.iter().map(|element| element.timestamp).chain(self.latest_element()).max()
     }
 
-    /// When the last node began to count in the value.
+    /// The latest time at which a node started a counter share in the value.
     pub(crate) fn latest_counter(&self) -> Option<HybridTimestamp> {
         let counted = self.shares.iter().filter(|(place, _)| *place == Place::Value);
         counted.map(|(_, share)| share.begun).max()
     }
 
-    /// Whether it has any of the parts that are to be told.
+    /// Whether the change contains any of the selected parts.
     pub(crate) fn is_news(&self, told: Told<'_>) -> bool {
         self.whole.is_some() || !self.elements.is_empty() || !self.shares.is_empty() || told.has(self.expiry)
     }

@@ -1,5 +1,5 @@
-//! Writes that were lost to later ones made without knowledge of them. The node of the later write notes that; if the earlier one
-//! was never sent there, its own node does.
+//! Conflicts: writes that were overwritten by later concurrent writes. The node of the later write records
+//! the conflict. If the earlier write was never sent there, its own node does.
 
 use std::collections::VecDeque;
 
@@ -7,12 +7,12 @@ use mnemon_store::{Conflict, Conflicts};
 
 use crate::hybrid_clock::HybridTimestamp;
 
-/// How many are listed.
+/// Number of conflicts listed per table.
 const LISTED: usize = 100;
-/// The longest value that is kept of one.
+/// Maximum length of a losing value that is retained.
 const LONGEST_VALUE: usize = 1024;
 
-/// A part of a key that has lost.
+/// A part of a key that lost a conflict.
 pub(crate) struct Lost {
     pub(crate) element: Option<Box<[u8]>>,
     pub(crate) value: Option<Box<[u8]>>,
@@ -26,7 +26,7 @@ impl Lost {
     }
 }
 
-/// Those of one table.
+/// The conflicts of one table.
 #[derive(Default)]
 pub(crate) struct LostWrites {
     count: u64,

@@ -1,4 +1,4 @@
-//! The engine of tables that every node writes by itself: a [`Replica`] like the others, which answers at once.
+//! The engine of eventual tables: a [`Replica`] that applies every write locally and returns immediately.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -23,26 +23,27 @@ use crate::writing::{Before, check};
 
 type Tables = BTreeMap<TableId, Arc<Table>>;
 
-/// This node's copy of eventual tables that are on the same nodes: of those that all nodes have, or of one partition.
+/// This node's replica of the eventual tables that share a placement: all unpartitioned tables, or one
+/// partition.
 pub struct EventualReplica {
     pub(crate) store: Store,
     pub(crate) clock: HybridClock,
-    /// This node's number among all nodes.
+    /// This node's member ID in the main group.
     pub(crate) node: u64,
     pub(crate) name: String,
     pub(crate) tables: ArcSwap<Tables>,
     pub(crate) peers: Arc<Peers>,
-    /// Told when there is something that the other nodes do not know.
+    /// Notified when there are local writes to send.
     pub(crate) news: Notify,
-    /// Held while the news of all tables are taken, which are then complete.
+    /// Held while the pending writes of all tables are collected, so that the collected set is complete.
     pub(crate) collecting: Mutex<()>,
     /// Local writes are refused while this is above 0.
     pub(crate) pauses: AtomicUsize,
 }
 
 impl EventualReplica {
-    /// An engine without tables over an empty store. `node`: this node's number among all nodes. `start`: a number that no other start of any
-    /// node has.
+    /// Creates a replica without tables on an empty store. `node` is this node's member ID in the main group.
+    /// `start` must be unique across all starts of all nodes.
     #[must_use]
     pub fn new(store: Store, node: u64, name: String, start: u64) -> Self {
         Self {
@@ -58,7 +59,7 @@ impl EventualReplica {
         }
     }
 
-    /// Lets the time begin with this one: for a node that has just heard that of its cluster.
+    /// Initializes the store's time from the cluster time.
     pub fn begin_time(&self, time_ms: u64) {
         self.store.begin_time(time_ms);
     }
@@ -69,12 +70,12 @@ impl EventualReplica {
         !self.tables.load().is_empty()
     }
 
-    /// Has this node compare its rows with those of all others: now and then, and when something may be missing.
+    /// Schedules anti-entropy with all peers. Call it periodically and whenever rows may be missing.
     pub fn compare_with_all(&self) {
         self.peers.suspect_all();
     }
 
-    /// The other copies that have not confirmed all that was written here.
+    /// The peers that have not confirmed all local writes.
     #[must_use]
     pub fn lagging(&self) -> Vec<u64> {
         self.collect();
@@ -85,12 +86,12 @@ impl EventualReplica {
         self.tables.load().get(&id).cloned().ok_or(StoreError::NoTable(id))
     }
 
-    /// The table that has this number on all nodes.
+    /// Looks up a table by its cluster-wide number.
     pub(crate) fn table_numbered(&self, number: u32) -> Option<Arc<Table>> {
         self.table(TableId::of_group(EVENTUAL_GROUP, number)).ok()
     }
 
-    /// Keys that are gone and not forgotten.
+    /// The number of deleted keys whose tombstones are still retained.
     #[cfg(test)]
     pub(crate) fn remembered(&self) -> usize {
         let tables = self.tables.load();
@@ -99,7 +100,7 @@ impl EventualReplica {
         keys.sum::<usize>() - rows
     }
 
-    /// To be called before the timestamp of a write is taken.
+    /// Must be called before a write's timestamp is taken.
     pub(crate) fn expect_news(&self, table: &Table) {
         if table.expect_news() {
             self.news.notify_waiters();
@@ -122,7 +123,7 @@ impl EventualReplica {
             tables.insert(id, Arc::new(Table::new(copy.clone())));
             tables
         });
-        // Others may have rows of it, and nobody has asked them.
+        // Peers may already have rows of this table, so schedule anti-entropy.
         self.peers.suspect_all();
         self.news.notify_waiters();
         Ok(id)
@@ -161,7 +162,7 @@ impl EventualReplica {
         Ok(single)
     }
 
-    /// Something that is done to a table.
+    /// Runs an operation on a whole table.
     fn write_all(
         &self,
         table: &Table,
@@ -192,7 +193,7 @@ impl EventualReplica {
         });
     }
 
-    /// Several operations at once. On other nodes they come to be key by key.
+    /// Commits several operations atomically on this node. Other nodes apply them key by key.
     fn write_several(&self, commit: &Commit<'_>) -> Result<Applied, StoreError> {
         let is_of_rows =
             |check: &&Check<'_>| !matches!(check, Check::Schema { .. } | Check::SchemaEpoch { .. });
@@ -200,7 +201,7 @@ impl EventualReplica {
             return Err(StoreError::Eventual(read.table()));
         }
         let tables = self.tables.load_full();
-        // All who lock several shards take them in one order.
+        // Lock shards in a fixed order to avoid deadlocks.
         let mut spots: BTreeSet<(TableId, usize)> = BTreeSet::new();
         for TableOp { table: id, op } in &commit.ops {
             check(*id, op)?;
@@ -217,7 +218,7 @@ impl EventualReplica {
             self.check_takes_writes()?;
         }
         let mut befores = Vec::new();
-        // How long rows are after the operations before.
+        // Row lengths after the preceding operations.
         let mut lengths: BTreeMap<(TableId, &[u8]), usize> = BTreeMap::new();
         for TableOp { table, op } in &commit.ops {
             let (Some(mut locked), Some(key)) = (locked(&tables, &mut shards, *table, op), op.key()) else {
@@ -245,10 +246,10 @@ impl EventualReplica {
     }
 }
 
-/// Shards that are locked, by table and number.
+/// Locked shards, by table and shard number.
 type Shards<'t> = BTreeMap<(TableId, usize), MutexGuard<'t, Shard>>;
 
-/// The key that an operation writes to; its shard is one of these.
+/// The key that an operation writes. Its shard must be in `shards`.
 fn locked<'s>(
     tables: &'s Tables,
     shards: &'s mut Shards<'_>,
@@ -279,7 +280,7 @@ impl Replica for EventualReplica {
         CommitResult::Ready(self.write(copy.id(), given, time_ms, op))
     }
 
-    /// Refuses all but the end of a table: the others would not hear of the change.
+    /// Refuses every change except dropping a table, because schema changes are not replicated.
     fn change_schema(&self, change: &SchemaChange) -> CommitResult<Result<(), StoreError>> {
         CommitResult::Ready(match change {
             SchemaChange::Drop { table } => self.drop_table(*table),
@@ -293,7 +294,7 @@ impl Group for EventualReplica {
         Holders { leader: None, voters: Vec::new(), followers: self.peers.names() }
     }
 
-    /// Makes the table at once, here only: the group of all nodes has it made on each.
+    /// Creates the table immediately and only locally. The main group triggers this on every node.
     fn reserve_table(&self, table: NewTable) -> CommitResult<Result<TableId, StoreError>> {
         CommitResult::Ready(self.create(&table))
     }

@@ -1,7 +1,8 @@
-//! The end of a copy that was removed from its partition or cluster: it gives the remaining copies the writes that only it has.
+//! Hand-over from a replica that was removed from its partition or cluster: it sends the remaining replicas
+//! the writes that only it has.
 //!
-//! What must stay true: it sends its own unconfirmed writes and nothing else. The others no longer keep tombstones for it, so an older row
-//! could bring back a key that they have deleted.
+//! Invariant: it sends only its own unconfirmed writes. The others no longer retain tombstones for it, so an
+//! older row could resurrect a deleted key.
 
 use crate::change::Told;
 use crate::eventual_replica::EventualReplica;
@@ -9,18 +10,19 @@ use crate::hybrid_clock::HybridTimestamp;
 use crate::messages::{Answer, Message, append};
 use crate::repair::Asked;
 
-/// The last writes of a copy on their way to one other copy, a message at a time. A clone begins at the same place.
+/// The transfer of a replica's last writes to one peer, a message at a time. A clone resumes at the same
+/// position.
 #[derive(Clone)]
 pub struct HandOver {
     confirmed: HybridTimestamp,
-    /// The other copy has said how much it has.
+    /// Whether the peer has reported which writes it already has.
     has_begun: bool,
-    /// The keys that are left.
+    /// The keys that remain to be sent.
     next: Option<Asked>,
 }
 
 impl HandOver {
-    /// The next message; `None`: there are no more. Blocks while it reads rows.
+    /// The next message, or `None` when finished. Blocks while it reads rows.
     pub fn next_message(&mut self, own: &EventualReplica) -> Option<Vec<u8>> {
         let header = || append(&Message::HandOver(own.clock.limit(own.store.now_ms())), Vec::new());
         if !self.has_begun {
@@ -33,7 +35,7 @@ impl HandOver {
         (!items.is_empty()).then(|| [header(), items].concat())
     }
 
-    /// Whether this answer says that the other copy has the message.
+    /// Processes a reply and returns whether the peer accepted the message.
     #[must_use]
     pub fn take_answer(&mut self, answer: &[u8]) -> bool {
         let Ok(Answer::Taken(heard)) = postcard::from_bytes(answer) else { return false };
@@ -53,7 +55,7 @@ impl HandOver {
         matches!(postcard::from_bytes(answer), Ok(Answer::HasRows(true)))
     }
 
-    /// Whether a message is one of a hand-over: the only kind that a removed copy may send.
+    /// Whether a message belongs to a hand-over, the only kind that a removed replica may send.
     #[must_use]
     pub fn is_message(message: &[u8]) -> bool {
         matches!(postcard::take_from_bytes(message), Ok((Message::HandOver(_), _)))
@@ -61,7 +63,7 @@ impl HandOver {
 }
 
 impl EventualReplica {
-    /// Refuses all writes from now on, those of other copies included.
+    /// Permanently refuses all writes, including those from other replicas.
     pub fn refuse_writes(&self) {
         for table in self.tables.load().values() {
             self.store.set_schema_version(&table.copy, table.copy.schema_version() + 1, true);
@@ -69,7 +71,8 @@ impl EventualReplica {
         self.wait_for_writers();
     }
 
-    /// The same for a copy that was removed. Gives what each of the `remaining` ones has to be sent.
+    /// Refuses all writes on a removed replica, and returns the hand-over to send to each of the `remaining`
+    /// replicas.
     #[must_use]
     pub fn retire(&self, remaining: &[u64]) -> HandOver {
         self.refuse_writes();
@@ -86,11 +89,11 @@ impl EventualReplica {
         }
         self.clock.see(now);
         self.take_in(items, None);
-        // Another copy may have a tombstone for one of these rows that this one has forgotten, or a write that is not handed over because
-        // that copy has confirmed it.
+        // Another replica may have a tombstone for one of these rows that was purged here, or a write that
+        // the hand-over skips because that replica confirmed it.
         self.peers.suspect_all();
         if self.tables.load().values().any(|table| table.copy.is_write_locked()) {
-            // This copy has been removed as well.
+            // This replica has been removed too.
             return Answer::Unknown;
         }
         Answer::Taken(self.peers.heard_of_removed(from))

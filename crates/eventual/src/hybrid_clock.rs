@@ -1,18 +1,20 @@
-//! The order of writes on different nodes: a hybrid logical clock.
+//! A hybrid logical clock that orders writes across nodes.
 //!
-//! A timestamp is the time of a write, a count within the millisecond, and the node. A node's clock is never behind a timestamp that it has seen, so
-//! what was written by who knew another write comes after it, whatever the machines' clocks say.
+//! A timestamp consists of the time, a counter within the millisecond, and the node. A node's clock never
+//! falls behind a timestamp that it has seen, so a write is ordered after every write that its node had
+//! received, regardless of clock skew.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::{Deserialize, Serialize};
 
-/// Twice the node's number: an odd value is of no write.
+/// The node field holds twice the node number. Odd values belong to no write.
 const NODE_BITS: u32 = 11;
 const NODE_MASK: u64 = (1 << NODE_BITS) - 1;
 const COUNT_BITS: u32 = 11;
 
-/// When something was written, and where. Two writes never have the same one, unless the cluster's nodes have numbers that are 1,024 apart.
+/// When and on which node a write was made. Timestamps are unique unless two node numbers differ by a
+/// multiple of 1,024.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct HybridTimestamp(u64);
 
@@ -29,18 +31,19 @@ impl HybridTimestamp {
         Self(time_ms << (COUNT_BITS + NODE_BITS))
     }
 
-    /// When something ends whose expiry was written at a time: all nodes find the same moment. It is after that write also if the expiry was in
-    /// the past by then.
+    /// The timestamp of an expiry that was set at `written`, identical on all nodes. It is after `written`
+    /// even if `expires_at` was already in the past.
     pub(crate) fn end(written: Self, expires_at: u64) -> Self {
         Self::at(expires_at).max(written.just_after())
     }
 
-    /// The earliest timestamp from this one on that no write has: for a deletion that all nodes derive from a write.
+    /// The earliest timestamp, from this one on, that no write can have. Used for deletions that every node
+    /// derives from a write.
     pub(crate) fn just_after(self) -> Self {
         Self(self.0 | 1)
     }
 
-    /// Whether it is of a write on this node.
+    /// Whether this timestamp belongs to a write by `node`.
     pub(crate) fn is_of(self, node: u64) -> bool {
         self.0 & NODE_MASK == (node << 1) & NODE_MASK
     }
@@ -61,7 +64,7 @@ impl HybridTimestamp {
 
 /// The clock of one node.
 pub(crate) struct HybridClock {
-    /// Time and count of the last timestamp that was given or seen.
+    /// Time and counter of the latest timestamp issued or observed.
     latest: AtomicU64,
     node: u64,
 }
@@ -71,7 +74,7 @@ impl HybridClock {
         Self { latest: AtomicU64::new(0), node: (node << 1) & NODE_MASK }
     }
 
-    /// A timestamp after all that this node has given or seen.
+    /// Issues a timestamp later than all that this node has issued or observed.
     pub(crate) fn tick(&self, now_ms: u64) -> HybridTimestamp {
         let now = now_ms << COUNT_BITS;
         let mut latest = self.latest.load(Ordering::SeqCst);
@@ -84,17 +87,17 @@ impl HybridClock {
         }
     }
 
-    /// A timestamp that is not before any that was given so far, and before all that will be.
+    /// Returns a bound that is at least every timestamp issued so far and below all future ones.
     pub(crate) fn limit(&self, now_ms: u64) -> HybridTimestamp {
         HybridTimestamp(self.tick(now_ms).0 | NODE_MASK)
     }
 
-    /// The time of the last timestamp that was given or seen.
+    /// The time of the latest timestamp issued or observed.
     pub(crate) fn latest_ms(&self) -> u64 {
         self.latest.load(Ordering::SeqCst) >> COUNT_BITS
     }
 
-    /// What is written here from now on comes after that timestamp.
+    /// Observes a timestamp, so that later local writes are ordered after it.
     pub(crate) fn see(&self, timestamp: HybridTimestamp) {
         self.latest.fetch_max(timestamp.0 >> NODE_BITS, Ordering::SeqCst);
     }

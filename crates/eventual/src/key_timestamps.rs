@@ -1,7 +1,8 @@
-//! What a copy knows of a key beside its row: when each part of it was written.
+//! Per-key merge metadata: when each part of a key was written.
 //!
-//! The parts are the value as a whole, the time to live, the elements of a hash, set or bag, and the shares that nodes have counted in.
-//! Each merges by itself: the latest write stays, and shares are added up. A write of the whole value ends what is older.
+//! The parts are the whole value, the TTL, the elements of a hash, set or bag, and each node's counter
+//! shares. Each part merges independently: the last write wins, and shares are summed. Writing the whole
+//! value discards all older parts.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
@@ -14,15 +15,15 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 use crate::change::value_of;
 use crate::hybrid_clock::HybridTimestamp;
 
-/// A key's hash, long enough to stand for it.
+/// A hash long enough to identify a key.
 pub(crate) type KeyHash = u128;
 
-/// Keeps clients from choosing keys that look alike.
+/// The seed prevents clients from choosing colliding keys.
 pub(crate) fn hash_of(key: &[u8], seed: u64) -> KeyHash {
     xxh3_128_with_seed(key, seed)
 }
 
-/// Takes hashes as they are.
+/// An identity hasher for keys that are already hashes.
 #[derive(Default)]
 pub(crate) struct AsIs(u64);
 
@@ -42,31 +43,32 @@ impl Hasher for AsIs {
 
 pub(crate) type KnownKeys = HashMap<KeyHash, KeyTimestamps, BuildHasherDefault<AsIs>>;
 
-/// What is known of a key.
+/// The timestamps of one key.
 #[derive(Clone, Debug)]
 pub(crate) enum KeyTimestamps {
-    /// It was written as a whole, with its time to live, or deleted: what most keys need.
+    /// The common case: the value and its TTL were written, or deleted, together.
     Whole(HybridTimestamp),
     /// Its parts were written at different times.
     Parts(Box<Parts>),
 }
 
-/// Where something is counted.
+/// The location of a counter within a value.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Place {
     /// The value is a number.
     Value,
     /// An attribute of a record.
     Attribute(u16),
-    /// The value of a field. The last variant, so that fields come after all others.
+    /// A hash field. Must be the last variant, so that fields sort last.
     Field(#[serde(with = "serde_bytes")] Box<[u8]>),
 }
 
-/// What one node has counted in one place, since that was written. It is known by its node and its first change.
+/// One node's increments to a counter since it was last written. A share is identified by its node and its
+/// first change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Share {
     pub(crate) node: u64,
-    /// The start of the node that changed it last.
+    /// The start number of the node when it last changed the share.
     pub(crate) start: u64,
     /// Its first and last change.
     pub(crate) begun: HybridTimestamp,
@@ -74,14 +76,15 @@ pub(crate) struct Share {
     pub(crate) sum: i64,
 }
 
-/// The record that attribute counters start from if no written record is left: counts survive an older deletion or clear.
+/// The record that attribute counters start from if no written record is left. Increments survive an older
+/// deletion or clear.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct InitialRecord {
     #[serde(with = "serde_bytes")]
     pub(crate) body: Box<[u8]>,
-    /// The latest count.
+    /// The timestamp of the latest increment.
     pub(crate) counted: HybridTimestamp,
-    /// The expiry that this count would have given a new record.
+    /// The expiry that this increment would have given a new record.
     pub(crate) expires_at: Option<u64>,
 }
 
@@ -92,11 +95,11 @@ pub(crate) struct Parts {
     pub(crate) whole: HybridTimestamp,
     /// The last change of the time to live.
     pub(crate) expiry: HybridTimestamp,
-    /// The row's expiry, for when it is gone.
+    /// The row's expiry, retained after the row is gone.
     pub(crate) expires_at: Option<u64>,
-    /// The value that was written last as a whole has gone because its time had passed.
+    /// Whether the last whole value was removed because it expired.
     pub(crate) is_lost: bool,
-    /// All elements of the row that are not listed.
+    /// The timestamp of all elements that are not in `elements`.
     pub(crate) rest: HybridTimestamp,
     /// Fields or objects that were written or deleted at other times than `rest`.
     pub(crate) elements: BTreeMap<Box<[u8]>, HybridTimestamp>,
@@ -113,7 +116,7 @@ impl KeyTimestamps {
         }
     }
 
-    /// The long form.
+    /// The timestamps in expanded form.
     pub(crate) fn parts(&self) -> Cow<'_, Parts> {
         match self {
             Self::Whole(whole) => Cow::Owned(Parts::whole(*whole)),
@@ -136,7 +139,7 @@ impl Parts {
         Self { whole, expiry: whole, ..Self::default() }
     }
 
-    /// The short form if there is one. `is_there`: the key has a row.
+    /// Converts to the compact form if possible. `is_there` is whether the key has a row.
     pub(crate) fn known(self: Box<Self>, is_there: bool) -> KeyTimestamps {
         let is_whole = self.whole == self.expiry
             && self.rest == HybridTimestamp::ZERO
@@ -147,7 +150,7 @@ impl Parts {
         if is_whole { KeyTimestamps::Whole(self.whole) } else { KeyTimestamps::Parts(self) }
     }
 
-    /// When an element was written or deleted last.
+    /// When an element was last written or deleted.
     pub(crate) fn element(&self, name: &[u8], is_there: bool) -> HybridTimestamp {
         match self.elements.get(name) {
             Some(timestamp) => *timestamp,
@@ -156,7 +159,7 @@ impl Parts {
         }
     }
 
-    /// Whether anything was written to elements since the whole was: then that is no plain value.
+    /// Whether any element was written after the whole value, which makes the key a collection.
     pub(crate) fn has_elements(&self) -> bool {
         let are_counted = || matches!(self.shares.last_key_value(), Some((Place::Field(_), _)));
         !self.elements.is_empty() || self.rest > HybridTimestamp::ZERO || are_counted()
@@ -167,19 +170,19 @@ impl Parts {
         self.latest_element().max(self.whole).max(self.expiry)
     }
 
-    /// When an element was last written, deleted or counted in.
+    /// When an element was last written, deleted or incremented.
     pub(crate) fn latest_element(&self) -> HybridTimestamp {
         let elements = self.elements.values().copied();
         let shares = self.shares.values().flatten().map(|share| share.last);
         elements.chain(shares).fold(self.rest, Ord::max)
     }
 
-    /// When the last node began to count in the value.
+    /// The latest time at which a node started a counter share in the value.
     pub(crate) fn latest_counter(&self) -> Option<HybridTimestamp> {
         self.shares.get(&Place::Value)?.iter().map(|share| share.begun).max()
     }
 
-    /// The whole is written or deleted now: all that is older ends.
+    /// Records a write or deletion of the whole value, and discards all older parts.
     pub(crate) fn end_before(&mut self, timestamp: HybridTimestamp) {
         self.whole = timestamp;
         self.is_lost = false;
@@ -193,7 +196,7 @@ impl Parts {
         let shares = &self.shares;
         self.elements.retain(|name, written| {
             if *written < timestamp {
-                // What was counted later is left of it.
+                // Keep the element only if it has later increments.
                 *written = HybridTimestamp::ZERO;
                 return !shares.is_empty() && shares.contains_key(&Place::Field(name.clone()));
             }
@@ -204,8 +207,8 @@ impl Parts {
         }
     }
 
-    /// The row goes because its time has passed. What it had is known no more, and can be taken in again if it was prolonged elsewhere; what
-    /// was deleted before stays so.
+    /// Records that the row expired. Its contents' timestamps are dropped, so that they can be merged again
+    /// if another node extended the TTL. Earlier deletions are retained.
     pub(crate) fn lose(&mut self, row: Option<&Row>) {
         self.elements.retain(|name, _| value_of(row, name).is_none());
         self.shares.clear();
@@ -214,13 +217,14 @@ impl Parts {
         self.is_lost = row.is_none_or(|row| row.as_collection().is_none());
     }
 
-    /// Whether a value with the last timestamp is to be taken in: it may be another one's, who has not seen it end.
+    /// Whether to accept a value with the current timestamp. It may come from a node on which it has not
+    /// expired.
     pub(crate) fn lacks_value(&self, is_there: bool) -> bool {
         (!is_there || self.is_lost) && !self.has_elements()
     }
 
-    /// Adds to what a node has counted. A share of an earlier start is continued only if this copy `is_complete`: else another copy may have a
-    /// later sum of it, which would be overwritten.
+    /// Adds an increment to a node's share. A share from an earlier start is continued only if this replica
+    /// `is_complete`. Otherwise a peer may have a later sum for it, which would be overwritten.
     pub(crate) fn count(&mut self, place: Place, new: Share, is_complete: impl Fn() -> bool) {
         let shares = self.shares.entry(place).or_default();
         let own = shares.iter().position(|share| share.node == new.node && share.start == new.start);
@@ -231,7 +235,8 @@ impl Parts {
         }
     }
 
-    /// Stores the initial record of a count, unless that of a later count is known or the count has ended.
+    /// Stores an increment's initial record, unless a later increment has set one or the shares were
+    /// discarded.
     pub(crate) fn set_initial(&mut self, body: &[u8], counted: HybridTimestamp, expires_at: Option<u64>) {
         match &mut self.initial {
             _ if self.shares.is_empty() => {}
@@ -241,7 +246,7 @@ impl Parts {
         }
     }
 
-    /// Takes in what another node has counted. Gives by how much the sum changes; `None`: it was known.
+    /// Merges another node's share. Returns the change in the sum, or `None` if the share was already known.
     pub(crate) fn take_share(&mut self, place: &Place, share: Share) -> Option<i64> {
         let shares = self.shares.entry(place.clone()).or_default();
         match shares.iter_mut().find(|own| (own.node, own.begun) == (share.node, share.begun)) {
@@ -254,7 +259,7 @@ impl Parts {
         }
     }
 
-    /// A field is written now: what was counted in it before ends.
+    /// Records a write to a field, which discards its earlier increments.
     pub(crate) fn end_field(&mut self, name: &[u8], timestamp: HybridTimestamp) {
         if !matches!(self.shares.last_key_value(), Some((Place::Field(_), _))) {
             return;
@@ -268,7 +273,7 @@ impl Parts {
         }
     }
 
-    /// What all have counted in one place; `None`: nobody has.
+    /// The sum of all shares of a counter, or `None` if it has none.
     pub(crate) fn sum(&self, place: &Place) -> Option<i64> {
         let shares = self.shares.get(place)?;
         Some(shares.iter().fold(0, |sum, share| sum.wrapping_add(share.sum)))

@@ -1,15 +1,17 @@
-//! Copies that always take writes: every node applies its own at once, and they become equal when they hear of each other.
+//! Eventually consistent replication: every node applies its writes immediately, and the replicas converge as
+//! they exchange them.
 //!
-//! An [`EventualReplica`] is one node's copy of such tables. To those above it is a [`Replica`](mnemon_store::Replica) whose answers are there at once,
-//! whatever the network does. It notes for each part of a row when it was written, by a clock that all nodes order alike, and tells the
-//! others. Of two writes to the same part the later one stays on all nodes; numbers that several nodes count in are added up. So what two
-//! copies have heard decides what they show, and not in which order they have heard it.
+//! An [`EventualReplica`] is one node's replica of such tables. To higher layers it is a
+//! [`Replica`](mnemon_store::Replica) that never waits for the network. It timestamps each part of a row with
+//! a hybrid logical clock and sends the changes to its peers. The last write to a part wins, and concurrent
+//! increments are summed. A replica's state therefore depends only on which changes it has received, not on
+//! their order.
 //!
-//! The rows are in memory. How nodes reach each other is left to those who carry the messages: [`EventualReplica::news_for`] and
-//! [`Repair`] make them, [`EventualReplica::answer`] answers them.
+//! The rows are held in memory. The caller provides the transport: [`EventualReplica::news_for`] and
+//! [`Repair`] produce messages, and [`EventualReplica::answer`] handles them.
 //!
-//! What must stay true: a deletion is forgotten only when all nodes have it and all that was written before. So nothing that was deleted comes
-//! back.
+//! Invariant: a tombstone is purged only when all nodes have it and all earlier writes, so deleted data never
+//! reappears.
 
 mod change;
 mod conflicts;

@@ -1,6 +1,7 @@
-//! What other nodes have written comes into the rows of this one.
+//! Merges other nodes' changes into the local rows.
 //!
-//! What must stay true: the row and its timestamps depend on which changes have been taken in, and not on their order or how often.
+//! Invariant: a row and its timestamps depend only on the set of merged changes, not on their order or
+//! repetition.
 
 mod losers;
 
@@ -15,7 +16,7 @@ use crate::hybrid_clock::HybridTimestamp;
 use crate::key_timestamps::{InitialRecord, Parts, Place, Share};
 use crate::table::{Locked, Table};
 
-/// What a key has.
+/// The kind of value that a key holds.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Shape {
     Nothing,
@@ -24,10 +25,10 @@ enum Shape {
     Elements,
 }
 
-/// The row of a key on its way to what it is to be.
+/// The state of one key during a merge.
 struct Merging<'c> {
     parts: Box<Parts>,
-    /// Until it is replaced.
+    /// The existing row, until the merge replaces it.
     row: Option<Row>,
     shape: Shape,
     key: &'c [u8],
@@ -35,24 +36,24 @@ struct Merging<'c> {
     is_set: bool,
     ops: Vec<Op<'c>>,
     lost: Vec<Box<[u8]>>,
-    /// Elements that the row is made with, all at one time.
+    /// The elements with which the row is created, all with one timestamp.
     made: BTreeSet<&'c [u8]>,
-    /// Whether the row will have another expiry than it is to have.
+    /// Whether the row's expiry must be corrected after the operations.
     needs_expiry: bool,
 }
 
-/// The node that has written something, and up to when its writes were here before.
+/// The node that sent a change. `heard` is the time up to which its writes had already been received.
 #[derive(Clone, Copy)]
 pub(crate) struct Origin<'n> {
     pub(crate) name: &'n str,
     pub(crate) heard: HybridTimestamp,
-    /// Up to when it was sent this node's writes.
+    /// The time up to which this node's writes were sent to it.
     pub(crate) sent: HybridTimestamp,
 }
 
 impl EventualReplica {
-    /// Takes in what another node knows of a key. `false`: it tells of the longer life of something that has ended here, so that the rest of it
-    /// has to be asked for.
+    /// Merges another node's change to a key. Returns `false` if it extends the TTL of a row that has expired
+    /// here, so that the rest of the row must be fetched.
     pub(crate) fn merge(&self, table: &Table, change: &Change<'_>, from: Option<Origin<'_>>) -> bool {
         let now_ms = self.store.now_ms();
         let mut shard = table.lock(table.shard_of(&change.key));
@@ -88,7 +89,7 @@ impl EventualReplica {
         is_complete
     }
 
-    /// Another node has deleted all that was there at this time.
+    /// Merges another node's deletion of everything in the key up to `timestamp`.
     pub(crate) fn merge_deletion(&self, table: &Table, key: &[u8], timestamp: HybridTimestamp) {
         let whole = Some(Whole { timestamp, body: None, is_lost: false });
         let (key, elements, shares) = (key.into(), Vec::new(), Vec::new());
@@ -108,12 +109,12 @@ impl EventualReplica {
 
     fn apply(&self, locked: &mut Locked<'_>, merging: Merging<'_>, now_ms: u64, latest: HybridTimestamp) {
         let Merging { parts, row, ops, lost, .. } = merging;
-        // A row that somebody holds cannot be changed in place.
+        // Release the reference, so that the row can be changed in place.
         drop(row);
         let table = locked.table.copy.id();
         match &*ops {
             [] => {}
-            // What is refused concerns a part that another one hides.
+            // An operation can only fail on a part that another part hides, so errors are ignored.
             [op] => drop(self.store.commit_one(&locked.table.copy, now_ms, op)),
             _ => {
                 let ops = ops.into_iter().map(|op| TableOp { table, op }).collect();
@@ -157,7 +158,7 @@ impl<'c> Merging<'c> {
         }
     }
 
-    /// All rows of the table were deleted at this time.
+    /// Applies the table's last clear to this key.
     fn clear(&mut self, cleared: HybridTimestamp) {
         self.take_whole(cleared, None);
         if self.parts.expiry < cleared {
@@ -166,7 +167,7 @@ impl<'c> Merging<'c> {
         }
     }
 
-    /// `false`: what has ended here lives longer, and its row is gone.
+    /// Merges the expiry. Returns `false` if it extends the TTL of a row that has already been removed here.
     fn take_expiry(&mut self, change: &Change<'_>, now_ms: u64) -> bool {
         if change.expiry <= self.parts.expiry {
             return true;
@@ -180,8 +181,8 @@ impl<'c> Merging<'c> {
         end.is_none_or(|end| begins_anew(end) || change.expires_at.as_ref().is_some_and(has_passed))
     }
 
-    /// When the time has passed of what was there, and something was written after that, this is a new life: it must not end with the old
-    /// one, nor keep anything of it. All nodes find the same timestamp for the end.
+    /// If the key was written after its old value expired, the new value must inherit neither the old expiry
+    /// nor the old contents. All nodes derive the same timestamp for the expiry.
     fn end_life(&mut self, change: &Change<'_>, now_ms: u64) -> Option<HybridTimestamp> {
         let at_ms = self.parts.expires_at.filter(|at_ms| *at_ms <= now_ms)?;
         let end = HybridTimestamp::end(self.parts.expiry, at_ms);
@@ -194,7 +195,7 @@ impl<'c> Merging<'c> {
         Some(end)
     }
 
-    /// The time has passed of what has come, and of the row if there is one.
+    /// Discards the merged change and any existing row, because they have expired.
     fn lose(&mut self, row: Option<&Row>) {
         self.parts.lose(row);
         for op in std::mem::take(&mut self.ops) {
@@ -258,8 +259,9 @@ impl<'c> Merging<'c> {
         sets_expiry.then_some(counted)
     }
 
-    /// A key that one node wrote as a hash and another as a set keeps the type that was written last. The other one goes by an ordinary
-    /// deletion, dated just after its last write; so nodes that date it differently still become equal.
+    /// Resolves a key written as a hash on one node and as a set on another: the type written last wins. The
+    /// other is removed by an ordinary deletion timestamped just after its last write, so nodes converge even
+    /// if they derive different timestamps.
     fn choose_type(&mut self, change: &Change<'_>) -> Option<HybridTimestamp> {
         let theirs = change.latest_element().filter(|_| change.is_set != self.is_set)?;
         let mut deleted = None;
@@ -274,8 +276,8 @@ impl<'c> Merging<'c> {
         deleted
     }
 
-    /// The same for a key that one node counts in while another writes or deletes elements of it. Deleted elements must not just hide the
-    /// number: each node forgets them at a time of its own.
+    /// Like `choose_type`, for a key that one node increments while another writes or deletes elements.
+    /// Element tombstones must not merely hide the number, because each node purges them at a different time.
     fn choose_counter_or_elements(&mut self, change: &Change<'_>) -> Option<HybridTimestamp> {
         let (counter, element) = if self.parts.has_elements() {
             (change.latest_counter()?, self.parts.latest_element())
@@ -288,7 +290,7 @@ impl<'c> Merging<'c> {
     }
 
     fn take_whole(&mut self, timestamp: HybridTimestamp, body: Option<&'c [u8]>) {
-        // A record that was made to be counted in has the timestamp of what was before.
+        // A record created by an increment has the timestamp of the previous value.
         let is_first = timestamp == self.parts.whole
             && body.is_some()
             && self.parts.lacks_value(self.shape != Shape::Nothing);
@@ -306,7 +308,7 @@ impl<'c> Merging<'c> {
             Some(body) => self.put(body.into()),
             None => self.remove(),
         }
-        // What was counted after the write may have come here first.
+        // Increments made after the write may have arrived first.
         self.count_everywhere();
     }
 
@@ -323,7 +325,8 @@ impl<'c> Merging<'c> {
         places.iter().for_each(|place| self.count_all(place));
     }
 
-    /// Of what was written or deleted as a whole those elements stay that were written after that, and what was counted after it.
+    /// Deletes the elements older than a write or deletion of the whole value. Later elements and increments
+    /// survive.
     fn end_elements(&mut self, ended: Vec<Box<[u8]>>) {
         if self.shape == Shape::Plain {
             self.remove();
@@ -337,7 +340,7 @@ impl<'c> Merging<'c> {
     fn delete_element(&mut self, name: Bytes<'c>) {
         let key = self.key.into();
         self.lost.push((&*name).into());
-        // The row goes with its last element, and may be made anew.
+        // Deleting the last element deletes the row, so a recreated row needs its expiry set again.
         self.needs_expiry |= self.parts.expires_at.is_some();
         self.ops.push(if self.is_bag {
             Op::DeleteObject { key, body: name }
@@ -382,7 +385,7 @@ impl<'c> Merging<'c> {
         }
     }
 
-    /// When an element was written or deleted last.
+    /// When an element was last written or deleted.
     fn written(&self, name: &[u8]) -> HybridTimestamp {
         self.parts.element(name, value_of(self.row.as_ref(), name).is_some())
     }
@@ -408,7 +411,7 @@ impl<'c> Merging<'c> {
         self.grow(Shape::Elements);
     }
 
-    /// There is a row from here on.
+    /// Records that the row now exists.
     fn grow(&mut self, shape: Shape) {
         self.needs_expiry |= self.shape == Shape::Nothing && self.parts.expires_at.is_some();
         self.shape = shape;
@@ -432,7 +435,7 @@ impl<'c> Merging<'c> {
         self.count(place.clone(), by);
     }
 
-    /// Shows again what was counted in a place that has just been written or deleted.
+    /// Reapplies a counter's shares after its location was written or deleted.
     fn count_all(&mut self, place: &Place) {
         if let Some(sum) = self.parts.sum(place) {
             self.count(place.clone(), sum);

@@ -1,4 +1,4 @@
-//! The messages between nodes: news, and what each knows by then.
+//! Replication messages: batches of writes, and each node's progress.
 
 use std::time::Duration;
 
@@ -13,41 +13,41 @@ use crate::merging::Origin;
 use crate::repair::{Asked, Digests, Page};
 use crate::table::{LocalWrite, Locked, Table};
 
-/// News that are looked at for one message.
+/// Maximum number of writes considered for one message.
 const NEWS_AT_ONCE: usize = 1 << 13;
-/// A message that is so long gets no more changes.
+/// The size in bytes at which a message accepts no more changes.
 pub(crate) const LONG_MESSAGE: usize = if cfg!(test) { 100 } else { 1 << 20 };
-/// Stamps so far ahead of this node's time are refused: all nodes would follow them.
+/// Timestamps further ahead than this are rejected, because they would advance every node's clock.
 const AHEAD_MAX: Duration = Duration::from_secs(60);
 
-/// What one node tells or asks another.
+/// A message to another replica.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Message {
     News(Header),
     Digests,
     Page(Asked),
-    /// Writes of a copy that was removed, which follow; with its time.
+    /// A removed replica's current time, followed by its last writes.
     HandOver(HybridTimestamp),
     /// Asks whether the receiver has loaded the sender's rows.
     HasRows,
 }
 
-/// What stands before the news.
+/// The header of a batch of writes.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Header {
-    /// The sender's start.
+    /// The sender's start number.
     start: u64,
     /// The sender's time.
     now: HybridTimestamp,
-    /// These are all its writes between two moments.
+    /// The batch contains all of the sender's writes between `from` and `until`.
     from: HybridTimestamp,
     until: HybridTimestamp,
-    /// It has all writes of all nodes up to then.
+    /// The sender has every node's writes up to this time.
     knows: HybridTimestamp,
     waits: bool,
 }
 
-/// One of the changes behind a header.
+/// One of the changes that follow a header.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Item<'a> {
     Change(#[serde(borrow)] Change<'a>),
@@ -61,59 +61,61 @@ pub(crate) enum Item<'a> {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Answer {
-    /// This node's start, up to when it has all writes of the sender, and whether it waits to hear how much the others know.
+    /// The receiver's start number, the time up to which it has the sender's writes, and whether it is
+    /// waiting for the other nodes' progress.
     Heard {
         start: u64,
         heard: HybridTimestamp,
         waits: bool,
     },
-    /// The sender's clock is ahead by so many milliseconds.
+    /// The sender's clock is ahead by `by_ms` milliseconds.
     Ahead {
         by_ms: u64,
     },
     Digests(Digests),
     Page(Page),
-    /// The message makes no sense to this version.
+    /// This version cannot decode or accept the message.
     Unknown,
-    /// What was handed over is here, and so were all of the sender's writes up to then.
+    /// The hand-over was applied. The receiver already had all of the sender's writes up to this time.
     Taken(HybridTimestamp),
     HasRows(bool),
 }
 
-/// What came of news that were sent.
+/// The outcome of sending a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Told {
-    /// The other node has them.
+    /// The peer applied the batch.
     Taken,
-    /// It refuses them: this node's clock is ahead of its own by so many milliseconds.
+    /// The peer rejected the batch, because this node's clock is ahead by this many milliseconds.
     Ahead(u64),
-    /// Its answer makes no sense.
+    /// The reply was invalid.
     Unknown,
 }
 
 pub(crate) fn append(value: &impl Serialize, to: Vec<u8>) -> Vec<u8> {
-    // Numbers and bytes in memory: this cannot fail.
+    // Encoding numbers and bytes into memory cannot fail.
     postcard::to_extend(value, to).unwrap_or_default()
 }
 
 impl EventualReplica {
-    /// Says who the other nodes are, by number and name.
+    /// Sets the peers, by ID and name.
     pub fn set_peers(&self, nodes: Vec<(u64, String)>) {
         if self.peers.set(nodes) {
             self.news.notify_waiters();
         }
     }
 
-    /// Waits until there is something that others do not know. To be asked for before [`EventualReplica::news_for`], and awaited after it.
+    /// Completes when there are new local writes. Create the future before calling
+    /// [`EventualReplica::news_for`], and await it afterwards.
     pub fn has_news(&self) -> Notified<'_> {
         self.news.notified()
     }
 
-    /// Takes note of all that was written up to now.
+    /// Moves all local writes so far into the send queue.
     pub(crate) fn collect(&self) -> HybridTimestamp {
         let _collecting = self.collecting.lock();
-        // A write with an earlier timestamp holds the lock of its shard, or is done.
+        // Any write with an earlier timestamp has finished or still holds its shard lock.
         let limit = self.clock.limit(self.store.now_ms());
         let mut news = Vec::new();
         self.tables.load().values().for_each(|table| table.take_news(&mut news));
@@ -121,8 +123,9 @@ impl EventualReplica {
         limit
     }
 
-    /// What a node is to be told now. Without news only if `is_due`, and if somebody waits to hear how much is known. One message at a time:
-    /// [`EventualReplica::told`] or [`EventualReplica::not_told`] ends it.
+    /// The next message for a peer, if any. A message without writes is sent only on first contact, or if
+    /// `is_due` and a node is waiting for progress. One message may be in flight at a time; complete it with
+    /// [`EventualReplica::told`] or [`EventualReplica::not_told`].
     pub fn news_for(&self, peer: u64, is_due: bool) -> Option<Vec<u8>> {
         self.collect();
         let stretch = self.peers.stretch(peer, NEWS_AT_ONCE)?;
@@ -148,12 +151,12 @@ impl EventualReplica {
         Some(message)
     }
 
-    /// Whether something is gone here that may be forgotten when all nodes know it.
+    /// Whether this replica has tombstones that are waiting to be purged.
     pub(crate) fn waits(&self) -> bool {
         self.tables.load().values().any(|table| table.has_gone())
     }
 
-    /// Appends what is still so of something that was written. What was written since comes by itself.
+    /// Appends the parts of a write that are still current. Later writes have their own queue entries.
     fn append_news(&self, news: &LocalWrite, to: Vec<u8>) -> Vec<u8> {
         let Some(table) = self.table_numbered(news.table) else { return to };
         let Some(key) = &news.key else {
@@ -162,7 +165,7 @@ impl EventualReplica {
         self.append_key(&table, key, Parted::At(news.timestamp, news.names.as_deref()), to)
     }
 
-    /// Appends what is known of a key.
+    /// Appends the selected parts of a key.
     pub(crate) fn append_key(&self, table: &Table, key: &[u8], told: Parted<'_>, to: Vec<u8>) -> Vec<u8> {
         let mut shard = table.lock(table.shard_of(key));
         let locked = Locked::new(table, key, &mut shard);
@@ -175,7 +178,7 @@ impl EventualReplica {
         append(&if change.is_set { Item::SetChange(change) } else { Item::Change(change) }, to)
     }
 
-    /// A node has answered what it was told.
+    /// Processes a peer's reply to a batch.
     pub fn told(&self, peer: u64, answer: &[u8]) -> Told {
         match postcard::from_bytes(answer) {
             Ok(Answer::Heard { start, heard, waits }) => {
@@ -194,12 +197,12 @@ impl EventualReplica {
         }
     }
 
-    /// A node has not answered what it was told, and may not have heard it.
+    /// Records that a peer did not reply to a batch and may not have received it.
     pub fn not_told(&self, peer: u64) {
         self.peers.failed(peer);
     }
 
-    /// Answers a message of another node.
+    /// Handles a message from another node and returns the reply.
     #[must_use]
     pub fn answer(&self, from: u64, message: &[u8]) -> Vec<u8> {
         let answer = match postcard::take_from_bytes(message) {
@@ -215,7 +218,7 @@ impl EventualReplica {
 
     /// By how many milliseconds a clock is ahead of this node's, if that is too much.
     pub(crate) fn ahead_by(&self, now: HybridTimestamp) -> Option<u64> {
-        // When the cluster's time is set back, the timestamps of all nodes stay where they were.
+        // Also compare with the hybrid clock, which stays ahead on all nodes if the cluster time is set back.
         let by_ms = now.time_ms().saturating_sub(self.store.now_ms().max(self.clock.latest_ms()));
         (u128::from(by_ms) > AHEAD_MAX.as_millis()).then_some(by_ms)
     }
@@ -226,7 +229,8 @@ impl EventualReplica {
         }
         let (name, heard) = self.peers.heard_of(from);
         if self.peers.is_overtaken(from, header.start, header.now) {
-            // It may have rows that were deleted since, and whose tombstones are gone.
+            // Ignore a stale message. It may contain rows that were deleted since, and whose tombstones are
+            // purged.
             return Answer::Heard { start: self.peers.start, heard, waits: self.waits() };
         }
         self.clock.see(header.now);
@@ -238,7 +242,7 @@ impl EventualReplica {
         Answer::Heard { start: self.peers.start, heard, waits: self.waits() }
     }
 
-    /// Takes in changes. `false`: something is missing to them.
+    /// Merges encoded changes. Returns `false` if some could not be applied completely.
     pub(crate) fn take_in(&self, mut items: &[u8], from: Option<Origin<'_>>) -> bool {
         let mut is_complete = true;
         while !items.is_empty() {
@@ -248,7 +252,7 @@ impl EventualReplica {
             match item {
                 Item::Change(change) | Item::SetChange(change) => {
                     let change = Change { is_set, ..change };
-                    // A table that is not here yet gets its rows as soon as it is.
+                    // A table that does not exist here yet gets its rows by anti-entropy once it is created.
                     let table = self.table_numbered(change.table);
                     is_complete &= table.is_some_and(|table| self.merge(&table, &change, from));
                 }
@@ -262,9 +266,9 @@ impl EventualReplica {
         is_complete
     }
 
-    /// Forgets what was deleted and is known to all nodes to be gone. To be called about once a second.
+    /// Purges the tombstones that all nodes have seen. Call it about once per second.
     pub fn forget(&self) {
-        // While no other node can be reached, the news are collected here alone.
+        // While no peer is reachable, only this call collects the local writes.
         let limit = self.collect();
         let known_to_all = if self.peers.are_any() { self.peers.known_to_all() } else { limit };
         for table in self.tables.load().values().filter(|table| table.has_gone()) {

@@ -1,8 +1,9 @@
-//! What was written here and not yet told to all other nodes, and how much each has heard.
+//! The queue of local writes to replicate, and each peer's progress.
 //!
-//! A node tells each other one its own writes, in stretches: "these are all between two moments". Who has missed a stretch notices that by
-//! the first moment, and asks for what it lacks. So each knows up to when it has all writes of every node, and they tell each other. What is
-//! older than the least of these moments is known to all: only then may a node forget what it has deleted.
+//! A node sends its own writes to each peer in batches, each covering all writes in a timestamp range. A peer
+//! that missed a batch detects the gap from the start of the next range and fetches what it lacks. Each node
+//! thus knows up to which time it has every node's writes, and reports this watermark to its peers. All nodes
+//! have everything older than the lowest watermark, so only tombstones below it may be purged.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,68 +15,68 @@ use tokio::sync::watch;
 use crate::hybrid_clock::HybridTimestamp;
 use crate::table::LocalWrite;
 
-/// News that are kept for nodes that have not heard them; beyond, those get the rows that differ.
+/// Maximum number of writes queued for lagging peers. Beyond that, they catch up by anti-entropy.
 const NEWS_MAX: usize = if cfg!(test) { 64 } else { 1 << 20 };
-/// News that are kept although all have heard them, for nodes that start again.
+/// Number of writes retained after all peers have them, for peers that restart.
 const NEWS_KEPT: usize = if cfg!(test) { 8 } else { 1 << 8 };
-/// Removed copies of which it is remembered how much they have to hand over.
+/// Number of removed replicas whose progress is retained for their hand-over.
 const REMOVED_KEPT: usize = 16;
 
-/// Another node.
+/// The replication state of one peer.
 #[derive(Debug, Default)]
 struct Peer {
     name: String,
-    /// Which of its starts this is; 0: nothing was heard of it.
+    /// Its start number, or 0 before first contact.
     start: u64,
-    /// The number of the first news that it has not been told.
+    /// The queue position of the first write not yet sent to it.
     next: u64,
-    /// It has all writes of this node up to then.
+    /// It has been sent all local writes up to this time.
     told: HybridTimestamp,
-    /// The same by its own word.
+    /// It has confirmed all local writes up to this time.
     confirmed: HybridTimestamp,
-    /// This node has all of its writes up to then.
+    /// This node has all of the peer's writes up to this time.
     heard: HybridTimestamp,
-    /// Behind a gap, this node has all of its writes between these two moments.
+    /// A range of its writes that was received after a gap.
     ahead: Option<(HybridTimestamp, HybridTimestamp)>,
-    /// It has all writes of all nodes up to then.
+    /// It has every node's writes up to this time.
     knows: HybridTimestamp,
-    /// Something of its writes is missing here.
+    /// Some of its writes are missing here.
     has_gap: bool,
-    /// How often there was reason to think that it has what others have written and this node has not heard, and how many of these times
-    /// have been looked into.
+    /// Counts the events after which it may have other nodes' writes that are missing here. `cleared` is how
+    /// many of them anti-entropy has covered.
     suspicions: u64,
     cleared: u64,
-    /// It has told of a row that lives longer than this node knew, and has ended here.
+    /// It extended the TTL of a row that has already expired here.
     has_survivor: bool,
-    /// It has something to forget, and waits to hear how much the others know.
+    /// It has tombstones and is waiting for the other nodes' watermarks.
     waits: bool,
-    /// Whether it has answered last time.
+    /// Whether it replied to the last message.
     answers: bool,
     sent: Option<Sent>,
-    /// In which start and when it sent the latest message that has arrived.
+    /// The start number and send time of the latest message received from it.
     last_message: (u64, HybridTimestamp),
 }
 
-/// A stretch that is on its way.
+/// A batch in flight.
 #[derive(Clone, Copy, Debug)]
 struct Sent {
     next: u64,
     until: HybridTimestamp,
 }
 
-/// News for one node.
+/// A batch of writes for one peer.
 pub(crate) struct Stretch {
-    /// The number of the first.
+    /// The queue position of the first write.
     first: u64,
     pub(crate) news: Vec<LocalWrite>,
     pub(crate) from: HybridTimestamp,
-    /// Up to when they are all, if none is left out.
+    /// The end of the covered range, if the whole batch is sent.
     until: HybridTimestamp,
-    /// Whether no more are there.
+    /// Whether the batch reaches the end of the queue.
     is_all: bool,
-    /// Nothing was heard of the node: it may not know that this one has started.
+    /// There has been no contact, so the peer may not know that this node has started.
     pub(crate) is_first: bool,
-    /// The node has not confirmed all that it was sent: it had to close a gap first.
+    /// The peer has not confirmed everything sent to it, because it had to close a gap first.
     pub(crate) is_unconfirmed: bool,
 }
 
@@ -84,17 +85,18 @@ impl Peer {
         self.suspicions += 1;
     }
 
-    /// Whether it has all news before this number, and no gap before them.
+    /// Whether the peer has confirmed all writes before queue position `end`, without gaps.
     fn has_news(&self, end: u64) -> bool {
         self.next >= end && self.confirmed >= self.told
     }
 
-    /// Something of what it has is missing here, or may be.
+    /// Whether the peer may have rows that are missing here.
     fn is_incomplete(&self) -> bool {
         self.has_gap || self.has_survivor || self.suspicions > self.cleared
     }
 
-    /// All its writes between two moments are here. `false`: something before them is missing.
+    /// Records that all its writes in a range were received. Returns `false` if there is a gap before the
+    /// range.
     fn hear(&mut self, (from, until): (HybridTimestamp, HybridTimestamp)) -> bool {
         if self.heard < from {
             self.ahead = match self.ahead {
@@ -114,25 +116,25 @@ impl Peer {
 #[derive(Default)]
 struct State {
     news: VecDeque<LocalWrite>,
-    /// The number of the first of them.
+    /// The position of the first write in `news`.
     first: u64,
-    /// All writes up to here are in the list, or were.
+    /// All local writes up to this time have been queued.
     limit: HybridTimestamp,
-    /// The limit when news were last given up.
+    /// The value of `limit` when writes were last dropped from the queue.
     lost: HybridTimestamp,
-    /// Up to when all writes of all nodes are here.
+    /// This node has every node's writes up to this time.
     known: HybridTimestamp,
     peers: BTreeMap<u64, Peer>,
-    /// The last ones that were removed, and up to when their writes were here by then.
+    /// Recently removed peers, each with the time up to which its writes had been received.
     removed: VecDeque<(u64, HybridTimestamp)>,
 }
 
 /// The other nodes.
 pub(crate) struct Peers {
-    /// Of this node.
+    /// This node's start number.
     pub(crate) start: u64,
     state: Mutex<State>,
-    /// Counts answers.
+    /// Counts replies, to wake waiters.
     answers: watch::Sender<u64>,
 }
 
@@ -141,7 +143,7 @@ impl State {
         self.first + self.news.len() as u64
     }
 
-    /// Gives up what all have heard, or what is too much.
+    /// Drops the writes that all peers have, and any beyond the queue limit.
     fn trim(&mut self) {
         let needed = self.peers.values().map(|peer| self.end().saturating_sub(peer.next)).max();
         let kept = needed
@@ -162,7 +164,7 @@ impl Peers {
         Self { start: start.max(1), state: Mutex::default(), answers: watch::channel(0).0 }
     }
 
-    /// Says who the other nodes are now, by number and name. Whether that is news.
+    /// Sets the peers, by ID and name. Returns whether the set changed.
     pub(crate) fn set(&self, nodes: Vec<(u64, String)>) -> bool {
         let mut state = self.state.lock();
         let mut old = std::mem::take(&mut state.peers);
@@ -177,7 +179,7 @@ impl Peers {
         old.iter().for_each(|(number, peer)| state.removed.push_front((*number, peer.heard)));
         state.removed.truncate(REMOVED_KEPT);
         if !old.is_empty() {
-            // One that has gone may have told some nodes what others have not heard.
+            // A removed peer may have sent some writes to only some of the nodes.
             state.peers.values_mut().for_each(Peer::suspect);
         }
         has_changed || !old.is_empty()
@@ -191,7 +193,7 @@ impl Peers {
         !self.state.lock().peers.is_empty()
     }
 
-    /// Adds what was written here: all up to that moment.
+    /// Queues local writes, which must be complete up to `limit`.
     pub(crate) fn add(&self, news: Vec<LocalWrite>, limit: HybridTimestamp) {
         let mut state = self.state.lock();
         state.news.extend(news);
@@ -199,12 +201,13 @@ impl Peers {
         state.trim();
     }
 
-    /// The next news for a node, `most` at most; `None` while some are on their way.
+    /// The next batch of at most `most` writes for a peer, or `None` while one is in flight.
     pub(crate) fn stretch(&self, number: u64, most: usize) -> Option<Stretch> {
         let state = self.state.lock();
         let peer = state.peers.get(&number).filter(|peer| peer.sent.is_none())?;
         let first = peer.next.max(state.first);
-        // It has not been told all that was given up, and must notice.
+        // If writes were dropped before they were sent, start the range after them so that the peer detects
+        // the gap.
         let from = if peer.next < state.first { state.lost } else { peer.told };
         let skipped = usize::try_from(first - state.first).ok()?;
         let news: Vec<LocalWrite> = state.news.iter().skip(skipped).take(most).cloned().collect();
@@ -213,12 +216,12 @@ impl Peers {
         Some(Stretch { first, news, from, until: state.limit, is_all, is_first, is_unconfirmed })
     }
 
-    /// Whether any node waits to hear how much the others know: then each has to tell each.
+    /// Whether any peer is waiting for watermarks. If so, every node must send its own to every other.
     pub(crate) fn does_any_wait(&self) -> bool {
         self.state.lock().peers.values().any(|peer| peer.waits)
     }
 
-    /// The first `count` of a stretch are on their way to a node. Gives up to when they are all.
+    /// Marks the first `count` writes of a batch as in flight. Returns the end of the range that they cover.
     pub(crate) fn sending(&self, number: u64, count: usize, stretch: &Stretch) -> HybridTimestamp {
         let mut state = self.state.lock();
         let Some(peer) = state.peers.get_mut(&number) else { return stretch.from };
@@ -228,7 +231,8 @@ impl Peers {
         until
     }
 
-    /// Notes which of its starts a node is in. After another one it has lost what only some may have heard of it, so all may lack something.
+    /// Records a peer's start number. Before restarting, it may have sent writes to only some nodes, so a new
+    /// start schedules anti-entropy with all peers.
     pub(crate) fn meet(&self, number: u64, start: u64) {
         let mut state = self.state.lock();
         if let Some(peer) = state.peers.get_mut(&number).filter(|peer| peer.start != start) {
@@ -237,7 +241,7 @@ impl Peers {
         }
     }
 
-    /// A node has answered what was sent: it has all writes of this one up to `heard`.
+    /// Records a peer's reply: it has all local writes up to `heard`.
     pub(crate) fn answered(&self, number: u64, heard: HybridTimestamp, waits: bool) {
         let mut state = self.state.lock();
         let (first, lost) = (state.first, state.lost);
@@ -245,7 +249,7 @@ impl Peers {
         (peer.waits, peer.answers, peer.confirmed) = (waits, true, heard);
         if let Some(sent) = peer.sent.take() {
             if heard >= sent.until || heard < lost {
-                // What it lacks and is not kept here it has to ask for.
+                // It must fetch any missing writes that are no longer queued here.
                 (peer.next, peer.told) = (sent.next, sent.until);
             } else {
                 (peer.next, peer.told) = (first, heard);
@@ -263,7 +267,7 @@ impl Peers {
         self.answers.send_modify(|answers| *answers += 1);
     }
 
-    /// Whether a later message of a node has arrived than the one that it sent at this time.
+    /// Whether a later message from the peer has already arrived than the one sent at `sent_at`.
     pub(crate) fn is_overtaken(&self, number: u64, start: u64, sent_at: HybridTimestamp) -> bool {
         let mut state = self.state.lock();
         let Some(peer) = state.peers.get_mut(&number) else { return false };
@@ -274,31 +278,31 @@ impl Peers {
         is_overtaken
     }
 
-    /// Up to when this node's writes have arrived at another one, or are on their way.
+    /// The time up to which local writes have been sent to a peer, including a batch in flight.
     pub(crate) fn sent_to(&self, number: u64) -> HybridTimestamp {
         let state = self.state.lock();
         state.peers.get(&number).map_or(state.limit, |peer| peer.sent.map_or(peer.told, |sent| sent.until))
     }
 
-    /// Up to when the writes of a copy are here that was removed, or is about to be.
+    /// The time up to which the writes of a removed, or soon to be removed, replica have been received.
     pub(crate) fn heard_of_removed(&self, number: u64) -> HybridTimestamp {
         let state = self.state.lock();
         let removed = || state.removed.iter().find(|(known, _)| *known == number).map(|(_, heard)| *heard);
         state.peers.get(&number).map(|peer| peer.heard).or_else(removed).unwrap_or_default()
     }
 
-    /// Whether this copy has got the rows of no other yet.
+    /// Whether this replica has not yet loaded the rows of any peer.
     pub(crate) fn is_new(&self) -> bool {
         self.state.lock().peers.values().all(|peer| peer.cleared == 0)
     }
 
-    /// The name of a node, and up to when its writes are here.
+    /// A peer's name and the time up to which its writes have been received.
     pub(crate) fn heard_of(&self, number: u64) -> (String, HybridTimestamp) {
         let state = self.state.lock();
         state.peers.get(&number).map(|peer| (peer.name.clone(), peer.heard)).unwrap_or_default()
     }
 
-    /// A node has told all its writes between two moments. Gives up to when all of them are here.
+    /// Records a batch from a peer. Returns the time up to which all its writes have been received.
     pub(crate) fn hear(
         &self,
         number: u64,
@@ -313,20 +317,20 @@ impl Peers {
         peer.heard
     }
 
-    /// A node has told of a row that lives longer than this one knew, and has ended here. That may come about all the time, and must not keep
-    /// a comparison from ever being the last.
+    /// Records that a peer extended the TTL of a row that has expired here. This can happen continually, so
+    /// it is not counted as a suspicion, which could keep anti-entropy from ever finishing.
     pub(crate) fn lack_survivor(&self, number: u64) {
         if let Some(peer) = self.state.lock().peers.get_mut(&number) {
             peer.has_survivor = true;
         }
     }
 
-    /// Something that others know may be missing here.
+    /// Schedules anti-entropy with all peers.
     pub(crate) fn suspect_all(&self) {
         self.state.lock().peers.values_mut().for_each(Peer::suspect);
     }
 
-    /// The nodes from which something is missing here.
+    /// The peers that may have rows missing here.
     pub(crate) fn with_gaps(&self) -> Vec<u64> {
         let state = self.state.lock();
         state.peers.iter().filter(|(_, peer)| peer.is_incomplete()).map(|(number, _)| *number).collect()
@@ -336,25 +340,26 @@ impl Peers {
         self.state.lock().peers.get(&number).is_some_and(|peer| peer.cleared > 0)
     }
 
-    /// Up to when one of these nodes has all writes of this one. If none of them is known here, up to when all known ones have.
+    /// The latest time up to which one of these peers has confirmed all local writes. If none of them is
+    /// known, the time up to which all known peers have.
     pub(crate) fn confirmed_by_any(&self, numbers: &[u64]) -> HybridTimestamp {
         let peers = &self.state.lock().peers;
         let of_these = numbers.iter().filter_map(|number| Some(peers.get(number)?.confirmed)).max();
         of_these.or_else(|| peers.values().map(|peer| peer.confirmed).min()).unwrap_or_default()
     }
 
-    /// How often there was reason to think that something is missing that a node has.
+    /// How often anti-entropy with a peer has been scheduled.
     pub(crate) fn suspicions(&self, number: u64) -> u64 {
         self.state.lock().peers.get(&number).map_or(0, |peer| peer.suspicions)
     }
 
-    /// Up to when this node has the writes of each.
+    /// For each peer, the time up to which its writes have been received.
     pub(crate) fn heard(&self) -> Vec<(u64, HybridTimestamp)> {
         self.state.lock().peers.iter().map(|(number, peer)| (*number, peer.heard)).collect()
     }
 
-    /// This node has got from another one what that had at a moment: its own writes up to `limit`, and those of others. `suspicions`: those
-    /// there were before it asked.
+    /// Records completed anti-entropy with a peer: this node now has the peer's writes up to `limit`, and
+    /// other nodes' writes up to `heard`. `suspicions` is the count from before it began.
     pub(crate) fn caught_up(
         &self,
         number: u64,
@@ -374,7 +379,8 @@ impl Peers {
         }
     }
 
-    /// Up to when this node has the writes of all. It stands still while anything may be missing.
+    /// This node's watermark: it has every node's writes up to this time. It does not advance while anything
+    /// may be missing.
     pub(crate) fn knows(&self) -> HybridTimestamp {
         let mut state = self.state.lock();
         if !state.peers.values().any(Peer::is_incomplete) {
@@ -383,26 +389,27 @@ impl Peers {
         state.known
     }
 
-    /// Up to when all nodes have the writes of all.
+    /// The time up to which every node has every node's writes.
     pub(crate) fn known_to_all(&self) -> HybridTimestamp {
         let own = self.knows();
         let state = self.state.lock();
         state.peers.values().map(|peer| peer.knows).min().map_or(own, |others| others.min(own))
     }
 
-    /// The nodes that lack some of this one's writes.
+    /// The peers that lack some local writes.
     pub(crate) fn lagging(&self) -> Vec<u64> {
         let state = self.state.lock();
         let lagging = state.peers.iter().filter(|(_, peer)| !peer.has_news(state.end()));
         lagging.map(|(number, _)| *number).collect()
     }
 
-    /// The number that the next news will have.
+    /// The queue position of the next write.
     pub(crate) fn end(&self) -> u64 {
         self.state.lock().end()
     }
 
-    /// Waits until so many nodes have all news before this number; `None`: all that answer. Says how many have.
+    /// Waits until `wanted` peers (`None`: all responsive ones) have all writes before position `end`.
+    /// Returns how many have.
     pub(crate) async fn told(
         self: Arc<Self>,
         end: u64,
@@ -418,7 +425,7 @@ impl Peers {
         };
         let waited = answers.wait_for(are_told);
         match within {
-            // Whether it was in time is told by the number.
+            // The returned count shows whether the wait timed out.
             Some(within) => drop(tokio::time::timeout(within, waited).await),
             None => drop(waited.await),
         }

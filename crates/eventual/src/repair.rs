@@ -1,4 +1,5 @@
-//! Finding and closing gaps: two nodes compare what they have by the sums of parts of the keys, and one gets the parts that differ.
+//! Anti-entropy: a node compares per-bucket digests of its keys with a peer's, and fetches the buckets that
+//! differ.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -15,18 +16,18 @@ use crate::key_timestamps::{KeyHash, Parts, Place};
 use crate::messages::{Answer, Item, LONG_MESSAGE, Message, append};
 use crate::table::{Locked, SHARDS, Table};
 
-/// Parts that the keys of all tables are divided into, by their hashes.
+/// Number of hash buckets for the keys of all tables.
 const BUCKETS: usize = 4096;
 
-/// What a node has, in short.
+/// A summary of a node's data.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Digests {
     start: u64,
-    /// It has all its own writes up to then, and those of others.
+    /// The digests cover the node's own writes up to this time, and other nodes' writes up to `heard`.
     limit: HybridTimestamp,
     heard: Vec<(u64, HybridTimestamp)>,
     buckets: Vec<u64>,
-    /// It keeps in mind what was deleted, which is in no bucket.
+    /// Whether the node has tombstones, which the digests do not cover.
     has_gone: bool,
 }
 
@@ -34,13 +35,14 @@ pub(crate) struct Digests {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Cursor {
     table: u32,
-    /// `None`: the rows are done, and what is gone comes next, from this shard on, after this hash.
+    /// The position in the rows. `None` once they are done; tombstones then continue in `shard`, after
+    /// `hash`.
     rows: Option<Bound<Vec<u8>>>,
     shard: usize,
     hash: Option<KeyHash>,
 }
 
-/// A request for the keys of some buckets, and for all that are gone.
+/// A request for the keys of some buckets, and for all tombstones.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Asked {
     #[serde(with = "serde_bytes")]
@@ -48,7 +50,7 @@ pub(crate) struct Asked {
     pub(crate) from: Option<Cursor>,
 }
 
-/// Some of them.
+/// One page of the requested keys.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Page {
     /// The sender's time.
@@ -66,7 +68,7 @@ impl Digests {
 }
 
 impl Asked {
-    /// All keys, from the first on.
+    /// Requests all keys from the beginning.
     pub(crate) fn all() -> Self {
         Self { buckets: vec![u8::MAX; BUCKETS / 8], from: None }
     }
@@ -80,12 +82,12 @@ fn bucket_of(table: u32, key: &[u8]) -> usize {
     xxh3_64_with_seed(key, u64::from(table)) as usize % BUCKETS
 }
 
-/// The same on all nodes that show the same row and will merge it alike. `settled`: up to then nobody can come with anything that was written
-/// before a deletion, so that it does not matter who remembers that one.
+/// A row's digest, equal on all nodes that have the same row and would merge it identically. Timestamps up to
+/// `settled` are left out: no older write can still arrive, so it does not matter which nodes retain them.
 fn digest(table: u32, row: &Row, parts: &Parts, settled: HybridTimestamp) -> u64 {
     let key = xxh3_64_with_seed(row.key(), u64::from(table));
     let mix = |seed: u64, number: u64| xxh3_64_with_seed(&number.to_le_bytes(), seed);
-    // Where something is counted, nodes may remember different moments at which that place was written.
+    // For a counter, hash the shares: nodes may have different timestamps for the write that preceded them.
     let counted = |seed: u64, place: &Place, value: &[u8]| {
         let shares = parts.shares.get(place).filter(|shares| !shares.is_empty())?;
         let shares = shares.iter().fold(0, |sum, share| sum ^ mix(seed ^ share.node, share.last.bits()));
@@ -136,7 +138,7 @@ impl EventualReplica {
                 for key in page.rows.iter().map(Row::key) {
                     let mut shard = table.lock(table.shard_of(key));
                     let locked = Locked::new(table, key, &mut shard);
-                    // As it is now, with what is known of it.
+                    // Reread the row under the lock, so that it matches its timestamps.
                     let Some((row, known)) = locked.row().zip(locked.known()) else { continue };
                     buckets[bucket_of(number, key)] ^= digest(number, &row, &known.parts(), settled);
                 }
@@ -150,7 +152,7 @@ impl EventualReplica {
         Page { now: self.clock.limit(self.store.now_ms()), items, next }
     }
 
-    /// These parts of some of the keys that are asked for, and where the next ones begin.
+    /// Encodes the selected parts of one page of requested keys, and returns the cursor for the next page.
     pub(crate) fn items(&self, asked: &Asked, told: Told<'_>) -> (Vec<u8>, Option<Cursor>) {
         let tables = self.tables.load_full();
         let mut items = Vec::new();
@@ -172,7 +174,7 @@ impl EventualReplica {
         (items, None)
     }
 
-    /// Appends what is asked for of a table, and says where to go on if that was too much.
+    /// Appends a table's requested keys. Returns a cursor if the page is full.
     fn page_of(
         &self,
         table: &Table,
@@ -215,7 +217,7 @@ impl EventualReplica {
         (items, None)
     }
 
-    /// Another node has cleared a table. Rows that were written after that stay.
+    /// Merges another node's clear of a table. Rows written after it survive.
     pub(crate) fn merge_clearing(&self, table: &Table, timestamp: HybridTimestamp) {
         if timestamp <= table.cleared() {
             return;
@@ -229,25 +231,25 @@ impl EventualReplica {
         }
     }
 
-    /// Begins to get from a node what is missing here, if anything is.
+    /// Starts a repair from the first peer that may have missing rows, if any.
     #[must_use]
     pub fn repair(&self) -> Option<Repair> {
         self.peers.with_gaps().first().map(|peer| self.repair_from(*peer))
     }
 
-    /// Begins to get what is missing here from this node.
+    /// Starts a repair from `peer`.
     #[must_use]
     pub fn repair_from(&self, peer: u64) -> Repair {
         Repair { peer, suspicions: self.peers.suspicions(peer), step: Step::Compare }
     }
 
-    /// Whether this copy has got the rows of that one at least once.
+    /// Whether this replica has completed at least one repair from `peer`.
     #[must_use]
     pub fn has_loaded_from(&self, peer: u64) -> bool {
         self.peers.has_compared(peer)
     }
 
-    /// The nodes from which something may be missing.
+    /// The peers that may have rows missing here.
     #[must_use]
     pub fn incomplete(&self) -> Vec<u64> {
         self.peers.with_gaps()
@@ -260,28 +262,28 @@ enum Step {
     Done,
 }
 
-/// Getting from one node what is missing here: a request at a time.
+/// One anti-entropy session, which fetches missing rows from a peer one request at a time.
 pub struct Repair {
     peer: u64,
-    /// Those there were when it began.
+    /// The peer's suspicion count when the repair began.
     suspicions: u64,
     step: Step,
 }
 
 impl Repair {
-    /// Whether a message is a request of a repair, which changes nothing where it is answered.
+    /// Whether a message is a repair request, which is read-only for the receiver.
     #[must_use]
     pub fn is_request(message: &[u8]) -> bool {
         matches!(postcard::take_from_bytes(message), Ok((Message::Digests | Message::Page(_), _)))
     }
 
-    /// Who is asked.
+    /// The peer that is queried.
     #[must_use]
     pub fn peer(&self) -> u64 {
         self.peer
     }
 
-    /// The next request; `None`: it is done.
+    /// The next request, or `None` when the repair is finished.
     #[must_use]
     pub fn request(&self) -> Option<Vec<u8>> {
         match &self.step {
@@ -291,8 +293,8 @@ impl Repair {
         }
     }
 
-    /// Takes in the answer to the last request. `false`: it makes no sense, and the repair has ended. Blocks for as long as it takes to read
-    /// all rows.
+    /// Processes the reply to the last request. Returns `false` and ends the repair if the reply is invalid.
+    /// May block for a full scan of the rows.
     pub fn take(&mut self, own: &EventualReplica, answer: &[u8]) -> bool {
         let answer = postcard::from_bytes(answer);
         self.step = match (std::mem::replace(&mut self.step, Step::Done), answer) {
@@ -311,11 +313,12 @@ impl Repair {
                 }
             }
             (Step::Get { theirs, mut asked }, Ok(Answer::Page(Page { now, items, next }))) => {
-                // A new copy needs the rows also when the cluster's time was set back behind their timestamps.
+                // A new replica needs the rows even if the cluster time was set back to before their
+                // timestamps.
                 if own.ahead_by(now).is_some() && !own.peers.is_new() {
                     return false;
                 }
-                // What is written here from now on comes after what is in the page.
+                // Order later local writes after the rows in this page.
                 own.clock.see(now);
                 own.take_in(&items, None);
                 if next.is_some() {

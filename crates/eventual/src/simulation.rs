@@ -1,4 +1,4 @@
-//! Nodes that write at random, hear of each other late, twice or not at all, and must end equal.
+//! Replicas must converge under random writes, with delayed, duplicated and lost messages.
 
 mod clearing;
 mod counters;
@@ -38,7 +38,7 @@ struct Cluster {
     starts: u64,
     /// Whether keys expire.
     has_expiry: bool,
-    /// What was done, for who has to find out why they differ.
+    /// A log of the operations, for debugging a divergence.
     history: Vec<String>,
 }
 
@@ -71,7 +71,7 @@ impl Node {
         answer.map_err(|refused| refused.to_string())?.1.map_err(|refused| refused.to_string())
     }
 
-    /// Deletes what has expired, as a node does now and then.
+    /// Deletes expired rows, as a node does periodically.
     fn expire(&self) {
         for copy in self.engine.store().copies() {
             for shard in 0..copy.shard_count() {
@@ -157,7 +157,7 @@ impl Cluster {
 
     fn restart(&mut self, place: usize) {
         self.starts += 1;
-        // It takes a while.
+        // Each operation takes time.
         self.nodes.iter().for_each(|node| node.clock.advance(1));
         let now_ms = self.nodes[place].clock.now_ms();
         self.nodes[place] = Node::start(place, self.starts, now_ms);
@@ -165,7 +165,7 @@ impl Cluster {
         self.history.push(format!("{place} starts again"));
     }
 
-    /// One message; the answer may be lost. Whether there was one.
+    /// Sends one message, whose reply may be lost. Returns whether there was a message.
     fn tell(&self, from: usize, to: usize, is_answered: bool) -> bool {
         let (one, other) = (&self.nodes[from].engine, &self.nodes[to].engine);
         let Some(message) = one.news_for(number(to), true) else { return false };
@@ -282,7 +282,7 @@ impl Cluster {
         }
     }
 
-    /// Lets all hear of all.
+    /// Exchanges messages until all nodes are up to date.
     fn settle(&self) {
         for _ in 0..100 {
             let mut is_quiet = true;
@@ -305,7 +305,7 @@ impl Cluster {
         panic!("they never come to rest: {missing:?} {:?}\n{}", self.difference(), self.history.join("\n"));
     }
 
-    /// What differs between two nodes, if anything does.
+    /// Describes a difference between two nodes, if there is one.
     fn difference(&self) -> Option<String> {
         let first = self.nodes[0].rows();
         let digests = self.nodes[0].engine.digests_settled(HybridTimestamp::LAST);
@@ -348,13 +348,13 @@ fn copies_become_equal_whatever_was_lost_on_the_way() {
     let rounds = number("MNEMON_ROUNDS").unwrap_or(300);
     for round in number("MNEMON_ROUND").unwrap_or(0)..rounds {
         let mut cluster = Cluster::new(3, seed.random(round));
-        // Short ones first: what they find is understood sooner.
+        // Run short histories first, because their failures are easier to understand.
         for _ in 0..4 + round * 80 / rounds {
             cluster.step();
         }
         cluster.settle();
         if cluster.has_expiry {
-            // What one node has seen end, and another one has prolonged, is found when they compare all rows.
+            // Only anti-entropy restores a row that expired on one node and had its TTL extended on another.
             cluster.nodes.iter().for_each(|node| node.engine.compare_with_all());
             cluster.settle();
         }

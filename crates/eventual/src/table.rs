@@ -1,7 +1,8 @@
-//! One table: its rows in the store, and when each of their parts was written.
+//! An eventual table: its rows in the store and the timestamps of their parts.
 //!
-//! What must stay true: who changes a row holds the lock of its key's shard here, from before the commit until the change is noted. So rows and
-//! timestamps are in step, and a shard's list of changes has all whose timestamps are older than the moment at which it is taken.
+//! Invariant: a writer holds its key's shard lock from before the commit until the change is recorded. Rows
+//! and timestamps therefore stay consistent, and when a shard's change list is taken, it has every change
+//! with an earlier timestamp.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -21,7 +22,7 @@ pub(crate) const SHARDS: usize = 64;
 /// Elements of a key; `None`: all.
 pub(crate) type Names = Option<Arc<[Box<[u8]>]>>;
 
-/// Something that was written here and that the other nodes do not know.
+/// A local write that is waiting to be replicated.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalWrite {
     /// The number of the table.
@@ -32,13 +33,14 @@ pub(crate) struct LocalWrite {
     pub(crate) names: Names,
 }
 
-/// A key that is gone, or has elements that are: its timestamps are kept until all nodes know that.
+/// A deleted key, or a key with deleted elements. Its timestamps are retained until all nodes have the
+/// deletion.
 #[derive(Debug)]
 pub(crate) struct Tombstone {
     pub(crate) key: Arc<[u8]>,
-    /// Before all nodes know what was written by then, nothing of it may be forgotten.
+    /// Nothing may be purged until all nodes have every write up to this time.
     timestamp: HybridTimestamp,
-    /// The elements.
+    /// The deleted elements.
     names: BTreeSet<Box<[u8]>>,
 }
 
@@ -46,7 +48,7 @@ pub(crate) struct Tombstone {
 pub(crate) struct Shard {
     pub(crate) known: KnownKeys,
     pub(crate) news: Vec<LocalWrite>,
-    /// By hash, so that those who ask for them can go on after any of them.
+    /// Ordered by hash, so that a repair can resume after any tombstone.
     pub(crate) gone: BTreeMap<KeyHash, Tombstone>,
 }
 
@@ -55,9 +57,9 @@ pub(crate) struct Table {
     pub(crate) copy: Arc<TableReplica>,
     shards: Box<[Mutex<Shard>]>,
     seed: u64,
-    /// The timestamp up to which all rows were deleted at once.
+    /// The timestamp of the last clear.
     cleared: AtomicU64,
-    /// Whether any shard may have news.
+    /// Whether any shard may have writes to replicate.
     has_news: AtomicBool,
     pub(crate) lost: Mutex<LostWrites>,
 }
@@ -78,7 +80,7 @@ impl Table {
         Self { copy, shards, seed, cleared, has_news, lost: Mutex::default() }
     }
 
-    /// The number that the table has on all nodes.
+    /// The table's cluster-wide number.
     pub(crate) fn number(&self) -> u32 {
         self.copy.id().number()
     }
@@ -96,7 +98,7 @@ impl Table {
         self.shards[number].lock()
     }
 
-    /// All rows were deleted that were written before this.
+    /// The timestamp of the last clear, which deleted all older rows.
     pub(crate) fn cleared(&self) -> HybridTimestamp {
         HybridTimestamp::from_bits(self.cleared.load(Ordering::SeqCst))
     }
@@ -105,20 +107,20 @@ impl Table {
         self.cleared.fetch_max(timestamp.bits(), Ordering::SeqCst);
     }
 
-    /// To be called before the timestamp of a write is taken: who takes the news after a later timestamp sees that there are some. Tells whether there
-    /// were none before.
+    /// Must be called before a write's timestamp is taken, so that a collector with a later timestamp sees
+    /// the flag. Returns whether the flag was clear before.
     pub(crate) fn expect_news(&self) -> bool {
         !self.has_news.load(Ordering::SeqCst) && !self.has_news.swap(true, Ordering::SeqCst)
     }
 
     pub(crate) fn take_news(&self, into: &mut Vec<LocalWrite>) {
         if self.has_news.swap(false, Ordering::SeqCst) {
-            // Their memory goes with them: after many writes at once it would stay large.
+            // Take the buffers too, so that they do not stay large after a burst of writes.
             self.shards.iter().for_each(|shard| into.extend(take(&mut shard.lock().news)));
         }
     }
 
-    /// Forgets what all nodes know to be gone.
+    /// Purges the tombstones that all nodes have seen.
     pub(crate) fn forget_gone(&self, known_to_all: HybridTimestamp) {
         for shard in &self.shards {
             let Shard { known, gone, .. } = &mut *shard.lock();
@@ -128,7 +130,7 @@ impl Table {
         }
     }
 
-    /// Forgets what all nodes know of a key. Whether something is left that was written later.
+    /// Purges a key's tombstones up to `known_to_all`. Returns whether later ones remain.
     fn is_needed(
         &self,
         known: &mut KnownKeys,
@@ -175,7 +177,7 @@ impl Table {
 }
 
 impl<'t> Locked<'t> {
-    /// `shard`: that of the key.
+    /// `shard` must be the key's shard.
     pub(crate) fn new(table: &'t Table, key: &'t [u8], shard: &'t mut Shard) -> Self {
         Self { table, key, hash: table.hash(key), shard }
     }
@@ -188,7 +190,7 @@ impl<'t> Locked<'t> {
         self.shard.known.get(&self.hash)
     }
 
-    /// Takes out what is known, to be changed and [put back](Self::keep).
+    /// Removes the key's timestamps, so that the caller can change them and [put them back](Self::keep).
     pub(crate) fn take(&mut self, row: Option<&Row>) -> Box<Parts> {
         let mut parts =
             self.shard.known.remove(&self.hash).map(KeyTimestamps::into_parts).unwrap_or_default();
@@ -198,7 +200,7 @@ impl<'t> Locked<'t> {
         parts
     }
 
-    /// `is_there`: the key has a row.
+    /// Stores the key's timestamps. `is_there` is whether the key has a row.
     pub(crate) fn keep(&mut self, parts: Box<Parts>, is_there: bool) {
         self.shard.known.insert(self.hash, parts.known(is_there));
     }
@@ -207,7 +209,7 @@ impl<'t> Locked<'t> {
         self.shard.known.insert(self.hash, KeyTimestamps::Whole(timestamp));
     }
 
-    /// The key or these elements are gone, which is kept in mind until all nodes know it.
+    /// Adds a tombstone for the key or the named elements. It is retained until all nodes have seen it.
     pub(crate) fn add_tombstone(&mut self, timestamp: HybridTimestamp, names: Names) {
         let new = || Tombstone { key: self.key.into(), timestamp, names: BTreeSet::new() };
         let gone = self.shard.gone.entry(self.hash).or_insert_with(new);
@@ -215,7 +217,7 @@ impl<'t> Locked<'t> {
         gone.names.extend(names.iter().flat_map(|names| names.iter().cloned()));
     }
 
-    /// The other nodes are to know what was written here at this time.
+    /// Queues the local write with this timestamp for replication.
     pub(crate) fn tell(&mut self, timestamp: HybridTimestamp, names: Names) {
         let news = LocalWrite { table: self.table.number(), key: Some(self.key.into()), timestamp, names };
         self.shard.news.push(news);

@@ -1,4 +1,4 @@
-//! Writes of this node: applied at once, then noted with their timestamps.
+//! Local writes, which are applied immediately and then recorded with their timestamps.
 
 use std::sync::Arc;
 
@@ -13,14 +13,14 @@ use crate::hybrid_clock::HybridTimestamp;
 use crate::key_timestamps::{Place, Share};
 use crate::table::Locked;
 
-/// The longest key and value together. Nodes send each other twice as much at once.
+/// Maximum combined size of a key and its value: half the message limit between nodes.
 pub(crate) const LONGEST_ROW: usize = 32 << 20;
-/// The digits of a number, about.
+/// Approximate maximum length of a decimal number.
 const LONGEST_NUMBER: usize = 20;
 
 /// What an operation changed.
 enum Written<'o> {
-    /// The whole value. Whether its expiry stayed as it was.
+    /// The whole value. `keeps_expiry` is set if its expiry is unchanged.
     Whole {
         keeps_expiry: bool,
     },
@@ -28,7 +28,7 @@ enum Written<'o> {
     Elements,
     Deleted,
     Expiry,
-    /// These fields or members, or this object, and perhaps the time to live.
+    /// The named fields, members or object, and possibly the TTL.
     Some {
         names: Vec<&'o [u8]>,
         sets_expiry: bool,
@@ -44,7 +44,7 @@ struct Count<'o> {
     initial: Option<(&'o [u8], Option<u64>)>,
 }
 
-/// Refuses what cannot be kept while each node writes by itself, and what is too long to be sent.
+/// Refuses operations whose semantics an eventual table cannot guarantee, and values too large to replicate.
 pub(crate) fn check(table: TableId, op: &Op<'_>) -> Result<(), StoreError> {
     let relies_on_absence = matches!(
         op,
@@ -76,7 +76,7 @@ pub(crate) fn check(table: TableId, op: &Op<'_>) -> Result<(), StoreError> {
     })
 }
 
-/// How many bytes an operation brings along.
+/// The number of payload bytes in an operation.
 fn brought(op: &Op<'_>) -> usize {
     match op {
         Op::Append { tail, .. } => tail.len(),
@@ -87,14 +87,14 @@ fn brought(op: &Op<'_>) -> usize {
             field.len() + LONGEST_NUMBER
         }
         Op::ChangeSet { step: SetStep::Add(members), .. } => members.iter().map(|member| member.len()).sum(),
-        // What is not valid is refused by the store.
+        // The store rejects invalid steps.
         Op::Bits { steps, .. } if steps.iter().any(BitStep::writes) => grown_len(0, steps).unwrap_or(0),
         _ => 0,
     }
 }
 
-/// The length that a row has after an operation, about; one that becomes too long is refused. `earlier`: what others before it in the same
-/// commit have made of it.
+/// Estimates a row's length after an operation, and refuses growth beyond the limit. `earlier` is the length
+/// after the preceding operations of the same commit.
 fn length_after(row: Option<&Row>, op: &Op<'_>, earlier: Option<usize>) -> Result<usize, StoreError> {
     let replaced = |field: &[u8]| value_of(row, field).map_or(0, |value| field.len() + value.len());
     let present = earlier.unwrap_or_else(|| match row.map(Row::value) {
@@ -128,26 +128,26 @@ fn check_length(bytes: usize) -> Result<(), StoreError> {
     if bytes > LONGEST_ROW { Err(StoreError::TooLarge { bytes, limit: LONGEST_ROW }) } else { Ok(()) }
 }
 
-/// What was under a key before an operation.
+/// The state of a key before an operation.
 #[derive(Clone, Copy)]
 pub(crate) struct Before {
-    /// Whether the place is there in which the operation counts.
+    /// Whether the counter that the operation increments exists.
     is_there: bool,
-    /// When its time had passed, if it had, and the row is about to be deleted for that.
+    /// The expiry time, if the row is being deleted because it expired.
     ended_at: Option<u64>,
-    /// There is no row, and an expiry is known of one that was or is to come: it is none of the next one's.
+    /// There is no row, but an expiry is recorded for a past or future one. A new row must not inherit it.
     has_expiry_left: bool,
-    /// The length that the row has after the operation, about.
+    /// The estimated length of the row after the operation.
     pub(crate) length: usize,
 }
 
 impl Before {
-    /// Nobody asks.
+    /// Used when the previous state does not matter.
     pub(crate) const ANYTHING: Self =
         Self { is_there: true, ended_at: None, has_expiry_left: false, length: 0 };
 }
 
-/// Whether an operation ends all that was under its key, whatever that was.
+/// Whether an operation unconditionally replaces everything under its key.
 fn replaces(op: &Op<'_>) -> bool {
     match op {
         Op::Put { when, over_bytes_only, expiry, .. } => {
@@ -159,8 +159,9 @@ fn replaces(op: &Op<'_>) -> bool {
 }
 
 impl EventualReplica {
-    /// Lets a key begin anew whose time has passed: what others have counted in it meanwhile must end, on all nodes alike. To be called
-    /// before an operation. `earlier`: the length that others before it in the same commit have given the row.
+    /// Must be called before an operation. Resets an expired key, so that all nodes discard the increments
+    /// made to it in the meantime. `earlier` is the row's length after the preceding operations of the same
+    /// commit.
     pub(crate) fn begin(
         &self,
         locked: &mut Locked<'_>,
@@ -195,7 +196,7 @@ impl EventualReplica {
         Ok(Before { is_there, ended_at: None, has_expiry_left, length })
     }
 
-    /// Ends all that was under a key when its time passed. All nodes find the same timestamp for it.
+    /// Discards everything under a key as of its expiry. All nodes derive the same timestamp.
     pub(crate) fn end_life(&self, locked: &mut Locked<'_>, at_ms: u64) {
         let parts = locked.take(None);
         let end = HybridTimestamp::end(parts.expiry, at_ms).max(parts.whole);
@@ -205,7 +206,8 @@ impl EventualReplica {
         locked.tell(end, None);
     }
 
-    /// Notes what an operation has done. `before`: what [`EventualReplica::begin`] said. `clock`: that of the commit.
+    /// Records an operation's effect. `before` is the result of [`EventualReplica::begin`], and `clock` is
+    /// the commit's clock.
     pub(crate) fn note(
         &self,
         locked: &mut Locked<'_>,
@@ -222,7 +224,8 @@ impl EventualReplica {
         if let Op::Put { expiry: Expiry::At(at_ms), .. } = op
             && *at_ms <= time_ms
         {
-            // It was written to be gone at once. Its row must not come to live longer by what others have written.
+            // The row was written already expired. Delete it, so that other nodes' writes cannot extend its
+            // life.
             let delete = Op::Delete { key: locked.key.into(), cause: Cause::Expired, version: 0 };
             drop(self.store.commit_one(&locked.table.copy, time_ms, &delete));
             written = Written::Deleted;
@@ -260,7 +263,7 @@ impl EventualReplica {
                 let mut parts = locked.take(row.as_ref());
                 parts.expiry = timestamp;
                 if row.is_none() {
-                    // A time that has passed deletes.
+                    // An expiry in the past deletes the row.
                     parts.end_before(timestamp);
                     parts.expires_at = None;
                     locked.add_tombstone(timestamp, None);
@@ -291,12 +294,13 @@ impl EventualReplica {
         if let Place::Field(name) = &place {
             names = Some([name.clone()].into());
             if is_new {
-                // It is there by what was counted, and not since the others were written.
+                // The field exists only through increments, so it must not inherit the other elements'
+                // timestamp.
                 parts.elements.entry(name.clone()).or_insert(HybridTimestamp::ZERO);
             }
         }
         if names.is_none() && parts.has_elements() {
-            // All of them are gone, and would hide the number elsewhere.
+            // Only element tombstones remain, and they would hide the number on other nodes.
             parts.end_before(timestamp);
             locked.tell(timestamp, None);
             timestamp = self.clock.tick(time_ms);
@@ -321,13 +325,13 @@ impl EventualReplica {
         outcome: &'o Outcome,
         clock: u64,
     ) -> Option<Written<'o>> {
-        // Whether an operation has written that may find nothing to do.
+        // Whether this commit changed the row, for operations that may do nothing.
         let is_new = || locked.row().is_some_and(|row| row.version() == clock);
         let some = |names| Written::Some { names, sets_expiry: false };
         let counted = |place, by, initial| Written::Counted(Count { place, by, initial });
         let is_bag = locked.table.copy.spec().kind == Kind::Bag;
         Some(match (op, outcome) {
-            // One that is there already is written all the same: a deletion elsewhere may be older.
+            // An existing object is written again, so that it wins over an older deletion on another node.
             (Op::Put { body, expiry, .. }, _) if is_bag => {
                 Written::Some { names: vec![&**body], sets_expiry: *expiry != Expiry::Keep }
             }
@@ -376,10 +380,10 @@ impl EventualReplica {
         })
     }
 
-    /// The row of a key has gone because its time had passed: so it will on all nodes, and none has to be told.
+    /// Records that a row expired. It expires on every node, so nothing is replicated.
     fn note_expired(&self, locked: &mut Locked<'_>, at_ms: u64) {
         if locked.row().is_some() {
-            // It was written anew meanwhile.
+            // The key was written again in the meantime.
             return;
         }
         let mut parts = locked.take(None);
@@ -407,7 +411,7 @@ impl EventualReplica {
         let are_there = names.iter().all(|name| value_of(row.as_ref(), name).is_some());
         let count = row.as_ref().and_then(Row::as_collection).map_or(0, |collection| collection.len());
         if are_there && count == names.len() {
-            // The row has been made of them: one timestamp is enough.
+            // These are all of the row's elements, so one timestamp is enough.
             parts.elements.retain(|name, _| names.binary_search(&&**name).is_err());
             parts.rest = timestamp;
         } else {

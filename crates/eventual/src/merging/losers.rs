@@ -1,4 +1,4 @@
-//! Which writes a merge discards that the node of the later write did not know of.
+//! Detects conflicts: the concurrent writes that a merge discards.
 
 use mnemon_store::Row;
 
@@ -8,8 +8,8 @@ use crate::conflicts::Lost;
 use crate::hybrid_clock::HybridTimestamp;
 
 impl Merging<'_> {
-    /// The parts of a change that were written without knowledge of later writes of this node, and are lost to them. `heard`: what was written
-    /// before was known when this node wrote, or has been counted.
+    /// The parts of a change that lose to later concurrent writes by this node. Parts up to `heard` are
+    /// skipped: this node had them when it wrote, or has already counted them.
     pub(super) fn lost_to(&self, node: u64, change: &Change<'_>, heard: HybridTimestamp) -> Vec<Lost> {
         let is_lost = |timestamp: HybridTimestamp, own: HybridTimestamp| {
             timestamp > heard && timestamp < own && own.is_of(node)
@@ -24,7 +24,8 @@ impl Merging<'_> {
         whole.chain(elements.map(lost)).collect()
     }
 
-    /// The writes of this node that a change replaces before they were sent to its node, which so never hears of them.
+    /// The local writes that a change replaces before they were sent to its node, which therefore cannot
+    /// detect the conflict.
     pub(super) fn lost_unsent(&self, node: u64, change: &Change<'_>, sent: HybridTimestamp) -> Vec<Lost> {
         let is_lost = |own: HybridTimestamp, theirs| own > sent && own < theirs && own.is_of(node);
         let body = self.row.as_ref().filter(|_| self.shape == Shape::Plain).map(Row::body);

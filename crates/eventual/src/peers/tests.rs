@@ -1,4 +1,4 @@
-//! Gaps in what a node has heard are noticed and closed.
+//! Gaps in the received writes are detected and closed.
 
 use super::*;
 

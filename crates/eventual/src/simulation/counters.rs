@@ -1,4 +1,4 @@
-//! Counters end with the sum of what was counted, through restarts and beside values of other types.
+//! Counters converge to the sum of all increments, across restarts and alongside values of other types.
 
 use super::*;
 

@@ -6,25 +6,25 @@ use crate::messages::Message;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
-    /// A batch says that it covers writes which it does not have.
+    /// A batch claims to cover writes that it does not contain.
     CutBatch,
-    /// Tombstones go before all copies have them.
+    /// Tombstones are purged before all replicas have them.
     EarlyForgetting,
-    /// A removed copy keeps its last writes to itself.
+    /// A removed replica does not hand over its last writes.
     NoHandOver,
 }
 
 struct History {
     cluster: Cluster,
     bug: Option<Bug>,
-    /// What the last write of each key has left.
+    /// The result of the last write to each key.
     model: BTreeMap<(u32, Vec<u8>), String>,
-    /// Batches that were sent, from where and to where: the network may bring them again.
+    /// Sent batches with sender and receiver. The network may deliver them again.
     sent: Vec<(usize, usize, Vec<u8>)>,
 }
 
 impl Cluster {
-    /// The other copies go on without this one.
+    /// Removes this replica from the other replicas' peers.
     fn remove(&self, place: usize) -> [usize; 2] {
         let [one, other] = [(place + 1) % 3, (place + 2) % 3];
         self.nodes[one].engine.set_peers(vec![(number(other), String::new())]);
@@ -80,7 +80,7 @@ impl History {
         }
     }
 
-    /// A new copy takes the place of this one, which is written to until the last moment.
+    /// Replaces this replica with a new one while writes to it continue.
     fn replace(&mut self, place: usize) {
         (1..3).for_each(|step| self.cluster.repair((place + step) % 3, place));
         self.write(place);
@@ -89,7 +89,7 @@ impl History {
         if self.bug != Some(Bug::NoHandOver) {
             cluster.hand_over(place, others);
         }
-        // Messages name the copies that they are between.
+        // Messages are addressed by replica ID, so old ones cannot reach the replacement.
         self.sent.retain(|(from, to, _)| *from != place && *to != place);
         cluster.starts += 1;
         cluster.nodes.iter().for_each(|node| node.clock.advance(1));
