@@ -1,4 +1,4 @@
-//! Backups of nodes with and without a data directory, and what a start finds to do.
+//! Backups of nodes with and without a data directory, and pending restores at startup.
 
 use mnemon_node::{BackupError, Mode, Node, RestorePlan};
 use mnemon_store::{Expiry, Op, When};
@@ -50,7 +50,7 @@ async fn a_start_completes_the_table_that_a_crash_left_half_restored() {
     (0..500).for_each(|number| set(&node, &format!("k{number}"), "v").expect("it takes writes"));
     let report = node.backup(Some("all"), None).await.expect("a backup");
     node.catalog().database(0).clear().await.expect("it takes writes");
-    // What the crash left: a part of the rows, and the note.
+    // Simulate the state after a crash: some of the rows, and the restore marker.
     (0..100).for_each(|number| set(&node, &format!("k{number}"), "v").expect("it takes writes"));
     node.shutdown().await;
     let id = mnemon_backup::open_file(&data.join("backups/all.backup")).expect("it is there").header().id;
@@ -65,7 +65,7 @@ async fn a_start_completes_the_table_that_a_crash_left_half_restored() {
     assert!(set(&node, "k", "v").is_ok() && !data.join("restore-pending").exists());
     node.shutdown().await;
 
-    // Another file in the place of the one that is meant is no backup of it.
+    // A file whose backup ID differs from the marker's must be rejected.
     let wrong = note.replace(&format!("{id:?}"), &format!("{:?}", [0; 16]));
     std::fs::write(data.join("restore-pending"), wrong).expect("it can be written");
     let refused = Node::builder().data(&data).start().await.expect_err("it is another backup");
@@ -95,7 +95,7 @@ async fn a_recreated_table_on_disc_is_there_after_a_restart() {
     table.clear().await.expect("it takes writes");
     node.restore("b", RestorePlan::only(["t"], Mode::Recreate)).await.expect("a restore");
     assert!(table.clear().await.is_err(), "the old handle has ended");
-    // A handle keeps the log's files, and so the directory.
+    // A table handle keeps the log open, and with it the directory lock.
     drop(table);
     node.shutdown().await;
     let node = Node::builder().data(&data).start().await.expect("a node");

@@ -1,4 +1,4 @@
-//! A node on a machine whose system clock is set, or wrong for a while.
+//! A node whose system clock jumps or is temporarily wrong.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -13,7 +13,7 @@ use crate::{get, place, say};
 const START_MS: u64 = 1_795_000_000_000;
 const DAY_MS: i64 = 86_400_000;
 
-/// One whose background work is done by [`run`].
+/// A node whose background work is driven by [`run`].
 async fn node(machine: &Arc<MachineClock>, data: &Path) -> Node {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let node = Node::builder().clock(machine.clone()).maintenance_interval(Duration::from_secs(3_600));
@@ -27,7 +27,7 @@ fn run(node: &Node, machine: &MachineClock, for_ms: u64) {
     }
 }
 
-/// A lock that is taken for 300 ms is free after that, and a record that is to live until a moment to come is there.
+/// Checks that a 300 ms lock expires on time and that a record with a future expiry is present.
 fn keeps_time(node: &Node, machine: &MachineClock) {
     let resp = node.resp_addr().expect("RESP");
     say(resp, "SET lock me NX PX 300\r\nSET lock you NX PX 300\r\n", "+OK\r\n$-1\r\n");
@@ -73,7 +73,7 @@ async fn a_node_that_took_a_wrong_time_for_right_finds_back_and_says_so() {
     machine.pass(100);
     first.shutdown().await;
 
-    // What was saved is a day ahead, and what had expired by it stays so.
+    // The saved time is a day ahead, and rows that had expired by then stay expired.
     machine.set_off(0);
     let second = node(&machine, &data).await;
     let (resp, http) = (second.resp_addr().expect("RESP"), second.http_addr().expect("HTTP"));
@@ -87,7 +87,7 @@ async fn a_node_that_took_a_wrong_time_for_right_finds_back_and_says_so() {
     keeps_time(&second, &machine);
     second.shutdown().await;
 
-    // Nor does the next start begin in that time.
+    // The next start does not resume from that time either.
     let third = node(&machine, &data).await;
     assert_eq!(third.catalog().now_ms(), machine.right_ms());
     third.shutdown().await;

@@ -1,4 +1,4 @@
-//! Flipped bytes in a data directory: each is found and named, or harmless; what was damaged is never served.
+//! Every flipped byte in a data directory is either reported or harmless. Damaged data is never served.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,7 +16,7 @@ async fn start(data: &Path) -> Result<Node, mnemon_node::NodeError> {
     Node::builder().data(data).default_durability(Durability::Commit).start().await
 }
 
-/// What is in the tables: records as text, by table.
+/// The records as text, by table.
 type Rows = BTreeMap<String, Vec<String>>;
 
 async fn rows(node: &Node) -> Rows {
@@ -37,7 +37,7 @@ async fn records(table: &Table) -> Vec<String> {
     records
 }
 
-/// Two tables, each half in a checkpoint and half in the log. Gives what is in them.
+/// Creates two tables, each half in a checkpoint and half in the log. Returns their contents.
 async fn fill(data: &Path, closed: bool) -> Rows {
     let node = start(data).await.expect("a node");
     for name in ["orders", "stock"] {
@@ -58,7 +58,7 @@ async fn fill(data: &Path, closed: bool) -> Rows {
     if closed {
         node.shutdown().await;
     } else {
-        // No last checkpoint is made, so the second half stands in the log.
+        // Dropping the node skips the final checkpoint, so the second half stays in the log.
         drop(node);
         let gone = async {
             while repair(data, true).is_err() {
@@ -95,7 +95,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Every file with its bytes that are of account, so that flips are spread over what was written.
+/// Every file with its used length, so that flips hit written data.
 fn files(data: &Path) -> Vec<(String, u64)> {
     let mut files: Vec<(String, u64)> = fs::read_dir(data)
         .expect("it can be listed")
@@ -119,7 +119,7 @@ fn flip(path: &Path, at: u64) {
     fs::write(path, bytes).expect("it can be written");
 }
 
-/// Records of a table that a damaged directory gave, against what was in it.
+/// Whether every record found in a damaged directory was in the original.
 fn are_of(found: &Rows, whole: &Rows) -> bool {
     found.iter().all(|(name, records)| {
         whole.get(name).is_some_and(|all| records.iter().all(|record| all.contains(record)))
@@ -145,9 +145,9 @@ async fn every_flip_is_found(name: &str, closed: bool) {
                     is_reported(&broken, &file, &what);
                 }
                 Ok(node) if node.catalog().damaged().is_empty() => {
-                    // Only what nobody needs may be flipped: then all of it is there.
+                    // The flip hit unused bytes, so all data must be present.
                     assert_eq!(rows(&node).await, whole, "{what}: damage was served");
-                    // Only this waits until the directory can be used by others.
+                    // Only `shutdown` waits until the directory is unlocked.
                     node.shutdown().await;
                 }
                 Ok(node) => {
@@ -170,7 +170,7 @@ fn is_reported(broken: &Path, file: &str, what: &str) {
     assert!(report.to_string().contains(file), "{what}: {report}");
 }
 
-/// One table is damaged and says so, the other serves all it has.
+/// Checks that one table reports damage and the other serves all its rows.
 async fn one_is_damaged(node: &Node, file: &str, whole: &Rows, what: &str) {
     let damaged = node.catalog().damaged();
     assert_eq!(damaged.len(), 1, "{what}: {damaged:?}");
@@ -197,7 +197,7 @@ async fn one_is_damaged(node: &Node, file: &str, whole: &Rows, what: &str) {
     }
 }
 
-/// Repairs a directory: it then starts, and shows nothing that was not there.
+/// Repairs a directory, then checks that it starts and contains only original records.
 async fn mend(broken: &Path, whole: &Rows, what: &str) {
     repair(broken, false).unwrap_or_else(|cause| panic!("{what}: {cause}"));
     let node = start(broken).await.unwrap_or_else(|cause| panic!("{what}: after the repair: {cause}"));
@@ -237,7 +237,7 @@ async fn a_repair_keeps_all_that_is_intact_and_puts_the_broken_files_aside() {
         files(&data).into_iter().find(|(name, _)| name.starts_with("table-")).expect("a checkpoint");
     // In its only block of rows.
     flip(&data.join(&file), 4_000);
-    // What the log has of a damaged table is kept when checkpoints are made beside it.
+    // A damaged table's log entries survive the checkpoints of other tables.
     for _ in 0..2 {
         let node = start(&data).await.expect("a node with a damaged table");
         one_is_damaged(&node, &file, &whole, "a start before the repair").await;
@@ -273,11 +273,11 @@ async fn a_checkpoint_that_is_gone_damages_its_table_and_no_other() {
     for _ in 0..2 {
         let node = start(&data).await.expect("a node without one of its files");
         one_is_damaged(&node, &file, &whole, "without its file").await;
-        // A last checkpoint is made of the others.
+        // Shutdown writes a final checkpoint of the other tables.
         node.shutdown().await;
         is_reported(&data, &file, "without its file");
     }
-    // Nothing was lost by serving the others: with the file everything is there again.
+    // Serving the other tables lost nothing: once the file is back, all data is present.
     fs::rename(&away, data.join(&file)).expect("it can be moved back");
     let node = start(&data).await.expect("a node");
     assert_eq!((node.catalog().damaged(), rows(&node).await), (Vec::new(), whole.clone()));

@@ -1,4 +1,4 @@
-//! Tables on disc only: used as any other, far larger than what is in memory of them, and there again after a crash.
+//! Disk-only tables behave like other tables, can be far larger than their cache, and survive a crash.
 
 use std::fs;
 use std::ops::Bound;
@@ -38,13 +38,13 @@ fn record(id: i64, text: &str) -> Record {
     record_of(id, text, 40)
 }
 
-/// A record with so many words behind its text.
+/// A record whose text is padded with `words` words.
 pub(crate) fn record_of(id: i64, text: &str, words: usize) -> Record {
     let text = format!("{text} {}", "abcdefgh".repeat(words));
     Record::new(&[Term::from(id), Term::from(id % 10), Term::from(text)]).expect("a record")
 }
 
-/// Lets the node's process end, as a crash does: no last checkpoint is made.
+/// Simulates a crash: the node stops without a final checkpoint.
 async fn crash(node: Node, data: &Path) {
     drop(node);
     let mut last = None;
@@ -62,7 +62,7 @@ async fn count(table: &Table) -> usize {
     table.fold(0, |count, _| count + 1).await.expect("a fold")
 }
 
-/// What all three kinds of tables must show: rows from 1,000 on, those below 2,000 written twice.
+/// The expected contents of all three table kinds: rows from 1,000 on, with those below 2,000 written twice.
 async fn check(node: &Node, name: &str) {
     let table = node.catalog().table(name).expect("the table");
     let text = |id: i64| if id < 2_000 { "second" } else { "first" };
@@ -167,7 +167,7 @@ async fn a_table_on_disc_only_is_used_as_any_other_and_comes_back_after_a_crash(
     assert_eq!(trees, 2, "what was dropped or emptied is gone");
 }
 
-/// All rows as bytes, with what the index leads to.
+/// All rows as bytes, and the number of rows found through the index.
 async fn seen(table: &Table) -> (Vec<Vec<u8>>, usize) {
     let mut records = table
         .fold(Vec::new(), |mut records, record| {
@@ -206,7 +206,7 @@ async fn a_table_moves_to_the_disc_alone_and_back_with_all_that_is_in_it() {
             table.write(record(5, &format!("round {round}")).as_ref()).await.expect("a write");
             table.delete(&Term::from(5)).await.expect("a delete");
             table.write(record(5, "first").as_ref()).await.expect("a write");
-            // A handle of before means the table still.
+            // An existing handle still refers to the table.
             assert_eq!((before.schema().storage(), seen(&before).await), (to, seen(&table).await));
             before.write(record(1, "first").as_ref()).await.expect("a write");
         }
@@ -217,7 +217,7 @@ async fn a_table_moves_to_the_disc_alone_and_back_with_all_that_is_in_it() {
         }
         node = start(&data).await;
         if to == Storage::Ram {
-            // What is in RAM alone ends with the process.
+            // RAM tables are empty after a restart.
             for name in ["set", "ordered", "bag"] {
                 let table = node.catalog().table(name).expect("the table");
                 assert_eq!(table.size(), 0);
@@ -249,7 +249,7 @@ fn runs(data: &Path, table: u32) -> Vec<PathBuf> {
     fs::read_dir(tree.join("tables")).expect("the runs").map(|run| run.expect("an entry").path()).collect()
 }
 
-/// A compaction went on after the node had ended, and took away runs that the next node had just found.
+/// Regression: a compaction outlived its node and deleted runs that the next node had just opened.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_has_ended_compacts_no_more() {
     let data = place("disc-only-ended");
@@ -281,7 +281,8 @@ async fn damaged_rows_are_never_served_and_the_intact_part_is_saved() {
         ids.push(table.id().0);
     }
     node.shutdown().await;
-    // Among its rows: a byte of a short run is one of the lists at its end, without which none of its rows is found.
+    // Damage the rows of the longest run. In a short run the byte would hit the trailing index, making all
+    // its rows unreadable.
     let len = |run: &PathBuf| fs::metadata(run).expect("a run").len();
     let run = runs(&data, ids[1]).into_iter().max_by_key(len).expect("there are rows");
     let mut bytes = fs::read(&run).expect("a run");
@@ -365,7 +366,7 @@ async fn rows_whose_directory_is_gone_or_renamed_damage_their_table_and_no_other
             node.shutdown().await;
             assert!(!repair(&data, true).expect("a report").is_intact());
         }
-        // Renamed back, it is whole.
+        // After renaming it back, the table is intact.
         fs::rename(&away, &tree).expect("it can be renamed");
         let node = start(&data).await;
         assert_eq!(count(&node.catalog().table("bad").expect("the table")).await, 300, "{to}");
@@ -383,7 +384,7 @@ async fn rows_whose_directory_is_gone_or_renamed_damage_their_table_and_no_other
     }
 }
 
-/// The refusal named the table's internal number.
+/// Regression: the error named the table's internal ID.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_that_is_too_long_for_the_disc_is_refused_with_the_tables_name() {
     let data = place("disc-only-long-key");
@@ -405,7 +406,8 @@ async fn a_key_that_is_too_long_for_the_disc_is_refused_with_the_tables_name() {
     node.shutdown().await;
 }
 
-/// A read of one used to end in the library's memory of the tree, and the table was taken for damaged.
+/// Regression: reading such a key failed inside the LSM library's memtable, and the table was marked as
+/// damaged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_that_no_row_can_have_is_absent_for_everybody_who_looks_for_it() {
     let data = place("disc-only-absent-key");
@@ -436,7 +438,7 @@ async fn a_key_that_no_row_can_have_is_absent_for_everybody_who_looks_for_it() {
         });
         assert!(looked.await.expect("it is committed").is_none());
         if kind == Kind::OrderedSet {
-            // Behind all numbers.
+            // The key sorts after all numbers.
             for reverse in [false, true] {
                 let from = KeyRange { from: Bound::Included(long.clone()), reverse, ..KeyRange::default() };
                 assert_eq!(table.range(&from).await.expect("a read").len(), 0);

@@ -1,4 +1,4 @@
-//! Backups of tables on disc only, and all that is made of them: kinds, indexes and times to live come back.
+//! Backup and restore of disk-only tables preserve their kinds, indexes and TTLs.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +17,7 @@ use crate::{place, say};
 
 const KINDS: [(&str, Kind); 3] = [("set", Kind::Set), ("ordered", Kind::OrderedSet), ("bag", Kind::Bag)];
 const ROWS: i64 = 700;
-/// Rows that expire, far from now.
+/// Number of rows with an expiry in the distant future.
 const EXPIRING: usize = 5;
 const FAR_MS: u64 = 3_600_000;
 
@@ -48,7 +48,7 @@ async fn filled(data: &Path) -> Node {
     node
 }
 
-/// What is in a table: its records, how many of them an index leads to, how many expire.
+/// A table's records, and how many of them are found through the index or have an expiry.
 #[derive(Debug, PartialEq)]
 struct Seen {
     records: Vec<Vec<u8>>,
@@ -116,11 +116,11 @@ async fn tables_on_disc_only_come_back_from_a_backup_in_every_way() {
     node.restore("b", RestorePlan::only(["ordered"], Mode::Keep)).await.expect("a restore");
     let kept = all(&node).await;
     assert_eq!((&kept[0], &kept[2]), (&disturbed[0], &disturbed[2]), "those that were not named");
-    // Rows of the backup are there again, beside those that came later.
+    // The backup's rows are restored alongside the rows added later.
     assert_eq!(kept[1].size, whole[1].size + 100);
     assert!(whole[1].records.iter().all(|record| kept[1].records.binary_search(record).is_ok()));
     assert_eq!(kept[1].expiring, EXPIRING);
-    // Tables that are not there any more are made.
+    // Dropped tables are recreated.
     for (name, _) in KINDS {
         node.catalog().drop_table(name).await.expect("a drop");
     }
@@ -138,7 +138,7 @@ async fn a_backup_of_tables_on_disc_only_is_of_one_moment_while_they_change() {
     let whole = all(&node).await;
     let moment = node.catalog().moment(60_000).await;
     disturb(&node);
-    // What has changed goes to disc, and the trees are written anew, while the moment is read.
+    // Flush changes and rewrite the trees while the snapshot is being read.
     for (name, _) in KINDS {
         table(&node, name).clear().await.expect("a clear");
     }
@@ -198,7 +198,7 @@ async fn text_of_tables_on_disc_only_brings_all_of_them_back() -> Result<(), Tab
     Ok(())
 }
 
-/// The restore used to begin, lose the rows that were there, and fail again at every start.
+/// Regression: the restore started, lost the existing rows, and then failed again at every startup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_that_no_table_on_disc_only_can_hold_is_refused_before_anything_is_changed() {
     let data = place("disc-only-misfit");
@@ -235,7 +235,7 @@ async fn a_backup_that_no_table_on_disc_only_can_hold_is_refused_before_anything
     node.shutdown().await;
 }
 
-/// As a client meets it that speaks RESP: the other commands of the transaction are applied.
+/// The RESP client's view: the transaction's other commands are still applied.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn in_exec_a_key_that_is_too_long_is_refused_by_itself() {
     let data = place("disc-only-exec");

@@ -1,4 +1,4 @@
-//! A catalog over a data directory on a disc that can fail, with the rows of tables on disc only in trees that can fail.
+//! A catalog on a fault-injecting disk, with fault-injecting trees for its disk-only tables.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -12,14 +12,14 @@ use mnemon_table::{Catalog, StorageController, TableError};
 use parking_lot::Mutex;
 
 pub(crate) const SYNC_WITHIN: Duration = Duration::from_secs(20);
-/// Few, so that rows are written in the middle of everything.
+/// Small, so that flushes happen in the middle of every operation.
 const PENDING_BYTES: usize = 4 << 10;
 
 pub(crate) struct Held {
     pub(crate) catalog: Arc<Catalog>,
     directory: Mutex<DataDirectory>,
     pub(crate) log: Log,
-    /// The log is open while they are there.
+    /// Keeps the log open.
     _workers: Workers,
 }
 
@@ -62,7 +62,7 @@ impl Held {
         held
     }
 
-    /// Makes a checkpoint, as the node does now and then.
+    /// Writes a checkpoint, as the node does periodically.
     pub(crate) fn checkpoint(&self) -> Result<(), StoreError> {
         self.catalog.local_store().checkpoint(&mut self.directory.lock()).map(drop)
     }

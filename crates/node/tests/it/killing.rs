@@ -1,5 +1,5 @@
-//! Each process of a serving node is killed in turn, under load: clients see an error that they can retry, nothing that was
-//! acknowledged is lost, and the tree is whole again.
+//! Kills each process of a node in turn, under load. Clients see only retryable errors, no acknowledged write
+//! is lost, and the supervision tree recovers.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -15,10 +15,10 @@ use mnemon_otp::{ExitReason, Pid, ProcessTree, System};
 
 use crate::{DEADLINE, get};
 
-/// Clients of each door.
+/// Number of clients per listener.
 const CLIENTS: u64 = 2;
 
-/// The processes that are always there, by their way from the root: connections come and go.
+/// The permanent processes, by path from the root. Connections are excluded.
 fn parts(system: &System) -> BTreeMap<String, Pid> {
     let mut found = BTreeMap::new();
     let mut left: Vec<(String, ProcessTree)> =
@@ -36,7 +36,7 @@ fn parts(system: &System) -> BTreeMap<String, Pid> {
     found
 }
 
-/// Waits until `holds`, looking again and again.
+/// Polls until `holds` returns true.
 async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     let looked = async {
         let mut looks = tokio::time::interval(Duration::from_millis(2));
@@ -47,7 +47,7 @@ async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     tokio::time::timeout(DEADLINE, looked).await.unwrap_or_else(|_| panic!("not in time: {what}"));
 }
 
-/// What the clients have been told.
+/// The replies that the clients have received.
 #[derive(Default)]
 struct Told {
     /// The last number that was acknowledged, by client.
@@ -63,8 +63,8 @@ impl Told {
     }
 }
 
-/// Writes rising numbers to its own key until it is over; connects again whenever the connection ends. `lines` makes the
-/// request for a number; its answer is so many lines, the last of which says yes with `yes`.
+/// Writes increasing numbers to its own key until the test ends, reconnecting as needed. `lines` builds the
+/// request for a number. The reply has a fixed number of lines, and its last line is matched against `yes`.
 fn write(
     addr: SocketAddr,
     client: u64,
@@ -137,7 +137,7 @@ async fn each_process_can_be_killed_under_load_and_nothing_acknowledged_is_lost(
         clients.push(write(resp, client, &redis, set, "+OK\r\n"));
         clients.push(write(line, client, &lines, put, "OK\r\n"));
     }
-    // The process that watches the loading goes when all is there, and is not to come back.
+    // The loading process exits once all tables are loaded, and must not restart.
     wait_until("all is loaded", || !parts(node.system()).contains_key("/node/disc/loading")).await;
     let whole = parts(node.system());
     for expected in [
@@ -204,7 +204,7 @@ async fn a_node_with_writes_that_are_not_synced_yet_stops_in_order() {
     drop(std::fs::remove_dir_all(&directory));
     let start = || {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        // An hour: nothing is synced unless the end of the node asks for it.
+        // With an interval of one hour, only shutdown syncs the log.
         let durability = Durability::Interval(3_600_000);
         Node::builder().resp(any).resp_threads(1).data(&directory).default_durability(durability).start()
     };
@@ -227,7 +227,7 @@ async fn the_tree_is_shown_over_http() {
     node.shutdown().await;
 }
 
-/// The pid of a process by its way from the root, connections included.
+/// Finds a process, which may be a connection, by its path from the root.
 fn find(system: &System, path: &[&str]) -> Option<Pid> {
     let (mut level, mut found) = (system.tree(), None);
     for name in path {
@@ -268,7 +268,7 @@ async fn a_client_is_a_process_that_is_killed_alone_and_with_its_supervisor() {
         for client in &mut clients {
             assert_eq!(ask(client, question), answer, "{part}");
         }
-        // The door is killed: those that are connected stay.
+        // Killing the acceptor leaves existing connections open.
         let door = find(system, &["node", part, "door"]).expect("a door");
         assert!(system.exit(door, ExitReason::Kill));
         wait_until("the door is there again", || {
@@ -279,7 +279,7 @@ async fn a_client_is_a_process_that_is_killed_alone_and_with_its_supervisor() {
         let end = system.watch(second);
         assert!(system.exit(second, ExitReason::Kill));
         assert_eq!(end.await, ExitReason::Killed);
-        // What was left unread of the answer to HTTP is read first.
+        // First read the rest of the HTTP response.
         let mut rest = Vec::new();
         drop(std::io::Read::read_to_end(&mut clients.remove(1), &mut rest));
         if part != "http" {
@@ -296,7 +296,7 @@ async fn a_client_is_a_process_that_is_killed_alone_and_with_its_supervisor() {
         assert!(system.exit(all, ExitReason::Kill));
         assert_eq!(end.await, ExitReason::Killed);
         for client in &mut clients {
-            // Without an end this runs into the deadline of the socket.
+            // If the connection stayed open, this would hit the socket's timeout.
             let read = std::io::Read::read_to_end(client, &mut rest);
             assert!(read.is_ok() || read.is_err_and(|error| error.kind() != std::io::ErrorKind::WouldBlock));
         }

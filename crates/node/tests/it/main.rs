@@ -1,4 +1,4 @@
-//! Whole nodes inside one process: their listeners, and what they tell of themselves.
+//! Tests of complete in-process nodes: their listeners and the status that they report.
 
 mod backups;
 mod clock;
@@ -22,7 +22,7 @@ use mnemon_node::Node;
 
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// An empty place of this name for a node's data, made by the caller that needs it.
+/// An unused path for a node's data. The caller creates the directory if needed.
 fn place(name: &str) -> PathBuf {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
     drop(std::fs::remove_dir_all(&path));
@@ -35,7 +35,7 @@ fn connect(addr: SocketAddr) -> TcpStream {
     stream
 }
 
-/// Sends commands as lines and reads so many bytes of answers.
+/// Sends inline commands and checks that the replies equal `answer`.
 fn say(addr: SocketAddr, commands: &str, answer: &str) {
     let mut stream = connect(addr);
     stream.write_all(commands.as_bytes()).expect("it reads");
@@ -44,7 +44,7 @@ fn say(addr: SocketAddr, commands: &str, answer: &str) {
     assert_eq!(String::from_utf8_lossy(&found), answer, "{commands}");
 }
 
-/// The answer to a GET, head and body.
+/// The response to a GET request, including its headers.
 fn get(addr: SocketAddr, path: &str) -> String {
     let mut stream = connect(addr);
     let request = format!("GET {path} HTTP/1.1\r\nhost: {addr}\r\nconnection: close\r\n\r\n");
@@ -83,7 +83,7 @@ async fn ten_nodes_in_one_process_tell_of_themselves_only() {
         }
         let labels = format!("node=\"n{number}\"");
         assert!(metrics.contains(&labels), "{labels}");
-        // The first command of a connection is timed, and counts for those of its kind that are not.
+        // A connection's first command is timed, and stands in for untimed commands of the same family.
         let timed = metrics.lines().find_map(|line| {
             line.strip_prefix("mnemon_resp_command_duration_seconds_count{family=\"string\"} ")
         });
@@ -105,7 +105,7 @@ async fn a_plain_read_or_write_asks_no_process() {
     let resp = node.resp_addr().expect("RESP");
     say(resp, &"SET k v\r\nGET k\r\n".repeat(COMMANDS), &"+OK\r\n$1\r\nv\r\n".repeat(COMMANDS));
     let more = handled(&node.system().tree()) - before;
-    // The client itself comes and goes, and processes have their own messages now and then.
+    // Allow for the client's connect and disconnect, and for the processes' periodic messages.
     assert!(more < COMMANDS as u64 / 10, "{more} messages for {COMMANDS} reads and writes");
     node.shutdown().await;
 }

@@ -1,5 +1,5 @@
-//! Tables whose rows go to the disc alone, back, or get a new shape there: crashes and cancels in the middle, and who uses the
-//! table meanwhile.
+//! Moving tables to and from disk-only storage and reshaping them there, with crashes, cancellation and
+//! concurrent use.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -13,7 +13,7 @@ use mnemon_term::{Record, RecordRef, Term, TermRef};
 use crate::DEADLINE;
 use crate::held::{Held, SYNC_WITHIN};
 
-/// More than one commit of a move brings.
+/// More rows than a move copies in one commit.
 const ROWS: i64 = 600;
 const GROUPS: i64 = 4;
 
@@ -72,7 +72,7 @@ impl Change {
         }
     }
 
-    /// Whether it was made, as the schema says.
+    /// Whether the schema shows that the change was applied.
     fn is_made(self, table: &Table) -> bool {
         let schema = table.schema();
         match self {
@@ -83,14 +83,15 @@ impl Change {
         }
     }
 
-    /// Whether the change was made; the table is whole in either case, with its index, and can be written.
+    /// Returns whether the change was applied. Either way, the table and its index must be intact and
+    /// writable.
     async fn check(self, held: &Held, is_restarted: bool) -> bool {
         let table = held.catalog.table("t").expect("the table was there");
         let is_made = self.is_made(&table);
         let schema = table.schema().clone();
         assert_eq!(schema.arity(), if self == Self::Transform && is_made { 2 } else { 3 });
         assert_eq!(table.info().disc_bytes.is_some(), schema.storage() == Storage::DiscOnly);
-        // What is in RAM alone ends with the process.
+        // RAM tables are empty after a restart.
         let rows = if is_restarted && schema.storage() == Storage::Ram { 0 } else { ROWS };
         assert_eq!(table.size() as i64, rows);
         let sum = table.fold((0, 0), |(count, sum), record| (count + 1, sum + number(record, 0)));
@@ -136,18 +137,19 @@ async fn filled(disc: &FaultyDisc, trees: &MemoryTrees, change: Change) -> Arc<H
     held
 }
 
-/// Where the power goes.
+/// When the power fails.
 #[derive(Clone, Copy, Debug)]
 enum Stop {
-    /// Nowhere.
+    /// Never.
     None,
-    /// Before this step of the disc.
+    /// Before this step of the disk.
     Disc(u64),
     /// Before this step of the trees.
     Trees(u64),
 }
 
-/// The steps of a change that was not interrupted, or 0, and how often the old and the new were found.
+/// Returns the step counts of an uninterrupted change, or 0. `ends` counts how often the old and the new
+/// state were found.
 async fn cut(change: Change, stop: Stop, ends: &mut [u32; 2]) -> (u64, u64) {
     let (disc, trees) = (FaultyDisc::new(), MemoryTrees::default());
     let held = filled(&disc, &trees, change).await;
@@ -189,7 +191,7 @@ async fn a_power_cut_at_any_step_finds_the_table_as_it_was_or_as_it_was_to_be() 
     }
 }
 
-/// Cancels a change when so many rows of it are done; `None`: when it is about to end.
+/// Cancels a change after `rows` rows, or just before it finishes if `None`.
 async fn cancelled_at(change: Change, rows: Option<u64>) -> bool {
     let (disc, trees) = (FaultyDisc::new(), MemoryTrees::default());
     let held = filled(&disc, &trees, change).await;
@@ -222,7 +224,7 @@ async fn cancelled_at(change: Change, rows: Option<u64>) -> bool {
     held.log.sync(SYNC_WITHIN).expect("it syncs");
     let again = Held::start_over(&disc.restart(Fate::Lost), &trees.restart());
     assert_eq!(change.check(&again, true).await, is_made, "{change:?} at {rows:?}, after a crash");
-    // What it had begun leaves nothing.
+    // The cancelled change leaves nothing behind.
     again.checkpoint().expect("a checkpoint");
     let on_disc = again.catalog.table("t").expect("the table").schema().storage() == Storage::DiscOnly;
     assert!(again.catalog.local_store().copies().iter().filter(|copy| copy.is_disc_only()).count() <= 1);
@@ -233,7 +235,7 @@ async fn cancelled_at(change: Change, rows: Option<u64>) -> bool {
     is_made
 }
 
-/// How many changes of this kind were cancelled, and how many too late.
+/// Counts the changes that were cancelled and those for which cancellation came too late.
 async fn cancelled_anywhere(change: Change) -> [u32; 2] {
     let mut ends = [0, 0];
     for rows in [Some(0), Some(1), Some(200), Some(257), Some(500), Some(599), None, None, None, None] {
@@ -246,7 +248,7 @@ fn cancellable() -> impl Iterator<Item = Change> {
     CHANGES.into_iter().filter(|change| *change != Change::DelIndex)
 }
 
-/// On one thread, where the change does not get past the test's looks at it.
+/// Single-threaded, so the change cannot overtake the test's progress checks.
 #[tokio::test]
 async fn a_change_that_is_cancelled_anywhere_is_made_as_a_whole_or_not_at_all() {
     for change in cancellable() {
@@ -256,7 +258,7 @@ async fn a_change_that_is_cancelled_anywhere_is_made_as_a_whole_or_not_at_all() 
     }
 }
 
-/// Where it may be past anything by then.
+/// Multi-threaded, so the change may be at any stage when it is cancelled.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_that_is_cancelled_from_another_thread_is_made_as_a_whole_or_not_at_all() {
     for change in cancellable() {
@@ -264,7 +266,8 @@ async fn a_change_that_is_cancelled_from_another_thread_is_made_as_a_whole_or_no
     }
 }
 
-/// Moves the table round and round, with some work of others in between, until told to end, and counts.
+/// Moves the table repeatedly until `ended` is set, letting other work run in between. Returns the move
+/// count.
 fn mover(held: &Arc<Held>, ended: &Arc<AtomicBool>, done: &Arc<AtomicI64>) -> tokio::task::JoinHandle<u32> {
     let (held, ended, done) = (held.clone(), ended.clone(), done.clone());
     tokio::spawn(async move {
@@ -343,7 +346,7 @@ async fn handles_and_subscriptions_go_on_while_the_rows_move() {
         }
     }
     assert!(events.try_recv().is_none(), "moving writes nothing that is told");
-    // The handle of before all moves has what the catalog has.
+    // A handle from before the moves agrees with the catalog.
     let newest = held.catalog.table("t").expect("the table");
     assert_eq!((table.id(), table.size()), (newest.id(), newest.size()));
     held.catalog.drop_table("t").await.expect("a drop");
@@ -446,7 +449,7 @@ async fn a_moment_of_before_a_move_keeps_its_rows_and_they_are_freed_after_it() 
     held.catalog.maintain();
     assert_eq!((old.len(), old.memory()), (0, 0), "nobody sees the old rows any more");
     assert!(old.is_gone());
-    // The caller that still holds them is not told that they are absent.
+    // A caller that still holds the old replica gets an error rather than a false "not found".
     assert!(store.read(&old, &table.key_bytes(&Term::Int(ROWS - 1))).is_err());
     assert!(table.read(&Term::Int(ROWS - 1)).await.expect("it answers").is_some());
 }

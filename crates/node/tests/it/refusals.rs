@@ -1,5 +1,5 @@
-//! Changes of tables while the log has no room, or room for a part of the change: what is refused has not happened, neither in memory
-//! nor on disc.
+//! Table changes while the log has no space, or space for only part of the change. A refused change has no
+//! effect in memory or on disk.
 
 use std::sync::Arc;
 
@@ -12,7 +12,8 @@ use mnemon_term::{Record, Term, TermRef};
 use crate::held::{Held, SYNC_WITHIN};
 
 const ROWS: i64 = 5;
-/// Bytes of the keys whose deletes use up the log: what is left afterwards is less than that, so a change gets a different way each time.
+/// Key lengths of the deletes that fill the log. Less than that much space remains, so the change fails at a
+/// different point each time.
 const LEFT: [usize; 6] = [1, 60, 120, 220, 340, 500];
 const STORAGES: [Storage; 3] = [Storage::Ram, Storage::Disc, Storage::DiscOnly];
 
@@ -83,7 +84,7 @@ impl Asked {
     }
 }
 
-/// What there is of each table, and how many copies of tables the store has.
+/// The state of each table, and the number of table replicas in the store.
 async fn seen(catalog: &Catalog, after_restart: bool) -> (Vec<String>, usize) {
     let mut all = Vec::new();
     for table in catalog.user_tables() {
@@ -107,8 +108,8 @@ async fn seen(catalog: &Catalog, after_restart: bool) -> (Vec<String>, usize) {
     (all, catalog.local_store().copies().len())
 }
 
-/// Deletes what is not there until the log takes no more, in large entries and then in smaller ones. What expires leaves alone what the
-/// log keeps for those who free room; with `all`, that is used up, too.
+/// Fills the log with deletes of missing keys, first large and then smaller ones. Expiry deletes leave the
+/// log's reserve for freeing space untouched; `all` uses that up too.
 fn use_up_log(held: &Held, left: usize, all: bool) {
     let table = held.catalog.table("filler").expect("it was made").id();
     let delete = |bytes: usize, cause| vec![Op::Delete { key: vec![1; bytes].into(), cause, version: 0 }];
@@ -161,7 +162,7 @@ async fn a_change_of_a_table_that_a_full_disc_refuses_has_not_happened() {
             assert_eq!(seen(catalog, false).await, before, "{case}: {answer:?}");
             let again = Held::start_over(&disc.restart(Fate::Kept), &trees.restart());
             assert_eq!(seen(&again.catalog, true).await, before, "{case}, after a restart: {answer:?}");
-            // Writes go on, in both.
+            // Writes work again in both catalogs.
             disc.set_capacity(None);
             for catalog in [catalog, &again.catalog] {
                 while let Err(cause) = write(catalog, "t", ROWS).await {

@@ -1,5 +1,5 @@
-//! Data directories of released versions open whole: one of a node that was killed, which is all log, and one of a node that was
-//! stopped, which is checkpoints and rows on disc.
+//! Data directories of released versions open intact: one from a killed node (log only), and one from a
+//! stopped node (checkpoints and disk-only rows).
 
 use std::fs::{self, OpenOptions};
 use std::net::SocketAddr;
@@ -9,7 +9,7 @@ use mnemon_node::Node;
 
 use crate::{place, say};
 
-/// The fixtures have the log's segments without the zeros behind the last entry.
+/// The fixtures' log segments omit the zeros after the last entry.
 const SEGMENT_BYTES: u64 = 16 << 20;
 
 fn copy(from: &Path, to: &Path) {

@@ -1,4 +1,4 @@
-//! Tables on disc that get a new shape, or move, and the power that goes meanwhile.
+//! Reshaping and moving disk tables, with power failures in between.
 
 use std::sync::Arc;
 
@@ -30,7 +30,8 @@ impl Held {
         self.catalog.transform_table("t", new, move |record| reshape.apply(record)).await
     }
 
-    /// Whether the table has its new shape; it is whole, with its indexes, and can be written.
+    /// Returns whether the table has its new shape. Either way, it and its indexes must be intact and
+    /// writable.
     async fn check(&self) -> bool {
         let table = self.catalog.table("t").expect("the table was there");
         let is_new = table.schema().arity() == 2;
@@ -136,7 +137,7 @@ async fn a_table_moves_to_the_disc_and_back_and_says_so() {
     let often = parse_durability("interval:7").unwrap();
     held.catalog.change_table_storage("t", Storage::Disc, often).await.unwrap();
     assert_eq!((table.schema().storage(), table.schema().durability()), (Storage::Disc, often));
-    // The handle that was there before goes on.
+    // The existing handle still works.
     write(ROWS).await;
     held.log.sync(SYNC_WITHIN).unwrap();
     let again = Held::start(&disc.restart(Fate::Lost));
@@ -152,7 +153,7 @@ async fn a_table_moves_to_the_disc_and_back_and_says_so() {
     assert!(matches!(refused, Err(TableError::Unsupported { .. })), "{refused:?}");
 }
 
-/// What a change and its cancelling have come to: the table on disc and in RAM must say the same.
+/// Cancels a change and checks that the table's state on disk and in RAM agree.
 async fn cancelled_somewhere(turn: usize) -> bool {
     let disc = FaultyDisc::new();
     let held = Held::start(&disc);
@@ -176,7 +177,7 @@ async fn cancelled_somewhere(turn: usize) -> bool {
     let is_made = match (&answer, &done) {
         (Ok(true), Err(TableError::Cancelled(_))) => false,
         (Ok(false) | Err(TableError::NoChange(_)), Ok(())) => true,
-        // It had not begun when it was to be cancelled.
+        // The change had not started when it was cancelled.
         (Err(TableError::NoChange(_)), Err(cause)) => panic!("turn {turn}: {cause}"),
         other => panic!("turn {turn}: {other:?}"),
     };
@@ -196,7 +197,7 @@ async fn cancelled_somewhere(turn: usize) -> bool {
         ((is_made, "in RAM"), (is_made, "on disc"))
     );
     if turn % 3 == 1 && is_made {
-        // In RAM alone, it comes back without rows.
+        // A RAM table is empty after a restart.
         assert_eq!(again.catalog.table("t").expect("the table").size(), 0);
     } else {
         again.check().await;
@@ -205,7 +206,7 @@ async fn cancelled_somewhere(turn: usize) -> bool {
     is_made
 }
 
-/// On one thread, where the change does not get past the test before it is cancelled.
+/// Single-threaded, so the change cannot overtake the test before it is cancelled.
 #[tokio::test]
 async fn a_change_of_a_table_on_disc_that_is_cancelled_is_made_in_both_places_or_in_none() {
     let mut ends = [0, 0];
@@ -215,7 +216,7 @@ async fn a_change_of_a_table_on_disc_that_is_cancelled_is_made_in_both_places_or
     assert!(ends[0] > 0, "none was cancelled in time: {ends:?}");
 }
 
-/// Where it may be past anything by then.
+/// Multi-threaded, so the change may be at any stage when it is cancelled.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_of_a_table_on_disc_that_is_cancelled_from_another_thread_is_made_in_both_places_or_in_none()
 {

@@ -1,4 +1,4 @@
-//! What a Rust program has written as an atom, and a client as a string, is found as one value.
+//! An atom written by a Rust program and the same string written by a client match as one value.
 
 use std::net::SocketAddr;
 

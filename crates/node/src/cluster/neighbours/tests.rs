@@ -1,4 +1,4 @@
-//! How much nodes of clusters of different sizes say when nothing happens, over real links on this machine.
+//! Measures the idle traffic of clusters of different sizes, over real local links.
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -12,11 +12,11 @@ use super::*;
 use crate::cluster::copies::Copies;
 use crate::cluster::group_links::GroupLinks;
 
-/// How long it may take on a busy machine until all are connected, or know of each other.
+/// Timeout, on a busy machine, for all nodes to connect or learn each other's state.
 const PATIENCE: Duration = Duration::from_secs(120);
 const MEASURED: Duration = Duration::from_secs(4);
 
-/// Takes what nodes tell of each other.
+/// Receives gossip messages.
 struct Ear(Weak<Peers>, Copies);
 
 impl Handler for Ear {
@@ -49,14 +49,14 @@ impl Crowd {
             all.push(peers);
         }
         for peers in &all {
-            // Else each would begin by connecting with all.
+            // Otherwise each node would start by connecting to all others.
             peers.links().keep(Some(BTreeSet::new()));
             GroupLinks::new(peers, MAIN).members_changed(&members);
         }
         Self(all)
     }
 
-    /// Lets all nodes look at the others as they do, until this is so.
+    /// Runs every node's reachability check until the condition holds.
     async fn until(&self, what: &str, is_so: impl Fn(&Peers) -> bool) {
         let (until, mut next) = (Instant::now() + PATIENCE, interval(Duration::from_millis(200)));
         loop {
@@ -73,7 +73,7 @@ impl Crowd {
         self.0.iter().map(|peers| peers.links().frames_sent()).sum()
     }
 
-    /// Frames that each node sends a second.
+    /// Frames sent per node and second.
     async fn traffic(&self) -> f64 {
         let (began, before) = (Instant::now(), self.frames());
         self.until("time passes", |_| began.elapsed() >= MEASURED).await;

@@ -1,4 +1,4 @@
-//! Placement reaches its goal, and moves no more than that takes.
+//! The planner reaches its goals with a minimum of moves.
 
 use mnemon_sim::Seed;
 
@@ -18,7 +18,7 @@ fn plan(tables: &[Assignment], nodes: u128) -> Plan {
     Plan { tables: tables.to_vec(), nodes, ..Plan::default() }
 }
 
-/// Makes all steps. Gives how many copies were made of rows.
+/// Runs all steps and returns the number of replicas that had to be copied.
 fn settle(plan: &mut Plan) -> usize {
     let (mut made, mut tables) = (0, plan.tables.clone());
     for (number, step) in plan.enumerate() {
@@ -152,7 +152,7 @@ fn placement_reaches_its_goal_over_all_zones_whichever_nodes_come_and_go() {
                 None => plan.nodes.remove(&node),
             };
             settle(&mut plan.clone());
-            // The next change comes before this one is dealt with.
+            // The next change arrives before this one is fully handled.
             plan.nth(random.below(6) as usize);
         }
         plan.nodes = (0..8).map(|node| (node, NodeState::Up)).collect();
