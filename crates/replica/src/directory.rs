@@ -66,7 +66,7 @@ impl SnapshotMeta {
     /// # Errors
     /// `Damaged` if the bytes are invalid or in a newer format.
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, GroupError> {
-        let damaged = |cause: String| GroupError::Damaged(format!("the image of the tables: {cause}"));
+        let damaged = |cause: String| GroupError::Damaged(format!("snapshot metadata: {cause}"));
         let (mut snapshot, added) =
             postcard::take_from_bytes::<Self>(bytes).map_err(|cause| damaged(cause.to_string()))?;
         if !added.is_empty() {
@@ -84,7 +84,10 @@ impl SnapshotMeta {
             }
         }
         if snapshot.format > FORMAT {
-            return Err(damaged(format!("it has format {}, known is {FORMAT}", snapshot.format)));
+            return Err(damaged(format!(
+                "format {} is newer than the supported format {FORMAT}",
+                snapshot.format
+            )));
         }
         Ok(snapshot)
     }

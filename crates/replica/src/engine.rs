@@ -455,7 +455,7 @@ impl Engine {
                 match Sending::new(&self.journal.directory, message) {
                     Ok(sending) => self.jobs.push(Job::Send(Box::new(sending))),
                     Err(cause) => {
-                        tracing::debug!(to, %cause, "an image is sent anew");
+                        tracing::debug!(to, %cause, "cannot open the snapshot for sending; retrying");
                         self.member.report_snapshot(to, false);
                     }
                 }

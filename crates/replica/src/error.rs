@@ -8,26 +8,27 @@ use mnemon_store::StoreError;
 #[non_exhaustive]
 pub enum GroupError {
     /// The directory belongs to a member already.
-    #[error("this node is a member of a cluster already")]
+    #[error("this node is already a member of a cluster")]
     AlreadyMember,
     /// The directory belongs to no member.
-    #[error("this node is no member of a cluster yet; let it found one or join one")]
+    #[error("this node is not a member of a cluster yet; found or join one first")]
     NotMember,
     /// The group's stored state cannot be read.
     #[error(
-        "this node's copy of the cluster's tables is damaged: {0}; move its directory away, and the node joins anew"
+        "this node's copy of the cluster's tables is damaged: {0}; move its directory away so that \
+         the node rejoins as a new member"
     )]
     Damaged(String),
     /// A disk error.
     #[error(transparent)]
     Disc(DiscError),
     /// A thread could not be spawned.
-    #[error("no thread can be started: {0}")]
+    #[error("cannot start a thread: {0}")]
     Thread(std::io::Error),
     /// A store error.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The Raft library rejected the configuration.
-    #[error("the group cannot begin: {0}")]
+    #[error("cannot start the Raft group: {0}")]
     Raft(#[from] raft::Error),
 }

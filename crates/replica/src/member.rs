@@ -89,7 +89,7 @@ impl Member {
     pub(crate) fn step(&mut self, message: Message) {
         let (kind, from) = (message.get_msg_type(), message.from);
         if let Err(cause) = self.node.step(message) {
-            tracing::debug!(?kind, from, %cause, "a message of another member was dropped");
+            tracing::debug!(?kind, from, %cause, "dropped a message from another member");
         }
     }
 

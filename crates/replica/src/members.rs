@@ -48,11 +48,11 @@ impl fmt::Display for MemberChange {
             }
             Self::Add { member, replaces: Some(gone) } => {
                 let Member { name, address, number, .. } = member;
-                write!(f, "node {name} at {address} takes the place of member {gone}, as member {number}")
+                write!(f, "node {name} at {address} replaces member {gone}, as member {number}")
             }
-            Self::Promote(number) => write!(f, "member {number} votes from now on"),
+            Self::Promote(number) => write!(f, "member {number} is now a voter"),
             Self::Remove(number) => write!(f, "member {number} was removed"),
-            Self::Demote(number) => write!(f, "member {number} votes no more"),
+            Self::Demote(number) => write!(f, "member {number} is no longer a voter"),
         }
     }
 }

@@ -115,7 +115,7 @@ impl Opening {
             (engine.committer, workers) = (Some(committer), Some(others));
             if let Some(torn) = &found.torn {
                 let (file, offset) = (&torn.file, torn.offset);
-                tracing::warn!(%file, offset, "a write that a crash had left unfinished was cut off the cluster's log");
+                tracing::warn!(%file, offset, "truncated an incomplete write that a crash left at the end of the Raft log");
             }
         }
         let (driver, shared) = (Driver::new(engine, raft_replica.inbox.clone()), raft_replica.shared.clone());
@@ -125,7 +125,7 @@ impl Opening {
         let engine = thread.spawn(move || {
             let (failure, committer) = driver.run_thread(&inbox);
             if let Some(cause) = &failure {
-                tracing::error!(cause, "this node's copy of the cluster's tables cannot go on, and closes");
+                tracing::error!(cause, "this node's copy of the cluster's tables failed and is closing");
             }
             shared.close(failure);
             committer

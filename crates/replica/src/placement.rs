@@ -127,7 +127,7 @@ impl Groups {
             return Ok(group);
         }
         if self.made + 1 >= EVENTUAL_GROUP {
-            let cause = format!("{} groups of nodes, the most there can be,", self.made);
+            let cause = format!("the maximum of {} replica groups", self.made);
             return Err(StoreError::Exists(cause));
         }
         self.made += 1;

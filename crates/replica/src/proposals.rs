@@ -135,7 +135,8 @@ impl Proposals {
     pub(crate) fn skip_to(&mut self, number: u64) {
         while self.waiting.front().is_some_and(|waiting| waiting.proposal.number <= number) {
             if let Some(Waiting { answer: Some(sender), .. }) = self.waiting.pop_front() {
-                let cause = "it was applied while this node's copy was behind; read to see what came of it";
+                let cause =
+                    "it was applied while this node's copy was behind; read the data to check the result";
                 let _ = sender.send(Answer::Failed(StoreError::OutcomeUnknown(cause.to_owned())));
             }
         }

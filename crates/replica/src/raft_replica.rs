@@ -53,7 +53,7 @@ impl RaftReplica {
     pub fn receive(&self, from: u64, frame: &[u8]) {
         match decode_frame(from, frame) {
             Ok(frame) => self.tell(Input::Frame(frame)),
-            Err(cause) => tracing::warn!(from, %cause, "a message of another member was dropped"),
+            Err(cause) => tracing::warn!(from, %cause, "dropped a message from another member"),
         }
     }
 
@@ -243,7 +243,7 @@ impl RaftReplica {
                 (None, _) => Ok(()),
             };
             if let Err(cause) = closed {
-                tracing::warn!(%cause, "the cluster's log was not closed in order");
+                tracing::warn!(%cause, "the Raft log was not closed cleanly");
             }
         }
     }
@@ -316,7 +316,7 @@ impl RaftReplica {
 
 /// The error for a proposal whose replica closed. It may have been committed.
 pub(crate) fn ended() -> StoreError {
-    StoreError::OutcomeUnknown("this copy has closed before it applied the commit".to_owned())
+    StoreError::OutcomeUnknown("this node's replica closed before it applied the commit".to_owned())
 }
 
 impl Replica for RaftReplica {

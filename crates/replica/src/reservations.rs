@@ -82,8 +82,8 @@ impl Group for RaftReplica {
                 if tokio::time::Instant::now() >= until {
                     let names: Vec<String> = missing.iter().map(|number| name(*number)).collect();
                     return Err(StoreError::NoQuorum(format!(
-                        "all nodes have to say whether they have rows of their own under that name, and these do not answer: {}; \
-                         start them, or have the cluster forget them",
+                        "every node must confirm that it has no local rows under that name, but these \
+                         do not answer: {}; start them, or remove them with `mnemon ctl forget`",
                         names.join(", ")
                     )));
                 }

@@ -55,7 +55,7 @@ impl Job {
                 let to = sending.message.to;
                 let sent = sending.run(links);
                 if let Err(cause) = &sent {
-                    tracing::warn!(to, %cause, "the tables could not be sent to a member; they are sent again");
+                    tracing::warn!(to, %cause, "the tables could not be sent to a member; retrying");
                 }
                 Done::Sent { to, has_arrived: sent.is_ok() }
             }
@@ -94,7 +94,7 @@ impl Sending {
         let manifest = directory.manifest();
         let snapshot = SnapshotMeta::read(&manifest.meta)?;
         if snapshot.index != message.get_snapshot().get_metadata().index {
-            return Err(GroupError::Damaged("there is a newer one".to_owned()));
+            return Err(GroupError::Damaged("the snapshot was replaced by a newer one".to_owned()));
         }
         let open = |of: &CheckpointRef| Ok((*of, directory.checkpoint(of)?));
         let tables = manifest.checkpoints.iter().map(open).collect::<Result<_, DiscError>>()?;
@@ -118,7 +118,7 @@ impl Sending {
                 send(&Part::Rows { transfer, table, clock, rows })?;
             }
         }
-        let message = encode_message(0, &self.message).ok_or("no member sends this message")?;
+        let message = encode_message(0, &self.message).ok_or("cannot encode the snapshot message")?;
         send(&Part::End { transfer, message: Cow::Borrowed(Bytes::new(&message)) })
     }
 }
@@ -188,7 +188,9 @@ impl Arrivals {
 
     fn current(&mut self, transfer: u64) -> Result<&mut Arriving, GroupError> {
         let current = self.arriving.as_mut().filter(|arriving| arriving.transfer == transfer);
-        current.ok_or_else(|| GroupError::Damaged("another one has begun to arrive".to_owned()))
+        current.ok_or_else(|| {
+            GroupError::Damaged("the snapshot transfer was replaced by another one".to_owned())
+        })
     }
 }
 

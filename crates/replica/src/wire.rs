@@ -302,9 +302,7 @@ pub(crate) fn decode_frame(from: u64, bytes: &[u8]) -> Result<Frame, StoreError>
         Sent::Quiesce(to, term, word) => Ok(Frame::Quiesce { from, to, term, word }),
         Sent::Raft(time_ms, message) => {
             let message = message.into_message().filter(|message| message.from == from);
-            let message = message.ok_or_else(|| {
-                StoreError::Encoding("a message that no member of a group sends".to_owned())
-            })?;
+            let message = message.ok_or_else(|| StoreError::Encoding("invalid Raft message".to_owned()))?;
             Ok(Frame::Raft { time_ms, message: Box::new(message) })
         }
     }

@@ -22,7 +22,7 @@ impl Engine {
         *shared.full.lock() = cause;
         if let Some(next) = self.member.present_voter().filter(|_| is_new) {
             self.next_hand_over = self.ticks + HAND_OVER_TICKS;
-            tracing::warn!(member = next, "the disc is full; another node is to lead");
+            tracing::warn!(member = next, "the disk is full; transferring leadership to another node");
             self.hand_over(next);
         }
     }

@@ -57,7 +57,9 @@ impl Engine {
         }
         self.force_single_voter()?;
         self.member.lead_alone(self.base.own);
-        tracing::warn!("this node goes on alone; what only others had agreed on is lost");
+        tracing::warn!(
+            "forced recovery: this node goes on alone; entries that only the other nodes had are lost"
+        );
         Ok(())
     }
 

@@ -32,7 +32,7 @@ impl Engine {
                     }
                     (Ok(_), _) => {}
                     (Err(cause), _) => {
-                        tracing::warn!(%cause, "the cluster's tables could not be written as a whole; the log is kept");
+                        tracing::warn!(%cause, "cannot write a snapshot of the replicated tables; the log is kept");
                     }
                 }
             }
@@ -103,7 +103,7 @@ impl Engine {
         self.base.index = 0;
         self.member.log_mut().forget_snapshot();
         if let Err(cause) = self.journal.remove_snapshot(&self.base) {
-            tracing::warn!(%cause, "an image of tables in RAM stays on the disc");
+            tracing::warn!(%cause, "cannot delete a snapshot of RAM tables from disk");
         }
     }
 
@@ -131,7 +131,7 @@ impl Engine {
     pub(super) fn install(&mut self, mark: &SnapshotMark, hard: HardStateRecord) -> Result<(), GroupError> {
         let arrived = self.arrived.take().filter(|arrived| arrived.snapshot.index == mark.index);
         let mut arrived =
-            arrived.ok_or_else(|| GroupError::Damaged("an image came without tables".to_owned()))?;
+            arrived.ok_or_else(|| GroupError::Damaged("a snapshot arrived without its tables".to_owned()))?;
         (arrived.snapshot.own, arrived.snapshot.hard) = (self.base.own, hard);
         arrived.snapshot.voters = mark.voters.clone();
         // A local snapshot in progress belongs to the replaced log.
@@ -143,7 +143,7 @@ impl Engine {
         if self.journal.is_in_ram() {
             self.remove_snapshot();
         }
-        tracing::info!(index = mark.index, "this node has taken over the cluster's tables of another one");
+        tracing::info!(index = mark.index, "installed a snapshot from another node");
         Ok(())
     }
 

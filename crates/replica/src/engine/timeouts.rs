@@ -29,24 +29,25 @@ impl Engine {
             })
             .collect();
         if let Some(cause) = self.journal.lacks_room() {
-            return format!("the disc takes no more: {cause}; free space on it");
+            return format!("the disk is full: {cause}; free space on it");
         }
         if voters.is_empty() {
-            return "this node has joined, and has not got the tables yet; do most of the others run?"
+            return "this node has joined but has not received the tables yet; check that a quorum of the \
+             other nodes is running"
                 .to_owned();
         }
         let need = voters.len() / 2 + 1;
         if silent.is_empty() {
             return format!(
-                "the nodes have not agreed in time, of which {need} of {} are needed; try again",
+                "timed out waiting for a quorum ({need} of {} voting nodes); try again",
                 voters.len()
             );
         }
         let have = voters.len() - silent.len();
         let silent = silent.join(", ");
         format!(
-            "{need} of {} voting nodes are needed and this one reaches {have}; missing: {silent}. Start them or mend the network; \
-             dirty reads still answer",
+            "{need} of {} voting nodes are needed and this one reaches {have}; missing: {silent}. \
+             Start them or check the network; dirty reads still work",
             voters.len()
         )
     }
