@@ -114,7 +114,7 @@ async function alarms(page, url) {
   // From then on the page follows the node's events, and does not ask.
   await redrawn(page.locator("h1"));
   await inLab(page, "n2", "Kill").click();
-  await alarm(page, /n2 does not run.*none of them may fail now/).waitFor({ timeout: 5_000 });
+  await alarm(page, /n2 is down.*cannot tolerate another failure/).waitFor({ timeout: 5_000 });
   await inLab(page, "n2", "Start").waitFor();
   await picture(page, "overview");
   const phone = await newPage(page.context().browser(), PHONE);
@@ -129,7 +129,7 @@ async function alarms(page, url) {
 
   step("So is the node that has served the page.");
   await inLab(page, "n1", "Kill").click();
-  await alarm(page, "n1 does not run").waitFor({ timeout: 5_000 });
+  await alarm(page, "n1 is down").waitFor({ timeout: 5_000 });
 
   step("The history has the account after all nodes were killed and started.");
   for (const node of ["n2", "n3"]) await inLab(page, node, "Kill").click();
@@ -145,10 +145,10 @@ async function split(page, cluster) {
   step("A cut in the network is an alarm, and is over when it is mended.");
   await open(page, cluster.url, "");
   await cluster.run("cut 3 | 1,2");
-  await alarm(page, "nothing is heard of").first().waitFor();
+  await alarm(page, "no response from").first().waitFor();
   await row(page, "cannot reach n3").waitFor();
   await cluster.run("heal");
-  await alarm(page, "nothing is heard of").first().waitFor({ state: "detached" });
+  await alarm(page, "no response from").first().waitFor({ state: "detached" });
 }
 
 async function fullDisc(page, node) {
@@ -340,7 +340,7 @@ async function recovery(page, url) {
   for (const node of ["n2", "n3"]) await api(url, `lab/nodes/${node}/kill`, {});
   await open(page, url, "");
   // Recovery is refused while the majority ran a moment ago.
-  await alarm(page, "no node leads the cluster").first().waitFor();
+  await alarm(page, "the cluster has had no leader").first().waitFor();
   await page.getByRole("link", { name: "What to do" }).click();
   await button(page, "Recover from n1").click();
   await redrawn(page.locator("h1"));

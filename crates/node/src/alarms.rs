@@ -59,7 +59,7 @@ async fn look(monitor: Weak<NodeMonitor>) {
         let Some(monitor) = monitor.upgrade() else { return };
         // The check does disk I/O, which must not block the embedding program's tasks.
         if let Err(stopped) = tokio::task::spawn_blocking(move || monitor.alarms.look(&*monitor)).await {
-            tracing::error!(cause = %stopped, "alarms were not looked for; the next time they are");
+            tracing::error!(cause = %stopped, "alarm check failed; retrying at the next interval");
         }
     }
 }

@@ -43,10 +43,13 @@ impl BackupSettings {
     pub(crate) fn check(&self, data: Option<&Path>) -> Result<(), NodeError> {
         let bad = |setting, cause: &str| Err(NodeError::BadSetting { setting, cause: cause.to_owned() });
         if self.every.is_some() && self.directory.is_none() && data.is_none() {
-            return bad("backup_every", "there is no place for backups; give backup_dir or a data directory");
+            return bad(
+                "backup_every",
+                "no backup location is configured; set backup_dir or a data directory",
+            );
         }
         if self.keep == 0 {
-            return bad("backup_keep", "at least one scheduled backup must stay");
+            return bad("backup_keep", "at least one scheduled backup must be kept");
         }
         Ok(())
     }
@@ -106,7 +109,9 @@ impl NodeBackups {
         {
             disc.load();
             disc.loaded().await?;
-            tracing::warn!("a restore is noted in the data directory; it is done before anybody is served");
+            tracing::warn!(
+                "found a pending restore in the data directory; completing it before serving clients"
+            );
             tokio::select! {
                 done = backups.finish_pending() => drop(done?),
                 // The flush process starts later, and restoring a disk-only table waits for its rows to be

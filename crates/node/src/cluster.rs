@@ -138,7 +138,7 @@ async fn hand_over(copy: &GroupCopy) {
         member.hand_over(next);
         let another = status.wait_for(|now| now.leader.is_some_and(|leader| leader != own));
         if tokio::time::timeout(HAND_OVER_WITHIN, another).await.is_err() {
-            tracing::warn!("no other node has begun to lead in time");
+            tracing::warn!("leadership transfer timed out");
         }
     }
 }
@@ -230,7 +230,7 @@ impl Cluster {
         let peers = Arc::new(Peers::new(links.clone(), node, beacon.clone()));
         catalog.expect_groups();
         catalog.set_default_placement(settings.copies.clone());
-        let (tell, state) = watch::channel(State::Entering("it has just started".to_owned()));
+        let (tell, state) = watch::channel(State::Entering("the node is still starting".to_owned()));
         let (give, member) = watch::channel(None);
         let copies = Arc::new(Copies::new(&path));
         let usual = Timing::default();
@@ -306,7 +306,7 @@ impl Cluster {
             match ended.map(|state| state.clone()) {
                 Ok(State::Refused(cause) | State::Removed(cause)) => Err(NodeError::Cluster(cause)),
                 Ok(_) => Ok(()),
-                Err(_) => Err(NodeError::Cluster("the node stops".to_owned())),
+                Err(_) => Err(NodeError::Cluster("the node is stopping".to_owned())),
             }
         }
     }
@@ -381,7 +381,7 @@ impl Cluster {
         self.tasks.iter().for_each(JoinHandle::abort);
         let copies = self.status.copies.clone();
         if let Err(stopped) = tokio::task::spawn_blocking(move || close_all(&copies)).await {
-            tracing::error!(cause = %stopped, "the cluster's tables were not closed in order");
+            tracing::error!(cause = %stopped, "the replicated tables were not closed cleanly");
         }
         self.catalog.remove_groups();
         self.links.shutdown().await;
@@ -389,7 +389,8 @@ impl Cluster {
             let path = std::mem::take(&mut self.path);
             let removed = tokio::task::spawn_blocking(move || std::fs::remove_dir_all(path)).await;
             if let Ok(Err(cause)) = removed {
-                tracing::warn!(%cause, "the copies of the cluster's tables stay; remove them before this node joins again");
+                tracing::warn!(%cause, "cannot delete the local replicas; remove the `cluster` directory before this node \
+                 rejoins");
             }
         }
     }

@@ -13,8 +13,8 @@ use crate::error::NodeError;
 /// The part of the data directory that belongs to the cluster.
 pub(crate) const DIRECTORY: &str = "cluster";
 /// The error for starting a cluster member as a standalone node.
-pub(crate) const FOREIGN_DIRECTORY: &str = "the data directory is that of a member of a cluster; start the node with --cluster and the address at which \
-                                            the others reach it";
+pub(crate) const FOREIGN_DIRECTORY: &str = "the data directory belongs to a member of a cluster; start the node with --cluster and its cluster \
+ address";
 
 /// The default multicast group for discovery. Routers do not forward it.
 const GROUP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(239, 255, 71, 1), 7100);
@@ -33,7 +33,10 @@ pub(crate) fn multicast_group(word: &str) -> Option<Result<SocketAddrV4, String>
     let named = group.parse::<SocketAddrV4>().ok();
     let named = named.filter(|group| group.ip().is_multicast() && group.port() > 0);
     Some(named.ok_or_else(|| {
-        format!("{word:?} names no group: write multicast, or multicast:GROUP:PORT with a group from 224.0.0.0 to 239.255.255.255")
+        format!(
+            "{word:?} is not a multicast group: use multicast, or multicast:GROUP:PORT with a group from \
+         224.0.0.0 to 239.255.255.255"
+        )
     }))
 }
 
@@ -44,7 +47,7 @@ pub(crate) fn multicast_group(word: &str) -> Option<Result<SocketAddrV4, String>
 #[cfg(feature = "cluster")]
 pub fn new_secret() -> Result<String, NodeError> {
     Secret::random_text()
-        .map_err(|_| NodeError::Cluster("the operating system gives no random bytes".to_owned()))
+        .map_err(|_| NodeError::Cluster("cannot get random bytes from the operating system".to_owned()))
 }
 
 /// Cluster settings of a node.

@@ -106,7 +106,7 @@ impl Disc {
         let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         tracing::info!(directory = %absolute.display(), "data directory opened");
         for cause in directory.damaged() {
-            tracing::error!(%cause, "a damaged file in the data directory; an older one was used instead");
+            tracing::error!(%cause, "found a damaged file in the data directory; using an older one instead");
         }
         let trees = LsmTrees::new(&path.join(ROWS_DIRECTORY), bytes.blocks());
         let mut opened = None;
@@ -126,7 +126,7 @@ impl Disc {
         let (log, workers, found) = opened.start().map_err(data)?;
         if let Some(torn) = &found.torn {
             let (file, offset) = (&torn.file, torn.offset);
-            tracing::warn!(%file, offset, "a write that a crash had left unfinished was cut off the log");
+            tracing::warn!(%file, offset, "truncated an incomplete write that a crash left at the end of the log");
         }
         tracing::info!(entries = found.entries, bytes = found.bytes, in_order = found.closed, "log read");
         catalog.local_store().set_log(log.clone());
@@ -243,7 +243,7 @@ impl Disc {
             let own = self.clone();
             let work = move || if is_due { own.checkpoint() } else { own.directory.lock().restore_reserve() };
             if let Err(stopped) = tokio::task::spawn_blocking(work).await {
-                tracing::error!(cause = %stopped, "a checkpoint stopped; the next one begins anew");
+                tracing::error!(cause = %stopped, "a checkpoint was aborted; the next one starts from scratch");
             }
         }
     }
@@ -277,7 +277,7 @@ impl Disc {
             Err(StoreError::WriteLocked(_)) => {}
             Err(cause) => {
                 self.note_checkpoint(began_us, None);
-                tracing::error!(%cause, "no checkpoint could be made; the log keeps growing");
+                tracing::error!(%cause, "no checkpoint could be written; the log keeps growing");
             }
         }
     }
@@ -301,7 +301,7 @@ impl Disc {
         // A stopped process may have left a flush or compaction running on a thread.
         self.catalog.local_store().end_rows_work();
         if let Err(cause) = workers.close() {
-            tracing::error!(%cause, "the log was not closed in order");
+            tracing::error!(%cause, "the log was not closed cleanly");
         }
         self.directory.lock().release();
     }

@@ -1,7 +1,7 @@
-//! A running Mnemon: the tables, the listeners that are open to them, and the work in the background.
+//! A running Mnemon node: its tables, listeners and background work.
 //!
-//! This is the one place that wires things together. Nothing here is global: ten nodes run in one process, each with
-//! its own tables, clock and threads. It holds no logic of tables or protocols.
+//! This crate wires the other crates together and contains no table or protocol logic. It has no global
+//! state, so one process can run many nodes, each with its own tables, clock and threads.
 //!
 //! ```
 //! # async fn demo() -> Result<(), mnemon_node::NodeError> {

@@ -47,7 +47,7 @@ impl Loads {
     /// `Data` if the load was stopped. A damaged table is not an error.
     pub(crate) async fn ended(&self) -> Result<(), NodeError> {
         let mut ended = self.ended.clone();
-        let lost = || Err("the loading ended without a word".to_owned());
+        let lost = || Err("the table loader exited without a result".to_owned());
         let outcome = match ended.wait_for(Option::is_some).await {
             Ok(outcome) => outcome.clone().unwrap_or_else(lost),
             Err(_) => lost(),
@@ -75,8 +75,8 @@ impl Loads {
 fn caught(catalog: &Catalog, work: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
     // Unwind safe: unfinished tables are never opened, so their partial state is not visible.
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).unwrap_or_else(|_| {
-        let cause = catalog.end_loading("the loading of the tables has panicked; see the log".to_owned());
-        tracing::error!(%cause, "the loading has ended");
+        let cause = catalog.end_loading("the table loader has panicked; see the log".to_owned());
+        tracing::error!(%cause, "table loading was aborted");
         Err(cause)
     })
 }
@@ -90,7 +90,7 @@ fn load(loading: Loading, catalog: &Catalog, monotonic_clock: &SystemMonotonicCl
                 tracing::error!(
                     table = name,
                     cause,
-                    "a table is damaged and answers nobody; the others are served"
+                    "a table is damaged and unavailable; the other tables are served"
                 );
             }
             None => {

@@ -57,7 +57,7 @@ async fn work(
         match tokio::task::spawn_blocking(move || pass(&catalog)).await {
             Ok(()) => heartbeat.beat(),
             Err(stopped) => {
-                tracing::error!(work = id, cause = %stopped, "a pass of the background work failed; the next one goes on");
+                tracing::error!(work = id, cause = %stopped, "a maintenance pass failed; retrying at the next interval");
             }
         }
     }

@@ -53,6 +53,6 @@ pub(crate) async fn stop(tree: &Tree, monitor: &Arc<NodeMonitor>) {
 async fn note(monitor: &Arc<NodeMonitor>, work: fn(&NodeMonitor)) {
     let monitor = monitor.clone();
     if let Err(stopped) = tokio::task::spawn_blocking(move || work(&monitor)).await {
-        tracing::error!(cause = %stopped, "the metrics of this minute were not noted; the next ones are");
+        tracing::error!(cause = %stopped, "cannot record this minute's metrics; retrying next minute");
     }
 }

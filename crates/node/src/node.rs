@@ -215,7 +215,7 @@ impl Node {
             disc.stop_loading().await;
             // `close` waits for a running checkpoint, which holds the directory lock.
             if let Err(stopped) = tokio::task::spawn_blocking(move || disc.close()).await {
-                tracing::error!(cause = %stopped, "the data directory was not closed in order");
+                tracing::error!(cause = %stopped, "the data directory was not closed cleanly");
             }
         }
         self.tree.stop().await;

@@ -125,15 +125,13 @@ impl NodeMonitor {
     fn resp_failure(&self) -> Option<String> {
         let serves = self.clients.server().as_ref().is_some_and(Server::is_serving);
         (self.clients.host().is_some() && !serves && !self.is_stopping.load(Relaxed))
-            .then(|| "a thread that serves Redis clients has ended; restart the node".to_owned())
+            .then(|| "a thread that serves Redis clients has exited; restart the node".to_owned())
     }
 
     /// Describes the tables that are still loading, with row counts and percentages.
     fn loading(&self) -> Option<String> {
         if let Some(cause) = self.catalog.load_failure() {
-            return Some(format!(
-                "{cause}; stop the node and look at its data directory with `mnemon repair`"
-            ));
+            return Some(format!("{cause}; stop the node and check its data directory with `mnemon repair`"));
         }
         let loading = self.catalog.loading();
         let show = |of: &TableLoading| {
@@ -158,8 +156,8 @@ impl NodeMonitor {
         let more = more(damaged.len(), shown.len());
         (!damaged.is_empty()).then(|| {
             format!(
-                "damaged: {}{more}; the other tables are served: restore these from a backup, or stop the node and look \
-                 with `mnemon repair --dry-run`",
+                "damaged: {}{more}; the other tables are served. Restore the damaged tables from a \
+                 backup, or stop the node and run `mnemon repair --dry-run`",
                 shown.join(", ")
             )
         })
@@ -170,7 +168,8 @@ impl NodeMonitor {
         let clock = self.catalog.clock_status();
         clock.is_apart.then(|| {
             format!(
-                "the system clock is {:.1} s {} the node's time, which follows it once that has lasted 10 s",
+                "the system clock is {:.1} s {} the node's time; the node adopts it if the difference \
+                 persists for 10 s",
                 clock.ahead_ms.unsigned_abs() as f64 / 1e3,
                 if clock.ahead_ms < 0 { "behind" } else { "ahead of" }
             )
@@ -185,7 +184,8 @@ impl NodeMonitor {
     fn background_failure(&self) -> Option<String> {
         let silence = self.heartbeats.iter().find_map(|heartbeat| heartbeat.silence())?;
         Some(format!(
-            "no pass of the background work has ended for {} s; expired rows stay in memory, restart the node",
+            "background maintenance has been stalled for {} s, so expired rows stay in memory; \
+             restart the node",
             silence.as_secs()
         ))
     }
@@ -398,7 +398,7 @@ impl MonitoredNode for NodeMonitor {
                     answer_json(host.run_for_user(&user, administers, database, &words).await)
                 }
                 None => {
-                    let message = "this node serves no Redis clients, and no commands".to_owned();
+                    let message = "cannot run commands: this node serves no Redis clients".to_owned();
                     Err(Failure { error: "UNSUPPORTED".to_owned(), message })
                 }
             }

@@ -78,7 +78,7 @@ impl RepairReport {
 /// the files may then be partly replaced; the message says where they are.
 pub fn repair(path: &Path, dry_run: bool) -> Result<RepairReport, NodeError> {
     if !path.is_dir() {
-        return Err(NodeError::Data(format!("{} is no directory", path.display())));
+        return Err(NodeError::Data(format!("{} is not a directory", path.display())));
     }
     let disc: Arc<dyn Disc> = Arc::new(FsDisc::open(path).map_err(data)?);
     let draft = path.join(DRAFT);
@@ -202,12 +202,12 @@ impl fmt::Display for RepairReport {
         if empty > 0 {
             writeln!(f, "{empty} tables without rows, intact")?;
         }
-        writeln!(f, "log: {} entries intact behind the checkpoints", self.entries)?;
+        writeln!(f, "log: {} entries intact after the checkpoints", self.entries)?;
         if let Some(damage) = &self.log_damage {
             let behind = self.entries_behind;
             writeln!(
                 f,
-                "  {damage}\n  what was committed after that is LOST ({behind} readable entries stand behind it)"
+                "  {damage}\n  all later commits are LOST ({behind} readable entries follow the damage)"
             )?;
         }
         match (&self.aside, self.is_intact()) {
@@ -215,7 +215,7 @@ impl fmt::Display for RepairReport {
             (None, true) => writeln!(f, "intact: there is nothing to repair"),
             (None, false) => writeln!(
                 f,
-                "DAMAGED: without --dry-run the intact part would be kept, and what is LOST given up"
+                "DAMAGED: run without --dry-run to keep the intact data and discard what is marked LOST"
             ),
         }
     }

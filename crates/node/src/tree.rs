@@ -1,34 +1,35 @@
-//! The node's processes as one supervision tree, and who starts it again should its root be killed.
+//! The node's supervision tree, and the guardian task that restarts its root.
 //!
 //! ```text
 //! node                          one_for_one
-//! ├── http                      one_for_one. Last to stop, so that probes are answered until then
-//! │   ├── clients               dynamic: a process a connection
-//! │   └── door                  accepts
+//! ├── http                      one_for_one. Stops last, so that health probes keep working
+//! │   ├── clients               dynamic: one process per connection
+//! │   └── door                  accepts connections
 //! ├── disc                      one_for_one
-//! │   ├── committer             the log's committer at work: killed, it goes on on another thread
-//! │   ├── preparer              keeps the log's segments ready; in the same way
-//! │   ├── loading               watches the tables being loaded, until all are there
-//! │   ├── checkpoints           makes them when the log has grown
-//! │   ├── rows                  writes changed rows of tables on disc only
-//! │   └── compaction            drops what they have overwritten
+//! │   ├── committer             runs the log's committer; restarts on a new thread if killed
+//! │   ├── preparer              preallocates log segments; restarts the same way
+//! │   ├── loading               waits until all tables are loaded
+//! │   ├── checkpoints           writes a checkpoint when the log has grown
+//! │   ├── rows                  flushes changed rows of disk-only tables
+//! │   └── compaction            discards overwritten rows
 //! ├── tables                    one_for_one
 //! │   ├── expiry                deletes expired rows
-//! │   ├── subscriptions         ends forgotten ones
-//! │   └── snapshots             closes overdue ones
-//! ├── metrics                   notes them once a minute
-//! ├── alarms                    raises and clears them
+//! │   ├── subscriptions         ends abandoned subscriptions
+//! │   └── snapshots             closes overdue snapshots
+//! ├── metrics                   records metrics once per minute
+//! ├── alarms                    raises and clears alarms
 //! ├── line                      see `mnemon_line`
 //! ├── erlang                    see `mnemon_erlang`
 //! └── resp                      one_for_one
-//!     ├── heartbeat             the time, memory, clients that must go
-//!     ├── postman-N             on each I/O thread: tells its clients of messages
-//!     ├── clients               dynamic: a process a client
-//!     └── door                  accepts
+//!     ├── heartbeat             updates the time, checks memory, disconnects clients
+//!     ├── postman-N             one per I/O thread: delivers messages to its clients
+//!     ├── clients               dynamic: one process per client
+//!     └── door                  accepts connections
 //! ```
 //!
-//! What must stay true: no process owns what must outlive it. Rows, the log, listeners and I/O threads stand beside the tree,
-//! so each process can be killed, and all that clients see of it is a connection that ends. A plain read or write asks none.
+//! Invariant: no process owns state that must outlive it. Rows, the log, listeners and I/O threads live
+//! outside the tree, so any process can be killed and clients see at most a closed connection. Ordinary reads
+//! and writes do not call any process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,7 +81,7 @@ impl Tree {
         let root = self.root.lock().clone();
         match tokio::time::timeout(STOP_WITHIN, root.terminate_child(id)).await {
             Ok(Ok(()) | Err(mnemon_otp::Error::ChildNotFound(_))) => {}
-            Ok(Err(cause)) => tracing::warn!(id, %cause, "a part of the node did not stop in order"),
+            Ok(Err(cause)) => tracing::warn!(id, %cause, "a part of the node did not stop cleanly"),
             Err(_) => tracing::warn!(id, "a part of the node did not stop in time"),
         }
     }
@@ -157,22 +158,19 @@ async fn guard(
         let now = Instant::now();
         starts.retain(|start| now.duration_since(*start) < ROOTS_WITHIN);
         let cause = if starts.len() >= ROOTS {
-            format!(
-                "the root of the processes has ended {} times in a minute, at last with {reason}",
-                ROOTS + 1
-            )
+            format!("the root supervisor exited {} times in a minute, most recently with {reason}", ROOTS + 1)
         } else {
-            tracing::error!(%reason, "the root of the node's processes has ended; it is started again");
+            tracing::error!(%reason, "the root supervisor exited; restarting it");
             starts.push(now);
             match spec.clone().start(&system).await {
                 Ok(again) => {
                     *root.lock() = again;
                     continue;
                 }
-                Err(cause) => format!("the node's processes could not be started again: {cause}"),
+                Err(cause) => format!("the node's processes could not be restarted: {cause}"),
             }
         };
-        tracing::error!(cause, "the node serves no longer");
+        tracing::error!(cause, "the node has stopped serving");
         failed.send_replace(Some(cause));
         return;
     }

@@ -15,12 +15,13 @@ pub(crate) fn is_known(name: &str, users: &[UserSpec]) -> bool {
 /// The name of the invalid setting and the reason.
 pub(crate) fn check(password: Option<&str>, users: &[UserSpec]) -> Result<(), (&'static str, String)> {
     if !users.is_empty() && password.is_none_or(str::is_empty) {
-        let cause = "without a password for all others, users with rights of their own protect nothing";
+        let cause = "a password is required when users are defined; otherwise any client has full access as the \
+         default user";
         return Err(("password", cause.to_owned()));
     }
     for (place, user) in users.iter().enumerate() {
         if users.iter().take(place).any(|other| other.name == user.name) {
-            return Err(("user", format!("{} is there twice", user.name)));
+            return Err(("user", format!("{} is defined twice", user.name)));
         }
     }
     Ok(())
@@ -34,10 +35,10 @@ pub(crate) fn check(password: Option<&str>, users: &[UserSpec]) -> Result<(), (&
 pub(crate) fn check_roles(users: &[UserSpec], roles: &[RoleSpec]) -> Result<(), (&'static str, String)> {
     for (place, RoleSpec { user, .. }) in roles.iter().enumerate() {
         if !is_known(user, users) {
-            return Err(("role", format!("there is no user {user}; the setting user makes one")));
+            return Err(("role", format!("there is no user {user}; define it with the user setting")));
         }
         if roles.iter().take(place).any(|other| other.user == *user) {
-            let cause = format!("{user} has two roles; the greater one may do all that the other may");
+            let cause = format!("{user} has two roles; assign only the higher one, which includes the other");
             return Err(("role", cause));
         }
     }

@@ -50,7 +50,7 @@ fn leave(target: &Target) -> Result<LetGo, CliError> {
             return target.understand(&said);
         };
         if std::mem::replace(&mut told, moving.message) != told {
-            crate::output::note(told.trim_end_matches("; ask again"));
+            crate::output::note(told.trim_end_matches("; retry shortly"));
         }
     }
 }

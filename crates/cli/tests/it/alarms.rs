@@ -83,7 +83,7 @@ fn a_user_of_the_lab_kills_a_node_sees_what_that_means_starts_it_and_finds_it_in
     wait_until(|| lab.alarm("alarms", "alarms", "n1").is_some());
     let alarm = lab.alarm("alarms", "alarms", "n1").expect("it goes on");
     let text = |field: &str| alarm[field].as_str().unwrap_or_default().to_owned();
-    assert!(text("text").contains("none of them may fail now"), "{alarm}");
+    assert!(text("text").contains("cannot tolerate another failure"), "{alarm}");
     assert!(text("command").contains("--name n1 --data"), "{alarm}");
     let entry = |lab: &Lab| lab.alarm("alarms/history", "entries", "n1");
     wait_until(|| entry(&lab).is_some());

@@ -310,7 +310,7 @@ fn a_node_leaves_in_good_order_and_one_that_is_gone_is_forgotten() {
     forgotten.env("MNEMON_SECRET", SECRET).args(["--name", "n3", "--cluster", &cluster.addresses[2]]);
     let forgotten = finished(&mut forgotten);
     let log = String::from_utf8_lossy(&forgotten.stderr).into_owned();
-    assert!(!forgotten.status.success() && log.contains("removed this one"), "{log}");
+    assert!(!forgotten.status.success() && log.contains("this node was removed"), "{log}");
 }
 
 #[test]

@@ -128,7 +128,7 @@ fn a_full_disc_refuses_writes_and_nothing_else_until_there_is_room() {
         cmd("T.INDEXREAD").arg("t").arg("tag").arg(r#""x""#).query(&mut client).expect("a read");
     assert_eq!((rows.len(), indexed.len()), (0, 0), "nothing of a refused transaction");
     let ready = crate::operator::get(&node, "/readyz");
-    assert!(ready.contains("[-]disc failed: no room for the log"), "{ready}");
+    assert!(ready.contains("[-]disc failed: no disk space for the log"), "{ready}");
 
     std::fs::remove_file(&ballast).expect("it can be removed");
     wait_until(|| put(&mut client, written).is_ok());

@@ -201,7 +201,7 @@ fn limits_and_users_that_cannot_be_are_refused() {
         (&["--max-memory", "much"][..], &["--max-memory", "memory value"][..]),
         (&["--client-output-limit", "normal 1"], &["--client-output-limit", "Wrong number"]),
         (&["--user", "ada:pw:x:t"], &["--user", "r, w or rw"]),
-        (&["--user", "ada:pw:rw:t"], &["password", "protect nothing"]),
+        (&["--user", "ada:pw:rw:t"], &["password", "required when users are defined"]),
         (&["--tls-cert", "a.pem"], &["--tls-key"]),
         (&["--tls-cert", "absent.pem", "--tls-key", "absent.pem"], &["absent.pem", "PEM"]),
     ] {

@@ -59,10 +59,10 @@ impl ClusterStatus {
 pub(super) async fn take_alarms(peers: &Arc<Peers>, from: NodeId, news: String) -> Reply {
     let node = peers.monitored.get().and_then(Weak::upgrade);
     let Some((node, _)) = node.zip(peers.members.number_of(from)) else {
-        return Reply::Later("it has just started".to_owned());
+        return Reply::Later("the node is still starting".to_owned());
     };
     let Ok(news) = serde_json::from_str::<News>(&news) else {
-        return Reply::Refused("this version does not know these alarms".to_owned());
+        return Reply::Refused("this version cannot parse the alarm update".to_owned());
     };
     if !news.start.is_empty() {
         peers.starts.lock().insert(from, news.start);

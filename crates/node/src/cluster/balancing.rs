@@ -65,7 +65,7 @@ impl GroupController {
                     failed.insert(partition);
                     continue;
                 }
-                tracing::info!(partition, "a partition has gone to other nodes");
+                tracing::info!(partition, "partition moved");
                 // Hurry if a stopping node is waiting for these steps.
                 sleep(if self.peers.stopping.is_any() { STEP_EVERY / 10 } else { STEP_EVERY }).await;
             }
@@ -138,7 +138,7 @@ impl GroupController {
 
     /// Recreates a partition, empty, after all of its nodes have stopped.
     async fn renew(&self, partition: &str, nodes: &[u128]) -> Result<(), String> {
-        tracing::warn!(partition, "all nodes that had a partition in RAM have ended; it begins anew");
+        tracing::warn!(partition, "all nodes holding a RAM partition have stopped; recreating it empty");
         let placement = Placement::Nodes(self.copies.names_of(nodes));
         self.catalog.renew_partition(partition, placement).await.map_err(|cause| cause.to_string())
     }
@@ -165,7 +165,7 @@ impl GroupController {
         }
         let request =
             encode(&Request::PlaceTable { table: partition.to_owned(), placement: placement.to_string() });
-        let mut last = "no node that has it can be reached".to_owned();
+        let mut last = "no node holding the partition is reachable".to_owned();
         for node in nodes.iter().filter(|node| keeps(node)).map(|node| NodeId(*node)) {
             if !self.peers.can_reach(node) {
                 continue;

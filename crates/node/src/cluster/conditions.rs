@@ -30,17 +30,25 @@ impl ClusterStatus {
         if members.len() == 2 {
             alarms.push(Alarm {
                 name: "two_nodes".to_owned(),
-                text: "two nodes are no safer than one: if either fails, nothing is written to tables of both until it is back".to_owned(),
-                cure: "Let a third one join, which may be small.".to_owned(),
+                text: "a cluster of two nodes cannot tolerate a failure: if either fails, shared tables \
+                 reject writes until it returns"
+                    .to_owned(),
+                cure: "Add a third node. It can be a small machine.".to_owned(),
                 ..Alarm::default()
             });
         }
         if let Some(by_ms) = self.peers.eventual.get().and_then(EventualReplicas::ahead_ms) {
             alarms.push(Alarm {
                 name: "clock_ahead".to_owned(),
-                text: format!("this node dates its writes to eventual tables {} s ahead, and other nodes refuse them", by_ms / 1_000),
+                text: format!(
+                    "this node's timestamps for eventual tables are {} s ahead, so other nodes reject its \
+                 writes",
+                    by_ms / 1_000
+                ),
                 severity: Severity::Critical,
-                cure: "Set its clock. The writes arrive when their time has come; a restart of this node gives them up.".to_owned(),
+                cure: "Correct this node's clock. The writes replicate once their timestamps are reached; \
+                 restarting this node discards them."
+                    .to_owned(),
                 ..Alarm::default()
             });
         }
@@ -58,10 +66,11 @@ impl ClusterStatus {
         Some(Alarm {
             name: "network_split".to_owned(),
             since_s: Some(split.lasted_ms / 1_000),
-            text: format!("nothing is heard of {nodes}; {outlook}; writes refused since: {refused}"),
+            text: format!("no response from {nodes}; {outlook}; writes refused so far: {refused}"),
             subject: nodes,
             severity,
-            cure: "Look at the network and at the machines of these nodes. When they are heard again, nothing needs repair."
+            cure: "Check the network and the machines of these nodes. No repair is needed once they \
+             reconnect."
                 .to_owned(),
             ..Alarm::default()
         })
@@ -72,7 +81,7 @@ impl ClusterStatus {
         let lost = self.without(&member.name);
         let lost = match lost.len() {
             0 => String::new(),
-            _ => format!("; too few nodes are up that have {}", lost.join(", ")),
+            _ => format!("; too few replicas are up for {}", lost.join(", ")),
         };
         let known = self.peers.starts.lock().get(&NodeId(member.node)).cloned();
         let command = known.unwrap_or_else(|| {
@@ -80,10 +89,10 @@ impl ClusterStatus {
         });
         Alarm {
             name: "node_down".to_owned(),
-            text: format!("{} does not run, or not at {}; {outlook}{lost}", member.name, member.address),
+            text: format!("{} is down (not running at {}); {outlook}{lost}", member.name, member.address),
             subject: member.name.clone(),
             severity: if lost.is_empty() { severity } else { Severity::Critical },
-            cure: "Start it again on its machine, with its settings:".to_owned(),
+            cure: "Start it again on its machine with its previous settings:".to_owned(),
             command,
             ..Alarm::default()
         }
@@ -118,11 +127,14 @@ fn one_copy(names: &[String]) -> Option<Alarm> {
     let first = names.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
     let text = match names.len() {
         0 => return None,
-        1 => format!("{first} has one copy of each partition: a node that fails takes its keys along"),
+        1 => format!(
+            "{first} has one copy of each partition: if a node fails, its keys are lost or unavailable"
+        ),
         count => {
             let more = if count > NAMED { ", …" } else { "" };
             format!(
-                "{count} tables have one copy of each partition: a node that fails takes keys of theirs along ({first}{more})"
+                "{count} tables have one copy of each partition: if a node fails, its keys are lost \
+                 or unavailable ({first}{more})"
             )
         }
     };
@@ -130,7 +142,8 @@ fn one_copy(names: &[String]) -> Option<Alarm> {
         name: "one_copy".to_owned(),
         subject: "tables".to_owned(),
         text,
-        cure: "For a cache that can be filled again, acknowledge or clear this alarm. Partition other tables with COPIES 2 or more."
+        cure: "If the table is a cache that can be refilled, acknowledge or clear this alarm. Otherwise \
+         partition it with COPIES 2 or more."
             .to_owned(),
         ..Alarm::default()
     })
@@ -142,13 +155,20 @@ fn outlook(up: usize, voting: usize) -> (Severity, String) {
     match up.checked_sub(need) {
         None => {
             let text = format!(
-                "{up} of {voting} voting nodes are up, and {need} are needed: shared tables cannot be used until then"
+                "{up} of {voting} voting nodes are up, but a quorum needs {need}: shared tables are \
+                 unavailable"
             );
             (Severity::Critical, text)
         }
-        Some(0) => (Severity::Warning, "the other nodes go on, and none of them may fail now".to_owned()),
-        Some(1) => (Severity::Warning, "the other nodes go on, and one more may fail".to_owned()),
-        Some(spare) => (Severity::Warning, format!("the other nodes go on, and {spare} more may fail")),
+        Some(0) => {
+            (Severity::Warning, "the cluster is available but cannot tolerate another failure".to_owned())
+        }
+        Some(1) => {
+            (Severity::Warning, "the cluster is available and can tolerate one more failure".to_owned())
+        }
+        Some(spare) => {
+            (Severity::Warning, format!("the cluster is available and can tolerate {spare} more failures"))
+        }
     }
 }
 
@@ -169,9 +189,11 @@ mod tests {
     #[test]
     fn it_is_critical_when_no_majority_is_up() {
         let told = |up, voting| outlook(up, voting);
-        assert!(told(2, 3).0 == Severity::Warning && told(2, 3).1.ends_with("none of them may fail now"));
-        assert!(told(4, 5).1.ends_with("one more may fail") && told(5, 7).1.ends_with("one more may fail"));
-        assert!(told(6, 7).1.ends_with("2 more may fail"));
+        assert!(
+            told(2, 3).0 == Severity::Warning && told(2, 3).1.ends_with("cannot tolerate another failure")
+        );
+        assert!(told(4, 5).1.ends_with("one more failure") && told(5, 7).1.ends_with("one more failure"));
+        assert!(told(6, 7).1.ends_with("2 more failures"));
         assert!(told(1, 3).0 == Severity::Critical && told(1, 3).1.starts_with("1 of 3"));
         assert_eq!(told(1, 2).0, Severity::Critical);
     }

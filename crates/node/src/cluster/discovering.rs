@@ -35,7 +35,7 @@ impl Beacon {
     /// Replies to discovery requests for as long as the future is polled.
     pub(super) async fn answer(self, group: SocketAddrV4, address: String) {
         let Err(cause) = self.at(group).answer(&address).await;
-        tracing::warn!(%group, %cause, "other nodes cannot find this one by multicast; name its address with --join");
+        tracing::warn!(%group, %cause, "multicast discovery failed; pass this node's address to --join on the other nodes");
     }
 }
 
@@ -52,18 +52,18 @@ pub(super) async fn resolved(peers: &Peers, words: &[String]) -> Vec<String> {
         if let Some(file) = word.strip_prefix("file:") {
             match tokio::fs::read_to_string(file).await {
                 Ok(text) => addresses.extend(listed(&text)),
-                Err(cause) => tracing::debug!(file, %cause, "the file of addresses cannot be read"),
+                Err(cause) => tracing::debug!(file, %cause, "cannot read the address file"),
             }
         } else if let Some(name) = word.strip_prefix("dns:") {
             match tokio::net::lookup_host(name).await {
                 Ok(found) => addresses.extend(found.map(|address| address.to_string())),
-                Err(cause) => tracing::debug!(name, %cause, "the name has no addresses"),
+                Err(cause) => tracing::debug!(name, %cause, "DNS lookup failed"),
             }
         } else if let Some(Ok(group)) = multicast_group(word) {
             let Some(beacon) = &peers.beacon else { continue };
             match beacon.at(group).find(ANSWERS_WITHIN).await {
                 Ok(found) => addresses.extend(found),
-                Err(cause) => tracing::debug!(%group, %cause, "the network cannot be asked for nodes"),
+                Err(cause) => tracing::debug!(%group, %cause, "multicast query failed"),
             }
         } else {
             addresses.push(word.clone());

@@ -166,7 +166,7 @@ impl GroupController {
         while lags_everywhere() || partitions.iter().any(lags_in) {
             if Instant::now() >= until {
                 return tracing::warn!(
-                    "not all nodes have confirmed this one's last writes to eventual tables"
+                    "not all nodes have confirmed this node's last writes to eventual tables"
                 );
             }
             sleep(PAUSE / 20).await;
@@ -200,7 +200,7 @@ pub(super) async fn answer(peers: &Peers, from: NodeId, message: Vec<u8>) -> Rep
     let number = peers.members.number_of(from).or_else(|| HandOver::is_message(&message).then_some(0));
     match number.zip(replicas) {
         Some((number, replicas)) => answer_by(replicas.everywhere.clone(), number, message).await,
-        None => Reply::Later("it has just started".to_owned()),
+        None => Reply::Later("the node is still starting".to_owned()),
     }
 }
 

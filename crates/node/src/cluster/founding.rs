@@ -25,7 +25,7 @@ pub(super) async fn is_founder(peers: &Peers, words: &[String], expected: usize)
     for word in words.iter().filter(|word| !is_address(word)) {
         // An empty result must not be taken as proof that no cluster exists.
         if resolved(peers, std::slice::from_ref(word)).await.is_empty() {
-            return Err(format!("{word} names no node yet"));
+            return Err(format!("{word} does not resolve to any node yet"));
         }
     }
     let listed: Vec<String> = listed.into_iter().cloned().collect();
@@ -58,13 +58,13 @@ async fn meet(peers: &Peers, address: &str) -> Result<Met, String> {
 }
 
 fn has_cluster(address: &str) -> String {
-    format!("the node at {address} is in a cluster already")
+    format!("the node at {address} is already in a cluster")
 }
 
 /// Succeeds if all these nodes are reachable, none is in a cluster, and this node has the lowest ID.
 async fn is_first(peers: &Peers, addresses: &[String], expected: usize) -> Result<(), String> {
     if addresses.len() != expected {
-        return Err(format!("{expected} nodes are expected, and {} are named", addresses.len()));
+        return Err(format!("{expected} nodes are expected, but {} are named", addresses.len()));
     }
     let mut lowest = u128::MAX;
     for address in addresses {
@@ -73,5 +73,9 @@ async fn is_first(peers: &Peers, addresses: &[String], expected: usize) -> Resul
             Met::Member => return Err(has_cluster(address)),
         }
     }
-    if lowest == peers.own().0 { Ok(()) } else { Err("another node founds the cluster".to_owned()) }
+    if lowest == peers.own().0 {
+        Ok(())
+    } else {
+        Err("waiting for another node to found the cluster".to_owned())
+    }
 }

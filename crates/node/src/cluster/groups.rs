@@ -92,7 +92,7 @@ impl GroupController {
                 && cause != told
                 && failing_since.is_some_and(|since| since.elapsed() >= WARN_AFTER)
             {
-                tracing::warn!(group, cause, "a group of tables is not yet on the nodes that are to have it");
+                tracing::warn!(group, cause, "a replica group has not reached its target placement yet");
                 told = cause;
             }
             let is_settled = placed.is_some_and(|placed| self.is_settled(group, copy.as_deref(), &placed));
@@ -183,7 +183,7 @@ impl GroupController {
             }
             let known = main.status().borrow().members.clone();
             let own = known.into_iter().find(|member| member.node == self.peers.own().0);
-            let own = own.ok_or("this node is no member of the cluster yet")?;
+            let own = own.ok_or("this node is not a member of the cluster yet")?;
             if placed.is_founded {
                 self.join(&mut directory, &store, group, placed, own).await?;
             } else if placed.nodes.first() == Some(&own.node) {
@@ -191,7 +191,7 @@ impl GroupController {
                 let cluster = main.membership().cluster;
                 directory.found((cluster, group), 1, &[first], &store).map_err(|cause| cause.to_string())?;
             } else {
-                return Err("its first node has not founded it yet".to_owned());
+                return Err("the group's first node has not founded it yet".to_owned());
             }
         }
         self.open(group, directory, (store, clock), false).await.map(drop)
@@ -255,7 +255,7 @@ impl GroupController {
         own: Member,
     ) -> Result<(), String> {
         let request = encode(&Request::JoinGroup { group, node: own });
-        let mut last = "no node that has it can be reached".to_owned();
+        let mut last = "no node holding the group is reachable".to_owned();
         // A node that is no longer assigned to the group may still have the only replica.
         let others = self.peers.members.all().into_values();
         let (first, rest): (Vec<NodeId>, Vec<NodeId>) =
@@ -379,7 +379,7 @@ impl GroupController {
         match remove(copy, other.number).await {
             Reply::Gone => Ok(()),
             Reply::Later(cause) | Reply::Refused(cause) => Err(cause),
-            _ => Err("the members' answer makes no sense".to_owned()),
+            _ => Err("unexpected reply from the group's members".to_owned()),
         }
     }
 
@@ -415,7 +415,7 @@ impl GroupController {
         let replica: Arc<dyn Group> = member.clone();
         self.catalog.remove_group(&replica);
         tokio::task::spawn_blocking(move || member.close()).await.map_err(|stopped| stopped.to_string())?;
-        tracing::info!(group, "this node has given up its copy of a group of tables; other nodes have them");
+        tracing::info!(group, "removed this node's replica of a group; its tables are on other nodes");
         self.remove_directory(group).await
     }
 }

@@ -56,7 +56,7 @@ pub(super) async fn enter(mut entering: Entering) {
         Ok(()) => State::In,
         Err(cause) => {
             entering.catalog.groups_are_here();
-            tracing::error!(cause, "this node is in no cluster");
+            tracing::error!(cause, "this node could not join its cluster");
             State::Refused(cause)
         }
     };
@@ -133,7 +133,8 @@ impl Entering {
                         Some(Reply::Later(cause)) => causes.push(format!("{address}: {cause}")),
                         _ => {
                             return Err(format!(
-                                "the answer of the node at {address} makes no sense; is it of this version?"
+                                "unexpected reply from the node at {address}; check that it runs the \
+                                 same version"
                             ));
                         }
                     },
@@ -143,7 +144,7 @@ impl Entering {
             }
             let causes = causes.join("; ");
             if causes != told {
-                tracing::warn!(causes, "this node waits to join its cluster");
+                tracing::warn!(causes, "waiting to join the cluster");
                 announce(&self.tell, State::Entering(causes.clone()));
                 told = causes;
             }
@@ -184,10 +185,10 @@ impl Entering {
         self.controller.copies.insert(GroupCopy { member: member.clone(), links });
         blocking(move || opening.start()).await?;
         self.give.send_replace(Some(member.clone()));
-        announce(&self.tell, State::Entering("its tables are on their way".to_owned()));
+        announce(&self.tell, State::Entering("its tables are still loading".to_owned()));
         self.catch_up(&member).await;
         if let Err(cause) = member.free_earlier_names().await {
-            tracing::warn!(%cause, "global names of this node's last start are free later");
+            tracing::warn!(%cause, "global names from this node's previous run will be released later");
         }
         self.controller.caught_up(&member).await;
         self.controller.eventual_caught_up().await;
@@ -206,7 +207,7 @@ impl Entering {
         }
         for number in 0..DATABASES {
             let placed = self.catalog.place_table(&format!("db{number}"), self.copies.clone()).await;
-            placed.map_err(|cause| format!("db{number} cannot be given to all nodes: {cause}"))?;
+            placed.map_err(|cause| format!("cannot replicate db{number} to all nodes: {cause}"))?;
         }
         Ok(())
     }
@@ -215,7 +216,7 @@ impl Entering {
     async fn catch_up(&self, member: &Arc<RaftReplica>) {
         let others = async {
             while let Err(cause) = member.read().await {
-                tracing::warn!(%cause, "this node waits for the others of its cluster");
+                tracing::warn!(%cause, "waiting for the other nodes of the cluster");
                 announce(&self.tell, State::Entering(cause.to_string()));
                 if member.closed().is_some() || matches!(*self.tell.borrow(), State::Removed(_)) {
                     return false;
@@ -244,7 +245,7 @@ impl Entering {
             let noted = member.be_in(zone);
             tokio::spawn(async move {
                 if let Err(cause) = noted.await {
-                    tracing::warn!(%cause, "the others could not be told in which zone this node is");
+                    tracing::warn!(%cause, "cannot record this node's zone in the cluster");
                 }
             });
         }

@@ -29,19 +29,20 @@ pub(super) fn refused(error: &str, message: impl Into<String>) -> Failure {
 }
 
 fn joining() -> Failure {
-    refused("JOINING", "this node is still joining its cluster; try again when it is ready")
+    refused("JOINING", "this node is still joining its cluster; retry when it is ready")
 }
 
 fn partitions_moving(count: usize) -> Failure {
-    refused("MOVING", format!("other nodes are still getting {count} partitions; ask again"))
+    refused("MOVING", format!("{count} partitions are still moving to other nodes; retry shortly"))
 }
 
 fn not_ready(cause: NotReady) -> Failure {
     match cause {
         NotReady::Partitions(count) => partitions_moving(count),
-        NotReady::Loading(nodes) => {
-            refused("MOVING", format!("eventual tables are still loading on {}; ask again", nodes.join(", ")))
-        }
+        NotReady::Loading(nodes) => refused(
+            "MOVING",
+            format!("eventual tables are still loading on {}; retry shortly", nodes.join(", ")),
+        ),
         NotReady::Unconfirmed(nodes) => {
             let message = format!(
                 "this node is still a member: its writes to eventual tables are not confirmed by {}. Check that those nodes are up, then retry",
@@ -110,7 +111,8 @@ impl ClusterStatus {
             return Ok(());
         }
         let message = format!(
-            "this node is still a member: without it no majority would be up. First start {}, or remove what is gone for good with `mnemon ctl forget`",
+            "this node is still a member: the remaining nodes would have no quorum. First start {}, \
+             or remove permanently lost nodes with `mnemon ctl forget`",
             down.join(", ")
         );
         Err(refused("NOQUORUM", message))
@@ -125,8 +127,9 @@ impl ClusterStatus {
         let last: Vec<String> = last.filter(|table| !is_partition(table)).collect();
         if !last.is_empty() {
             let last = last.join(", ");
-            let message =
-                format!("only this node has {last}; give them to others first, with T.COPY ADD or T.PLACE");
+            let message = format!(
+                "only this node has {last}; first copy them to another node with T.COPY ADD or T.PLACE"
+            );
             return Err(refused("LASTCOPY", message));
         }
         self.give_partitions_away().await?;
@@ -144,8 +147,10 @@ impl ClusterStatus {
                 return Ok(());
             }
             if Instant::now() >= until {
-                let message =
-                    format!("other nodes are still getting the rows of {}; ask again", tables.join(", "));
+                let message = format!(
+                    "the rows of {} are still moving to other nodes; retry shortly",
+                    tables.join(", ")
+                );
                 return Err(refused("MOVING", message));
             }
             sleep(ASK_EVERY).await;
@@ -186,14 +191,19 @@ impl ClusterStatus {
             return Err(refused("NONODE", message));
         };
         if found.number == member.membership().member || self.peers.is_connected(found.number) {
-            let message = format!("node {name:?} runs; `mnemon ctl leave` on it lets it go in good order");
+            let message =
+                format!("node {name:?} is running; run `mnemon ctl leave` on it to remove it cleanly");
             return Err(refused("RUNNING", message));
         }
-        let Some(main) = self.copies.get(MAIN) else { return Err(refused("NOQUORUM", "this node stops")) };
+        let Some(main) = self.copies.get(MAIN) else {
+            return Err(refused("NOQUORUM", "this node is stopping"));
+        };
         match membership::remove(&main, found.number).await {
             Reply::Gone => Ok(()),
             Reply::Refused(cause) | Reply::Later(cause) => Err(refused("NOQUORUM", cause)),
-            _ => Err(refused("ERR", "another node's answer makes no sense; is it of this version?")),
+            _ => {
+                Err(refused("ERR", "unexpected reply from another node; check that it runs the same version"))
+            }
         }
     }
 }
@@ -229,8 +239,9 @@ pub(super) async fn notice_removal(
             ask_any(&peers, &now, number, &Request::IsMember { group: MAIN, number }).await
         {
             hand_over_after_removal(&peers, &now.members).await;
-            let cause = "the other nodes have removed this one from the cluster. Its tables are theirs now; to let it join as a new one, move \
-                         the directory `cluster` out of its data directory and start it with --join";
+            let cause = "this node was removed from the cluster, and its tables now belong to the other nodes. To \
+             rejoin as a new node, move the directory `cluster` out of its data directory and start \
+             it with --join";
             announce(&tell, State::Removed(cause.to_owned()));
             return;
         }

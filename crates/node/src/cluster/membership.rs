@@ -113,7 +113,7 @@ async fn agree(
         // The next iteration rechecks the status whether or not it changed.
         let _ = tokio::time::timeout(ASK_EVERY, status.changed()).await;
     }
-    Reply::Later("its nodes have not agreed on it in time; do most of them run?".to_owned())
+    Reply::Later("the membership change timed out; check that a majority of the nodes is running".to_owned())
 }
 
 /// Replaces an unspecified listen IP with the IP that the request came from.
@@ -141,8 +141,9 @@ fn hidden(catalog: &Catalog, node: &Member, kept: &[(String, Option<u64>)]) -> O
         .collect();
     (!hidden.is_empty()).then(|| {
         format!(
-            "node {} has {} of its own, which the cluster has, too. Start it without --cluster, export what is to stay (mnemon ctl export), \
-             drop or clear it, and join again; or join with an empty data directory",
+            "node {} has local data that conflicts with the cluster's tables: {}. Start it without \
+             --cluster, export the data you need (mnemon ctl export), drop or clear it, and join \
+             again; or join with an empty data directory",
             node.name,
             hidden.join(", ")
         )
@@ -154,7 +155,8 @@ fn replaced(peers: &Peers, own: u64, now: &Status, node: &Member) -> Result<Opti
     match now.members.iter().find(|known| known.name == node.name) {
         Some(holder) if holder.number == own || peers.is_connected(holder.number) => {
             Err(Reply::Refused(format!(
-                "a node of the cluster has the name {:?} already, at {}; start this one with another --name",
+                "the name {:?} is already used by the cluster node at {}; start this node with \
+                 another --name",
                 node.name, holder.address
             )))
         }

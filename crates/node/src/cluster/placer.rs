@@ -59,10 +59,13 @@ impl ClusterTables {
     pub(super) fn refusal(&self, group: u32) -> String {
         let nodes = self.nodes(group);
         if nodes.is_empty() {
-            return "all nodes that had the table are gone for good, and its rows with them; drop it with T.DROP, or restore it from a backup".to_owned();
+            return "all nodes that had the table are permanently gone, and its rows are lost; drop it with \
+             T.DROP, or restore it from a backup"
+                .to_owned();
         }
         format!(
-            "none of the nodes that have the table can be reached: {}; start one or mend the network",
+            "none of the nodes that have the table can be reached: {}; start one of them or check the \
+             network",
             nodes.join(", ")
         )
     }
@@ -107,7 +110,7 @@ fn chosen(
             if usize::from(*count) > members.len() {
                 let has = members.len();
                 return Err(TableError::BadSchema(format!(
-                    "{count} copies need as many nodes, and the cluster has {has}: {}",
+                    "{count} copies need as many nodes, but the cluster has {has}: {}",
                     names()
                 )));
             }
@@ -122,7 +125,7 @@ fn chosen(
             nodes.sort_by_key(|node| (*node != own, !can_reach(*node)));
             Ok((with_copies(ALL_NODES).map_or(nodes, |known| known.nodes.clone()), Some(ALL_NODES)))
         }
-        _ => Err(TableError::BadSchema("a table of one node has no group".to_owned())),
+        _ => Err(TableError::BadSchema("a local table has no replica group".to_owned())),
     }
 }
 
@@ -143,8 +146,7 @@ async fn settled(controller: &GroupController, group: u32, nodes: &[u128]) -> Re
             }
         }
         if Instant::now() >= until {
-            let cause =
-                "the nodes that are to have the table have not agreed on it in time; try again".to_owned();
+            let cause = "timed out waiting for the table's nodes to form a replica group; retry".to_owned();
             return Err(StoreError::NoQuorum(cause).into());
         }
         sleep(ASK_EVERY).await;
@@ -174,7 +176,8 @@ impl Placer for ClusterTables {
             match founded {
                 Ok(_) => Ok(GroupPlace { number, here: None }),
                 Err(_) => {
-                    let cause = "the first of the nodes that are to have the table does not answer; start it, or name others";
+                    let cause = "the first node in the table's placement does not respond; start it, or choose \
+                     other nodes";
                     Err(StoreError::NoQuorum(cause.to_owned()).into())
                 }
             }
@@ -248,8 +251,8 @@ impl Placer for ClusterTables {
             (self.controller.peers.links().clone(), table.to_owned(), placement.to_string());
         Box::pin(async move {
             let Some(node) = both.first() else {
-                let cause =
-                    "none of the new nodes has its rows; let one of them have a copy first, with T.COPY ADD";
+                let cause = "none of the new nodes has its rows; first add a copy on one of them with T.COPY \
+                     ADD";
                 return Err(TableError::Unsupported { table, cause });
             };
             let request = encode(&Request::PlaceTable { table, placement });
@@ -257,7 +260,7 @@ impl Placer for ClusterTables {
                 Ok(Some(Reply::Taken)) => Ok(()),
                 Ok(Some(Reply::Refused(cause))) => Err(TableError::Elsewhere(cause)),
                 Ok(Some(Reply::OutcomeUnknown(cause))) => Err(StoreError::OutcomeUnknown(cause).into()),
-                Ok(_) => Err(TableError::Elsewhere("the other node's answer makes no sense".to_owned())),
+                Ok(_) => Err(TableError::Elsewhere("unexpected reply from the other node".to_owned())),
                 Err(cause) => Err(StoreError::OutcomeUnknown(cause.to_string()).into()),
             }
         })

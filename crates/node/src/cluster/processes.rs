@@ -25,7 +25,7 @@ impl ProcessNetwork {
     /// Looks up a reachable member by name.
     fn find(&self, name: &str) -> Result<(Arc<Peers>, NodeId), Error> {
         let none = |cause: &str| Error::NoConnection { node: name.to_owned(), cause: cause.to_owned() };
-        let peers = self.peers.upgrade().ok_or_else(|| none("this node stops"))?;
+        let peers = self.peers.upgrade().ok_or_else(|| none("this node is stopping"))?;
         let members = self.copies.upgrade().map(|copies| copies.members()).unwrap_or_default();
         if members.is_empty() {
             return Err(none("this node is not in the cluster yet"));
@@ -38,8 +38,8 @@ impl ProcessNetwork {
         let node = NodeId(node.node);
         match peers.absence(node) {
             None => Ok((peers, node)),
-            Some(Absence { is_silent: true, .. }) => Err(none("nothing is heard of it")),
-            Some(_) => Err(none("it does not run")),
+            Some(Absence { is_silent: true, .. }) => Err(none("the node does not respond")),
+            Some(_) => Err(none("the node is not running")),
         }
     }
 }

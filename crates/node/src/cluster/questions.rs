@@ -39,7 +39,7 @@ impl ClusterStatus {
         let Some(member) = members.iter().find(|member| member.name == name) else {
             let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
             let message =
-                format!("there is no node {name:?} in the cluster; there are: {}", names.join(", "));
+                format!("there is no node {name:?} in the cluster; its nodes are: {}", names.join(", "));
             return Err(failure("NONODE", message));
         };
         let request = encode(&Request::Question(question));
@@ -49,12 +49,15 @@ impl ClusterStatus {
             reply.map_err(|cause| failure("UNREACHABLE", format!("{name} does not answer: {cause}")))?;
         match decode(&reply) {
             Some(Reply::Ran(answer)) => decode(&answer).unwrap_or_else(|| {
-                Err(failure("UNSUPPORTED", format!("the answer of {name} makes no sense to this version")))
+                Err(failure(
+                    "UNSUPPORTED",
+                    format!("cannot decode the reply from {name}; check that it runs the same version"),
+                ))
             }),
             Some(Reply::Later(cause)) => Err(failure("UNREACHABLE", format!("{name}: {cause}"))),
             _ => Err(failure(
                 "UNSUPPORTED",
-                format!("{name} is of a version that tells nothing of itself; upgrade it"),
+                format!("{name} runs a version that does not support remote queries; upgrade it"),
             )),
         }
     }
@@ -63,7 +66,7 @@ impl ClusterStatus {
 /// Handles a query from another node.
 pub(super) async fn answer_question(peers: &Arc<Peers>, question: String) -> Reply {
     let Some(node) = peers.monitored.get().and_then(Weak::upgrade) else {
-        return Reply::Later("it has just started".to_owned());
+        return Reply::Later("the node is still starting".to_owned());
     };
     Reply::Ran(encode(&peers::answer(node, question).await))
 }

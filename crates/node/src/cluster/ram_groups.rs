@@ -123,13 +123,13 @@ impl GroupController {
             return Ok(());
         }
         if registry.is_recovering() {
-            return Err("its recovery waits for nodes that may have its rows".to_owned());
+            return Err("the group's recovery is waiting for nodes that may have its rows".to_owned());
         }
         // The founder becomes the leader. Any choice is safe; this one spreads the leaders as the placement does.
         let founder =
             placed.nodes.iter().find(|node| !placed.is_founded || self.peers.can_reach(NodeId(**node)));
         if registry.replicas.is_empty() && founder != Some(&own) {
-            return Err("its first node has not founded it yet".to_owned());
+            return Err("the group's first node has not founded it yet".to_owned());
         }
         let path = self.copies.directory(group);
         let mut directory = blocking(move || GroupDirectory::open(&path, random_uuid)).await?;

@@ -61,13 +61,14 @@ impl ClusterStatus {
         };
         let this = name(&member.status().borrow());
         if this != keep {
-            let message = format!("this is node {this:?}; ask {keep:?} itself to go on alone");
+            let message = format!("this is node {this:?}; send the recover command to {keep:?}");
             return Err(refused("OTHERNODE", message));
         }
         let is_alone = member.status().borrow().voters == [own];
         let agreed = tokio::time::timeout(AGREE_WITHIN, member.read()).await;
         if !is_alone && matches!(agreed, Ok(Ok(()))) {
-            let message = "most nodes of the cluster ran a moment ago, and nothing is lost; if they have just failed, try again in some seconds; `mnemon ctl forget` lets others go";
+            let message = "the cluster had a quorum a moment ago, so nothing is lost; if nodes have just failed, \
+             retry in a few seconds; to remove single nodes, use `mnemon ctl forget`";
             return Err(refused("HASQUORUM", message));
         }
         let until = Instant::now() + RECOVER_WITHIN;
@@ -81,6 +82,6 @@ impl ClusterStatus {
             }
             sleep(LOOK_EVERY).await;
         }
-        Err(refused("NOQUORUM", "this node does not lead yet; ask again"))
+        Err(refused("NOQUORUM", "this node is not the leader yet; retry shortly"))
     }
 }

@@ -185,7 +185,7 @@ impl Handler for Service {
         }
         Box::pin(async move {
             let (Some(copies), Some(peers), Some(catalog)) = (copies, peers, catalog) else {
-                return encode(&Reply::Later("the node stops".to_owned()));
+                return encode(&Reply::Later("the node is stopping".to_owned()));
             };
             let Some(main) = copies.get(MAIN) else {
                 return encode(&match request {
@@ -194,12 +194,12 @@ impl Handler for Service {
                     {
                         Reply::Alone { node: peers.own().0 }
                     }
-                    _ => Reply::Later("it is in no cluster yet".to_owned()),
+                    _ => Reply::Later("the node is not in a cluster yet".to_owned()),
                 });
             };
             encode(&match request {
                 Some(Request::Join { .. }) if !peers.is_in.load(Ordering::SeqCst) => {
-                    Reply::Later("it has just started".to_owned())
+                    Reply::Later("the node is still starting".to_owned())
                 }
                 Some(Request::Join { node, kept }) => admit(&main, &catalog, (node, kept), &from).await,
                 Some(Request::Meet) => Reply::Member,
@@ -274,7 +274,7 @@ impl Service {
 }
 
 fn unknown() -> Reply {
-    Reply::Refused("this version does not know the request; upgrade the older node".to_owned())
+    Reply::Refused("this version does not support the request; upgrade the older node".to_owned())
 }
 
 /// Handles a request addressed to this node's replica of a group.
@@ -328,7 +328,7 @@ fn answer_process(peers: Option<&Peers>, from: &Peer, request: &[u8]) -> BoxFutu
     Box::pin(async move {
         encode(&match answer {
             Some(answer) => Reply::Ran(answer.await),
-            None => Reply::Later("it has just started, or is in another cluster".to_owned()),
+            None => Reply::Later("the node is still starting, or is in another cluster".to_owned()),
         })
     })
 }
@@ -338,7 +338,8 @@ fn ran(answer: Option<(Vec<u8>, bool)>, refuse: impl FnOnce(String) -> Vec<u8>) 
     match answer {
         Some((answer, false)) => Reply::Unable(answer),
         Some((answer, _)) if answer.len() > LONGEST_ANSWER => Reply::Ran(refuse(format!(
-            "the answer has {} bytes, and {LONGEST_ANSWER} go from node to node at once; ask for less, or ask a node that has the table",
+            "the reply has {} bytes, but the limit between nodes is {LONGEST_ANSWER}; request less \
+             data, or connect to a node that has the table",
             answer.len()
         ))),
         Some((answer, _)) => Reply::Ran(answer),
@@ -348,7 +349,7 @@ fn ran(answer: Option<(Vec<u8>, bool)>, refuse: impl FnOnce(String) -> Vec<u8>) 
 
 async fn take_part(copy: GroupCopy, from: NodeId, part: Vec<u8>) -> Reply {
     let Some(number) = copy.links.numbers().number_of(from) else {
-        return Reply::Refused("only members send rows".to_owned());
+        return Reply::Refused("snapshot rejected: the sender is not a member of the group".to_owned());
     };
     match tokio::task::spawn_blocking(move || copy.member.receive_part(number, &part)).await {
         Ok(Ok(())) => Reply::Taken,
@@ -367,9 +368,7 @@ async fn place_table(catalog: &Arc<Catalog>, table: &str, placement: &str) -> Re
 
 async fn create_table(catalog: &Catalog, schema: &[u8]) -> Reply {
     let Ok(schema) = serde_json::from_slice(schema) else {
-        return Reply::Refused(
-            "the schema makes no sense to this version; upgrade the older node".to_owned(),
-        );
+        return Reply::Refused("this version cannot parse the schema; upgrade the older node".to_owned());
     };
     match catalog.create(schema).await {
         Ok(_) => Reply::Taken,

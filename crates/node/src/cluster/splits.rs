@@ -62,7 +62,10 @@ impl Splits {
             Some(split) => split.nodes.extend(silent),
             None if silent.is_empty() => {}
             None => {
-                tracing::warn!(nodes = silent.join(", "), "network split: these nodes have fallen silent");
+                tracing::warn!(
+                    nodes = silent.join(", "),
+                    "network split: these nodes have stopped responding"
+                );
                 let nodes = silent.into_iter().collect();
                 splits.push_back(Split {
                     nodes,

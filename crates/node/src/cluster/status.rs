@@ -50,7 +50,7 @@ impl ClusterStatus {
         }
         match member.without_leader_ms() {
             Some(without_ms @ LEADERLESS_MS..) => Some(format!(
-                "no node leads the cluster for {} s: too few of its nodes can be reached",
+                "the cluster has had no leader for {} s: too few of its nodes can be reached",
                 without_ms / 1_000
             )),
             _ => self.controller.awaited_replicas(),

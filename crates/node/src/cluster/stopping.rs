@@ -63,7 +63,10 @@ impl GroupController {
     /// Waits until other nodes have taken over the single-copy RAM partitions, or are unable to.
     pub(super) async fn hand_on_only_copies(&self) {
         let Some((main, mut least)) = self.copies.get(MAIN).zip(self.only_copies()) else { return };
-        tracing::info!(partitions = least, "other nodes get the partitions that only this one has in RAM");
+        tracing::info!(
+            partitions = least,
+            "moving single-copy RAM partitions to other nodes before stopping"
+        );
         let (peers, mut moved_at) = (&self.peers, Instant::now());
         loop {
             let others = self.announce_stop().await;
@@ -79,7 +82,7 @@ impl GroupController {
             {
                 tracing::warn!(
                     partitions = left,
-                    "no other node takes these partitions; their rows end with this one"
+                    "no other node can take these partitions; their rows are lost when this node stops"
                 );
                 return;
             }

@@ -23,27 +23,30 @@ impl NodeBuilder {
         if self.name.is_empty() || self.name.len() > NAME_MAX || !self.name.chars().all(allowed) {
             return bad(
                 "name",
-                format!("{:?} is not 1 to {NAME_MAX} of the characters a-z A-Z 0-9 _ - . @", self.name),
+                format!(
+                    "{:?} must consist of 1 to {NAME_MAX} of the characters a-z A-Z 0-9 _ - . @",
+                    self.name
+                ),
             );
         }
         if self.default_storage == Storage::DiscOnly {
-            return bad("default_storage", "tables are kept in ram or disc by default".to_owned());
+            return bad("default_storage", "must be ram or disc".to_owned());
         }
         if let Err((setting, cause)) = self.servers.check(self.cluster.address.is_some()) {
             return bad(setting, cause);
         }
         if self.checkpoint_bytes == 0 {
-            return bad("checkpoint_bytes", "at least one byte of log must be worth a checkpoint".to_owned());
+            return bad("checkpoint_bytes", "must be at least 1 byte".to_owned());
         }
         if self.maintenance_interval.is_zero() {
-            return bad("maintenance_interval", "it must be longer than nothing".to_owned());
+            return bad("maintenance_interval", "must be greater than zero".to_owned());
         }
         if self.cluster.address.is_some() && self.data.is_none() {
-            let cause = "a node of a cluster keeps what it has agreed to on disc; give it a data directory";
+            let cause = "a cluster node stores its Raft log on disk; give it a data directory";
             return bad("cluster", cause.to_owned());
         }
         if self.cluster.address.is_none() && self.cluster.copies != Placement::Local {
-            let cause = "only nodes of a cluster share tables; give the node an address with cluster";
+            let cause = "only cluster nodes can replicate tables; set cluster to this node's address";
             return bad("default_copies", cause.to_owned());
         }
         if let Some(group) = self.cluster.join.iter().find_map(|word| multicast_group(word)) {
@@ -51,18 +54,18 @@ impl NodeBuilder {
                 return bad("join", cause);
             }
             if self.cluster.secret.is_none() {
-                let cause = "nodes find each other by multicast only if they have a secret; set the same for all of them";
+                let cause = "multicast discovery requires a secret; set the same secret on all nodes";
                 return bad("secret", cause.to_owned());
             }
         }
         if self.cluster.expect.is_some() && self.cluster.join.is_empty() {
-            let cause = "name all nodes that start together with join, this one included";
+            let cause = "set join to all nodes that start together, including this one";
             return bad("expect", cause.to_owned());
         }
         if self.cluster.address.is_none() && !self.cluster.join.is_empty() {
             return bad(
                 "join",
-                "the others must reach this node, too; give it an address with cluster".to_owned(),
+                "joining requires an address that other nodes can reach; set it with cluster".to_owned(),
             );
         }
         self.backups.check(self.data.as_deref())

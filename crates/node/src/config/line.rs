@@ -20,11 +20,11 @@ pub(crate) struct LineSettings {
 impl LineSettings {
     pub(super) fn check(&self, is_in_cluster: bool) -> Checked {
         if !is_in_cluster && !matches!(self.copies, None | Some(Placement::Local)) {
-            let cause = "only nodes of a cluster share tables; give the node an address with cluster";
+            let cause = "only cluster nodes can replicate tables; set cluster to this node's address";
             return Err(("line_copies", cause.to_owned()));
         }
         if self.partitions.is_some() && !matches!(self.copies, Some(Placement::Count(_))) {
-            let cause = "say with line_copies on how many nodes each partition is";
+            let cause = "set line_copies to the number of copies of each partition";
             return Err(("line_partitions", cause.to_owned()));
         }
         Ok(())

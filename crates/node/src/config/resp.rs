@@ -24,13 +24,13 @@ pub(crate) struct RespSettings {
 impl RespSettings {
     pub(super) fn check(&self, is_in_cluster: bool) -> Checked {
         if self.threads == Some(0) {
-            return Err(("resp_threads", "at least one thread must serve".to_owned()));
+            return Err(("resp_threads", "at least one thread is required".to_owned()));
         }
         if self.bounds.max_clients == 0 {
             return Err(("max_clients", "at least one client must be allowed".to_owned()));
         }
         if self.cluster_address.is_some() && (!is_in_cluster || self.address.is_none()) {
-            let cause = "clients of Redis Cluster need a node of a cluster that serves Redis clients";
+            let cause = "serving Redis Cluster clients requires both the cluster and resp settings";
             return Err(("resp_cluster", cause.to_owned()));
         }
         users::check(self.password.as_deref(), &self.users)

@@ -45,7 +45,7 @@ impl Disc {
             self.work(
                 Store::flush_due,
                 &mut failure,
-                "changed rows could not be written; they wait in memory",
+                "changed rows could not be written to disk; they remain in memory",
             )
             .await;
             self.rows.written.notify_one();
@@ -57,8 +57,12 @@ impl Disc {
         let mut failure = None;
         loop {
             let _ = timeout(COMPACT_EVERY, self.rows.written.notified()).await;
-            self.work(Store::compact_rows, &mut failure, "rows could not be compacted; they take more room")
-                .await;
+            self.work(
+                Store::compact_rows,
+                &mut failure,
+                "rows could not be compacted; they use more disk space until compaction succeeds",
+            )
+            .await;
         }
     }
 

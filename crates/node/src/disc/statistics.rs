@@ -71,11 +71,13 @@ impl Disc {
         let status = self.log.status();
         if let Some(cause) = status.failure {
             return Some(format!(
-                "the log failed ({cause}); reads go on, restart the node when the disc is mended"
+                "the log failed ({cause}); reads still work; fix the disk and restart the node"
             ));
         }
         let cause = status.no_space?;
-        Some(format!("no room for the log to grow ({cause}); reads go on, and writes do when space is freed"))
+        Some(format!(
+            "no disk space for the log ({cause}); reads still work, and writes resume when space is freed"
+        ))
     }
 
     pub(super) fn note_checkpoint(&self, began_us: u64, report: Option<CheckpointReport>) {

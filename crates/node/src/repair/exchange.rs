@@ -52,7 +52,12 @@ pub(super) fn go_on(path: &Path, draft: &Path) -> Result<(), NodeError> {
     let (phase, name) = match text.trim_end().split_once(' ') {
         Some(("aside", name)) => (Phase::Aside, name),
         Some(("place", name)) => (Phase::Place, name),
-        _ => return Err(NodeError::Data(format!("{} is none of ours; look what is in it", file.display()))),
+        _ => {
+            return Err(NodeError::Data(format!(
+                "{} is not a valid repair marker; inspect its contents",
+                file.display()
+            )));
+        }
     };
     finish(path, draft, phase, name).map(drop)
 }

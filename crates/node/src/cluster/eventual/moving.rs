@@ -26,7 +26,7 @@ impl GroupController {
         nodes: &[String],
         is_lost: impl Fn(NodeId) -> bool,
     ) -> Result<(), String> {
-        let current = || self.catalog.eventual_partition(group).ok_or("it was dropped");
+        let current = || self.catalog.eventual_partition(group).ok_or("the partition was dropped");
         let before = current()?;
         let present = self.replicas_of(&before).into_iter().filter(|replica| !is_lost(replica.node));
         let present: Vec<String> = present.map(|replica| replica.name).collect();
@@ -37,23 +37,23 @@ impl GroupController {
             self.replicas_of(&between).into_iter().partition(|replica| nodes.contains(&replica.name));
         staying.retain(|replica| self.peers.can_reach(replica.node));
         if staying.is_empty() {
-            return Err("no node can be reached that is to have it".to_owned());
+            return Err("none of the target nodes is reachable".to_owned());
         }
         let until = Instant::now() + LOAD_WITHIN;
         for replica in &staying {
             while !self.has_rows(group, replica, &going).await {
                 let is_any_away = going.iter().chain([replica]).any(|of| !self.peers.can_reach(of.node));
                 if is_any_away || Instant::now() >= until || current()?.replicas != between.replicas {
-                    return Err(format!("node {} has not got its rows yet", replica.name));
+                    return Err(format!("node {} is still loading the partition", replica.name));
                 }
                 sleep(PAUSE / 4).await;
             }
         }
         // Another node may have become leader and chosen a different placement.
-        let main = self.copies.get(MAIN).ok_or("this node stops")?.member;
+        let main = self.copies.get(MAIN).ok_or("this node is stopping")?.member;
         main.read().await.map_err(|cause| cause.to_string())?;
         if main.leader() != Some(main.membership().member) || current()?.replicas != between.replicas {
-            return Err("another node has taken the move over".to_owned());
+            return Err("another node has taken over the move".to_owned());
         }
         self.place_on(&between, nodes).await
     }

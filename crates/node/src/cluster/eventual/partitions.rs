@@ -149,7 +149,7 @@ impl GroupController {
                 _ = members.changed() => {}
                 Some(ended) = tasks.join_next() => match ended {
                     Ok(Ok(group)) => drop(running.remove(&group)),
-                    failed => tracing::error!(?failed, "a partition cannot be kept on this node; start it again"),
+                    failed => tracing::error!(?failed, "the replica of an eventual partition failed; restart this node"),
                 },
             }
         }
