@@ -1,34 +1,35 @@
-//! The node's processes as one supervision tree, and who starts it again should its root be killed.
+//! The node's supervision tree, and the guardian task that restarts its root.
 //!
 //! ```text
 //! node                          one_for_one
-//! ├── http                      one_for_one. Last to stop, so that probes are answered until then
-//! │   ├── clients               dynamic: a process a connection
-//! │   └── door                  accepts
+//! ├── http                      one_for_one. Stops last, so that health probes keep working
+//! │   ├── clients               dynamic: one process per connection
+//! │   └── door                  accepts connections
 //! ├── disc                      one_for_one
-//! │   ├── committer             the log's committer at work: killed, it goes on on another thread
-//! │   ├── preparer              keeps the log's segments ready; in the same way
-//! │   ├── loading               watches the tables being loaded, until all are there
-//! │   ├── checkpoints           makes them when the log has grown
-//! │   ├── rows                  writes changed rows of tables on disc only
-//! │   └── compaction            drops what they have overwritten
+//! │   ├── committer             runs the log's committer; restarts on a new thread if killed
+//! │   ├── preparer              preallocates log segments; restarts the same way
+//! │   ├── loading               waits until all tables are loaded
+//! │   ├── checkpoints           writes a checkpoint when the log has grown
+//! │   ├── rows                  flushes changed rows of disk-only tables
+//! │   └── compaction            discards overwritten rows
 //! ├── tables                    one_for_one
 //! │   ├── expiry                deletes expired rows
-//! │   ├── subscriptions         ends forgotten ones
-//! │   └── snapshots             closes overdue ones
-//! ├── metrics                   notes them once a minute
-//! ├── alarms                    raises and clears them
+//! │   ├── subscriptions         ends abandoned subscriptions
+//! │   └── snapshots             closes overdue snapshots
+//! ├── metrics                   records metrics once per minute
+//! ├── alarms                    raises and clears alarms
 //! ├── line                      see `mnemon_line`
 //! ├── erlang                    see `mnemon_erlang`
 //! └── resp                      one_for_one
-//!     ├── heartbeat             the time, memory, clients that must go
-//!     ├── postman-N             on each I/O thread: tells its clients of messages
-//!     ├── clients               dynamic: a process a client
-//!     └── door                  accepts
+//!     ├── heartbeat             updates the time, checks memory, disconnects clients
+//!     ├── postman-N             one per I/O thread: delivers messages to its clients
+//!     ├── clients               dynamic: one process per client
+//!     └── door                  accepts connections
 //! ```
 //!
-//! What must stay true: no process owns what must outlive it. Rows, the log, listeners and I/O threads stand beside the tree,
-//! so each process can be killed, and all that clients see of it is a connection that ends. A plain read or write asks none.
+//! Invariant: no process owns state that must outlive it. Rows, the log, listeners and I/O threads live
+//! outside the tree, so any process can be killed and clients see at most a closed connection. Ordinary reads
+//! and writes do not call any process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,17 +40,17 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Restarts that each of the node's supervisors bears in [`RESTARTS_WITHIN`]: the parts do not depend on one another, so
-/// several may fail at once without anything being wrong with the whole.
+/// Restarts that each supervisor allows within [`RESTARTS_WITHIN`]. The limit is high because the parts are
+/// independent, so several may fail at once while the node as a whole is healthy.
 pub(crate) const RESTARTS: u32 = 20;
 pub(crate) const RESTARTS_WITHIN: Duration = Duration::from_secs(10);
-/// How often the root is started again within [`ROOTS_WITHIN`].
+/// Maximum number of root restarts within [`ROOTS_WITHIN`].
 const ROOTS: usize = 3;
 const ROOTS_WITHIN: Duration = Duration::from_secs(60);
 /// How long a part may take to stop.
 const STOP_WITHIN: Duration = Duration::from_secs(30);
 
-/// The tree that runs.
+/// The running supervision tree.
 pub(crate) struct Tree {
     system: System,
     root: Arc<Mutex<Supervisor>>,
@@ -63,10 +64,10 @@ pub(crate) fn supervisor() -> SupervisorSpec {
 }
 
 impl Tree {
-    /// Starts the children in this order, under a root.
+    /// Starts the children in order under a root supervisor.
     ///
     /// # Errors
-    /// What one of them said; nothing runs then.
+    /// The error of the child that failed to start. No child is left running.
     pub(crate) async fn start(system: &System, children: Vec<ChildSpec>) -> mnemon_otp::Result<Self> {
         let spec = children.into_iter().fold(supervisor().name("node"), SupervisorSpec::child);
         let root = Arc::new(Mutex::new(spec.clone().start(system).await?));
@@ -80,17 +81,17 @@ impl Tree {
         let root = self.root.lock().clone();
         match tokio::time::timeout(STOP_WITHIN, root.terminate_child(id)).await {
             Ok(Ok(()) | Err(mnemon_otp::Error::ChildNotFound(_))) => {}
-            Ok(Err(cause)) => tracing::warn!(id, %cause, "a part of the node did not stop in order"),
+            Ok(Err(cause)) => tracing::warn!(id, %cause, "a part of the node did not stop cleanly"),
             Err(_) => tracing::warn!(id, "a part of the node did not stop in time"),
         }
     }
 
-    /// Nothing starts the root again from now on.
+    /// Disables restarts of the root.
     pub(crate) fn unguard(&self) {
         self.guardian.abort();
     }
 
-    /// Stops what programs have started beside the tree, while all that they use still works.
+    /// Stops the embedding program's processes, while the node services that they use are still running.
     pub(crate) async fn stop_others(&self) {
         let (system, root) = (&self.system, self.root.lock().pid());
         let tops = system.tree().into_iter().map(|tree| tree.process.pid);
@@ -108,7 +109,7 @@ impl Tree {
         }
     }
 
-    /// Stops what is left.
+    /// Stops all remaining processes.
     pub(crate) async fn stop(&self) {
         self.unguard();
         let left = self.system.shutdown(STOP_WITHIN).await;
@@ -117,7 +118,7 @@ impl Tree {
         }
     }
 
-    /// Waits until the tree has failed for good, and says why. Without end where it never does.
+    /// Waits until the tree fails permanently and returns the reason. May never complete.
     pub(crate) fn failed(&self) -> impl Future<Output = String> + Send + use<> {
         let mut failure = self.failure.clone();
         async move {
@@ -130,7 +131,7 @@ impl Tree {
         }
     }
 
-    /// Whether the tree has failed for good.
+    /// Watches for a permanent failure of the tree.
     pub(crate) fn failure(&self) -> watch::Receiver<Option<String>> {
         self.failure.clone()
     }
@@ -143,7 +144,7 @@ impl Drop for Tree {
     }
 }
 
-/// Starts the root again when it ends: nobody in the tree can.
+/// Restarts the root supervisor when it exits, which no process inside the tree can do.
 async fn guard(
     system: System,
     spec: SupervisorSpec,
@@ -157,22 +158,19 @@ async fn guard(
         let now = Instant::now();
         starts.retain(|start| now.duration_since(*start) < ROOTS_WITHIN);
         let cause = if starts.len() >= ROOTS {
-            format!(
-                "the root of the processes has ended {} times in a minute, at last with {reason}",
-                ROOTS + 1
-            )
+            format!("the root supervisor exited {} times in a minute, most recently with {reason}", ROOTS + 1)
         } else {
-            tracing::error!(%reason, "the root of the node's processes has ended; it is started again");
+            tracing::error!(%reason, "the root supervisor exited; restarting it");
             starts.push(now);
             match spec.clone().start(&system).await {
                 Ok(again) => {
                     *root.lock() = again;
                     continue;
                 }
-                Err(cause) => format!("the node's processes could not be started again: {cause}"),
+                Err(cause) => format!("the node's processes could not be restarted: {cause}"),
             }
         };
-        tracing::error!(cause, "the node serves no longer");
+        tracing::error!(cause, "the node has stopped serving");
         failed.send_replace(Some(cause));
         return;
     }

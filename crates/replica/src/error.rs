@@ -1,33 +1,34 @@
-//! What can go wrong with a member of a group.
+//! Errors of a group member.
 
 use mnemon_disc::DiscError;
 use mnemon_store::StoreError;
 
-/// Why a member could not begin, or had to end.
+/// The reason why a member could not start or had to stop.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum GroupError {
     /// The directory belongs to a member already.
-    #[error("this node is a member of a cluster already")]
+    #[error("this node is already a member of a cluster")]
     AlreadyMember,
     /// The directory belongs to no member.
-    #[error("this node is no member of a cluster yet; let it found one or join one")]
+    #[error("this node is not a member of a cluster yet; found or join one first")]
     NotMember,
-    /// What is kept of the group cannot be read.
+    /// The group's stored state cannot be read.
     #[error(
-        "this node's copy of the cluster's tables is damaged: {0}; move its directory away, and the node joins anew"
+        "this node's copy of the cluster's tables is damaged: {0}; move its directory away so that \
+         the node rejoins as a new member"
     )]
     Damaged(String),
-    /// The disc.
+    /// A disk error.
     #[error(transparent)]
     Disc(DiscError),
-    /// The operating system gives no thread.
-    #[error("no thread can be started: {0}")]
+    /// A thread could not be spawned.
+    #[error("cannot start a thread: {0}")]
     Thread(std::io::Error),
-    /// The tables.
+    /// A store error.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The consensus library has refused a setting.
-    #[error("the group cannot begin: {0}")]
+    /// The Raft library rejected the configuration.
+    #[error("cannot start the Raft group: {0}")]
     Raft(#[from] raft::Error),
 }

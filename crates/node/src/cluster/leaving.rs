@@ -1,4 +1,4 @@
-//! Members that go: a node that leaves, one that the others let go, and one that finds out that it was.
+//! Member removal: leaving the cluster, forgetting a lost node, and detecting this node's own removal.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -15,12 +15,12 @@ use super::peers::Peers;
 use super::service::{Reply, Request, decode, encode};
 use super::{ClusterStatus, State, announce, hand_over, membership};
 
-/// How long an operator waits for it.
+/// Timeout for committing the removal.
 const LEAVE_WITHIN: Duration = Duration::from_secs(8);
-/// How long the others may take to get this node's tables before the operator is told to ask again.
+/// How long to wait for this node's tables to move before asking the operator to retry.
 const GIVE_AWAY_WITHIN: Duration = Duration::from_secs(1);
 const ASK_EVERY: Duration = Duration::from_millis(200);
-/// How long nobody has led when a node asks whether it is still a member, and how often it does.
+/// How long the main group must be leaderless before a node asks whether it is still a member.
 const SILENCE_MS: u64 = 3_000;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -29,19 +29,20 @@ pub(super) fn refused(error: &str, message: impl Into<String>) -> Failure {
 }
 
 fn joining() -> Failure {
-    refused("JOINING", "this node is still joining its cluster; try again when it is ready")
+    refused("JOINING", "this node is still joining its cluster; retry when it is ready")
 }
 
 fn partitions_moving(count: usize) -> Failure {
-    refused("MOVING", format!("other nodes are still getting {count} partitions; ask again"))
+    refused("MOVING", format!("{count} partitions are still moving to other nodes; retry shortly"))
 }
 
 fn not_ready(cause: NotReady) -> Failure {
     match cause {
         NotReady::Partitions(count) => partitions_moving(count),
-        NotReady::Loading(nodes) => {
-            refused("MOVING", format!("eventual tables are still loading on {}; ask again", nodes.join(", ")))
-        }
+        NotReady::Loading(nodes) => refused(
+            "MOVING",
+            format!("eventual tables are still loading on {}; retry shortly", nodes.join(", ")),
+        ),
         NotReady::Unconfirmed(nodes) => {
             let message = format!(
                 "this node is still a member: its writes to eventual tables are not confirmed by {}. Check that those nodes are up, then retry",
@@ -98,7 +99,8 @@ impl ClusterStatus {
         Err(refused("NOQUORUM", format!("this node is still a member: {last}")))
     }
 
-    /// Refuses to leave voters behind of which no majority is up: they could not even agree to forget the others.
+    /// Refuses to leave if the remaining voters would lack a quorum. They could not even forget the nodes
+    /// that are down.
     fn check_quorum_without(&self, main: &RaftReplica) -> Result<(), Failure> {
         let (own, now, absent) =
             (main.membership().member, main.status().borrow().clone(), self.peers.absent());
@@ -109,13 +111,14 @@ impl ClusterStatus {
             return Ok(());
         }
         let message = format!(
-            "this node is still a member: without it no majority would be up. First start {}, or remove what is gone for good with `mnemon ctl forget`",
+            "this node is still a member: the remaining nodes would have no quorum. First start {}, \
+             or remove permanently lost nodes with `mnemon ctl forget`",
             down.join(", ")
         );
         Err(refused("NOQUORUM", message))
     }
 
-    /// Gives the tables that this node has with some others to nodes that stay.
+    /// Moves this node's replicas to the remaining nodes.
     async fn give_away(&self, main: &RaftReplica) -> Result<(), Failure> {
         let own = self.peers.own().0;
         let placed = main.groups().borrow().clone();
@@ -124,8 +127,9 @@ impl ClusterStatus {
         let last: Vec<String> = last.filter(|table| !is_partition(table)).collect();
         if !last.is_empty() {
             let last = last.join(", ");
-            let message =
-                format!("only this node has {last}; give them to others first, with T.COPY ADD or T.PLACE");
+            let message = format!(
+                "only this node has {last}; first copy them to another node with T.COPY ADD or T.PLACE"
+            );
             return Err(refused("LASTCOPY", message));
         }
         self.give_partitions_away().await?;
@@ -143,15 +147,17 @@ impl ClusterStatus {
                 return Ok(());
             }
             if Instant::now() >= until {
-                let message =
-                    format!("other nodes are still getting the rows of {}; ask again", tables.join(", "));
+                let message = format!(
+                    "the rows of {} are still moving to other nodes; retry shortly",
+                    tables.join(", ")
+                );
                 return Err(refused("MOVING", message));
             }
             sleep(ASK_EVERY).await;
         }
     }
 
-    /// Tells the others that this node is leaving, and has them take its partitions.
+    /// Announces that this node is leaving and waits for its partitions to move.
     async fn give_partitions_away(&self) -> Result<(), Failure> {
         let left = || {
             let all = self.catalog.everything_partitioned();
@@ -175,7 +181,7 @@ impl ClusterStatus {
         Ok(())
     }
 
-    /// Has the members let another one go that will not come back.
+    /// Removes a permanently lost node from the cluster.
     pub(crate) async fn forget(&self, name: &str) -> Result<(), Failure> {
         let member = self.present()?;
         let now = member.status().borrow().clone();
@@ -185,19 +191,24 @@ impl ClusterStatus {
             return Err(refused("NONODE", message));
         };
         if found.number == member.membership().member || self.peers.is_connected(found.number) {
-            let message = format!("node {name:?} runs; `mnemon ctl leave` on it lets it go in good order");
+            let message =
+                format!("node {name:?} is running; run `mnemon ctl leave` on it to remove it cleanly");
             return Err(refused("RUNNING", message));
         }
-        let Some(main) = self.copies.get(MAIN) else { return Err(refused("NOQUORUM", "this node stops")) };
+        let Some(main) = self.copies.get(MAIN) else {
+            return Err(refused("NOQUORUM", "this node is stopping"));
+        };
         match membership::remove(&main, found.number).await {
             Reply::Gone => Ok(()),
             Reply::Refused(cause) | Reply::Later(cause) => Err(refused("NOQUORUM", cause)),
-            _ => Err(refused("ERR", "another node's answer makes no sense; is it of this version?")),
+            _ => {
+                Err(refused("ERR", "unexpected reply from another node; check that it runs the same version"))
+            }
         }
     }
 }
 
-/// Asks the other members one after the other until one answers.
+/// Tries the other members in order and returns the first reply.
 async fn ask_any(peers: &Peers, now: &Status, own: u64, request: &Request) -> Option<Reply> {
     for member in now.members.iter().filter(|member| member.number != own) {
         let asked = peers.links().call_address(&member.address, encode(request), LEAVE_WITHIN).await;
@@ -210,7 +221,7 @@ async fn ask_any(peers: &Peers, now: &Status, own: u64, request: &Request) -> Op
     None
 }
 
-/// Ends the node's part when the others have let it go while it was away.
+/// Detects that this node was removed while it was down or unreachable, and publishes `State::Removed`.
 pub(super) async fn notice_removal(
     peers: Weak<Peers>,
     member: watch::Receiver<Option<Arc<RaftReplica>>>,
@@ -228,8 +239,9 @@ pub(super) async fn notice_removal(
             ask_any(&peers, &now, number, &Request::IsMember { group: MAIN, number }).await
         {
             hand_over_after_removal(&peers, &now.members).await;
-            let cause = "the other nodes have removed this one from the cluster. Its tables are theirs now; to let it join as a new one, move \
-                         the directory `cluster` out of its data directory and start it with --join";
+            let cause = "this node was removed from the cluster, and its tables now belong to the other nodes. To \
+             rejoin as a new node, move the directory `cluster` out of its data directory and start \
+             it with --join";
             announce(&tell, State::Removed(cause.to_owned()));
             return;
         }

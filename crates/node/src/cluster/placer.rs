@@ -1,4 +1,4 @@
-//! Tables that some nodes have, from the side of those who make and use them: which nodes that are, and what is asked of them.
+//! Table placement for callers: chooses the nodes for a table and sends requests to them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,15 +15,15 @@ use super::group_links::{GroupCopy, MAIN};
 use super::groups::GroupController;
 use super::service::{Reply, Request, decode, encode};
 
-/// How long a new group may take until its nodes have it.
+/// Timeout for a new group to start on its nodes.
 const SETTLE_WITHIN: Duration = Duration::from_secs(10);
-/// How long a node may take to make a table.
+/// Timeout for creating a table on another node.
 const CREATE_WITHIN: Duration = Duration::from_secs(30);
-/// How long a forwarded command may run. That its node is gone is noticed earlier.
+/// Timeout for a forwarded command. A node failure is detected sooner.
 pub(super) const RUN_WITHIN: Duration = Duration::from_secs(600);
 pub(super) const ASK_EVERY: Duration = Duration::from_millis(100);
 
-/// What this node knows of the groups that some nodes have.
+/// This node's view of the groups that are placed on specific nodes.
 pub(super) struct ClusterTables {
     pub(super) controller: GroupController,
 }
@@ -46,12 +46,12 @@ impl ClusterTables {
         Ok(main)
     }
 
-    /// The nodes of a group that can be reached, this one left out.
+    /// The reachable nodes of a group, excluding this node.
     pub(super) fn reachable(&self, group: u32) -> Vec<NodeId> {
         let nodes = self.controller.nodes_of(group).unwrap_or_default();
         let others = nodes.into_iter().map(NodeId).filter(|node| *node != self.controller.peers.own());
         let mut nodes: Vec<NodeId> = others.filter(|node| self.controller.peers.can_reach(*node)).collect();
-        // A connection that ends under a request leaves its outcome unknown.
+        // Try stopping nodes last: if the connection closes during a request, its outcome is unknown.
         nodes.sort_by_key(|node| self.controller.peers.stopping.has(*node));
         nodes
     }
@@ -59,22 +59,25 @@ impl ClusterTables {
     pub(super) fn refusal(&self, group: u32) -> String {
         let nodes = self.nodes(group);
         if nodes.is_empty() {
-            return "all nodes that had the table are gone for good, and its rows with them; drop it with T.DROP, or restore it from a backup".to_owned();
+            return "all nodes that had the table are permanently gone, and its rows are lost; drop it with \
+             T.DROP, or restore it from a backup"
+                .to_owned();
         }
         format!(
-            "none of the nodes that have the table can be reached: {}; start one or mend the network",
+            "none of the nodes that have the table can be reached: {}; start one of them or check the \
+             network",
             nodes.join(", ")
         )
     }
 }
 
-/// As many copies as there are nodes, and one more with each that joins.
+/// The replica count that means one replica on every node, including nodes that join later.
 const ALL_NODES: u16 = u16::MAX;
 
-/// The nodes that a table is to have, the one that founds their group first. `placed`: the groups that keep their tables in the same way.
+/// Chooses the nodes for a table, founder first. `placed` holds the existing groups with the same storage.
 ///
 /// # Errors
-/// `BadSchema` when the cluster has not got them.
+/// `BadSchema` when the cluster lacks the requested nodes.
 fn chosen(
     placement: &Placement,
     members: &[Member],
@@ -100,14 +103,14 @@ fn chosen(
             Ok((wanted.iter().map(node).collect::<Result<_, _>>()?, None))
         }
         Placement::Count(count) => {
-            // Tables with as many copies are on the same nodes, so that one transaction can be on them.
+            // Tables with the same replica count share a group, so that a transaction can span them.
             if let Some(known) = with_copies(*count) {
                 return Ok((known.nodes.clone(), Some(*count)));
             }
             if usize::from(*count) > members.len() {
                 let has = members.len();
                 return Err(TableError::BadSchema(format!(
-                    "{count} copies need as many nodes, and the cluster has {has}: {}",
+                    "{count} copies need as many nodes, but the cluster has {has}: {}",
                     names()
                 )));
             }
@@ -122,11 +125,11 @@ fn chosen(
             nodes.sort_by_key(|node| (*node != own, !can_reach(*node)));
             Ok((with_copies(ALL_NODES).map_or(nodes, |known| known.nodes.clone()), Some(ALL_NODES)))
         }
-        _ => Err(TableError::BadSchema("a table of one node has no group".to_owned())),
+        _ => Err(TableError::BadSchema("a local table has no replica group".to_owned())),
     }
 }
 
-/// Waits until this node's copy serves, and all others that can be reached have one.
+/// Waits until the local replica is serving and all reachable nodes have a replica.
 async fn settled(controller: &GroupController, group: u32, nodes: &[u128]) -> Result<GroupCopy, TableError> {
     let until = Instant::now() + SETTLE_WITHIN;
     loop {
@@ -143,8 +146,7 @@ async fn settled(controller: &GroupController, group: u32, nodes: &[u128]) -> Re
             }
         }
         if Instant::now() >= until {
-            let cause =
-                "the nodes that are to have the table have not agreed on it in time; try again".to_owned();
+            let cause = "timed out waiting for the table's nodes to form a replica group; retry".to_owned();
             return Err(StoreError::NoQuorum(cause).into());
         }
         sleep(ASK_EVERY).await;
@@ -166,7 +168,7 @@ impl Placer for ClusterTables {
                 let copy = settled(controller, number, &nodes).await?;
                 return Ok(GroupPlace { number, here: Some(copy.member) });
             }
-            // Its first node may be away. Then the table cannot be made.
+            // The table cannot be created while the group's first node is down.
             let mut groups = main.member.groups();
             let is_founded =
                 |groups: &BTreeMap<u32, Placed>| groups.get(&number).is_some_and(|placed| placed.is_founded);
@@ -174,7 +176,8 @@ impl Placer for ClusterTables {
             match founded {
                 Ok(_) => Ok(GroupPlace { number, here: None }),
                 Err(_) => {
-                    let cause = "the first of the nodes that are to have the table does not answer; start it, or name others";
+                    let cause = "the first node in the table's placement does not respond; start it, or choose \
+                     other nodes";
                     Err(StoreError::NoQuorum(cause.to_owned()).into())
                 }
             }
@@ -221,7 +224,7 @@ impl Placer for ClusterTables {
             others.retain(|_, placed| placed.in_ram == now.in_ram);
             let can_reach = |node| controller.peers.can_reach(NodeId(node));
             let (nodes, copies) = chosen(&placement, &this.members(), &others, can_reach, own)?;
-            // A node that has the rows already needs not get them.
+            // List the nodes that already have the rows first. They need no transfer.
             let stays = |node: &u128| now.nodes.contains(node);
             let (mut kept, new): (Vec<u128>, Vec<u128>) = nodes.into_iter().partition(stays);
             kept.extend(new);
@@ -248,8 +251,8 @@ impl Placer for ClusterTables {
             (self.controller.peers.links().clone(), table.to_owned(), placement.to_string());
         Box::pin(async move {
             let Some(node) = both.first() else {
-                let cause =
-                    "none of the new nodes has its rows; let one of them have a copy first, with T.COPY ADD";
+                let cause = "none of the new nodes has its rows; first add a copy on one of them with T.COPY \
+                     ADD";
                 return Err(TableError::Unsupported { table, cause });
             };
             let request = encode(&Request::PlaceTable { table, placement });
@@ -257,7 +260,7 @@ impl Placer for ClusterTables {
                 Ok(Some(Reply::Taken)) => Ok(()),
                 Ok(Some(Reply::Refused(cause))) => Err(TableError::Elsewhere(cause)),
                 Ok(Some(Reply::OutcomeUnknown(cause))) => Err(StoreError::OutcomeUnknown(cause).into()),
-                Ok(_) => Err(TableError::Elsewhere("the other node's answer makes no sense".to_owned())),
+                Ok(_) => Err(TableError::Elsewhere("unexpected reply from the other node".to_owned())),
                 Err(cause) => Err(StoreError::OutcomeUnknown(cause.to_string()).into()),
             }
         })
@@ -302,7 +305,7 @@ impl Placer for ClusterTables {
     }
 
     fn is_to_be_here(&self, group: u32) -> bool {
-        // While an eventual partition loads here, its other replicas are asked.
+        // While an eventual partition is loading here, requests go to its other replicas.
         let own = self.controller.peers.own().0;
         self.controller.catalog.eventual_partition(group).is_none()
             && self.controller.nodes_of(group).is_some_and(|nodes| nodes.contains(&own))

@@ -1,7 +1,7 @@
-//! A majority that is lost for good: one survivor goes on alone, because an operator says so.
+//! Forced recovery after permanent quorum loss: an operator makes one survivor the only member.
 //!
-//! What must stay true: nothing of this happens by itself, nor while a majority may still come to a decision. The others, should they come
-//! back, find out that they are no members any more.
+//! Invariants: recovery never starts automatically, nor while a quorum may still commit. Former members that
+//! return detect that they were removed.
 
 use std::time::Duration;
 
@@ -14,16 +14,16 @@ use super::ClusterStatus;
 use super::leaving::refused;
 use super::service::{Reply, Request, decode, encode};
 
-/// How long a survivor is waited for that is asked what it has.
+/// Timeout for asking a survivor for its last log entry.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// How long this node may take until it leads alone.
+/// Timeout for this node to become the sole leader.
 const RECOVER_WITHIN: Duration = Duration::from_secs(8);
-/// How long the others may take to show that there is a majority.
+/// How long to wait for evidence that a quorum still exists.
 const AGREE_WITHIN: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 impl ClusterStatus {
-    /// What each member has that can be reached.
+    /// Reports the last log entry of each reachable member.
     pub(crate) async fn recovery(&self) -> Result<Recovery, Failure> {
         let member = self.present()?;
         let own = member.membership().member;
@@ -51,7 +51,7 @@ impl ClusterStatus {
         Ok(Recovery { members, without_copy: self.catalog.remote_tables() })
     }
 
-    /// Lets the cluster go on with this node alone.
+    /// Makes this node the cluster's only member.
     pub(crate) async fn recover(&self, keep: &str) -> Result<(), Failure> {
         let member = self.present()?;
         let own = member.membership().member;
@@ -61,13 +61,14 @@ impl ClusterStatus {
         };
         let this = name(&member.status().borrow());
         if this != keep {
-            let message = format!("this is node {this:?}; ask {keep:?} itself to go on alone");
+            let message = format!("this is node {this:?}; send the recover command to {keep:?}");
             return Err(refused("OTHERNODE", message));
         }
         let is_alone = member.status().borrow().voters == [own];
         let agreed = tokio::time::timeout(AGREE_WITHIN, member.read()).await;
         if !is_alone && matches!(agreed, Ok(Ok(()))) {
-            let message = "most nodes of the cluster ran a moment ago, and nothing is lost; if they have just failed, try again in some seconds; `mnemon ctl forget` lets others go";
+            let message = "the cluster had a quorum a moment ago, so nothing is lost; if nodes have just failed, \
+             retry in a few seconds; to remove single nodes, use `mnemon ctl forget`";
             return Err(refused("HASQUORUM", message));
         }
         let until = Instant::now() + RECOVER_WITHIN;
@@ -81,6 +82,6 @@ impl ClusterStatus {
             }
             sleep(LOOK_EVERY).await;
         }
-        Err(refused("NOQUORUM", "this node does not lead yet; ask again"))
+        Err(refused("NOQUORUM", "this node is not the leader yet; retry shortly"))
     }
 }

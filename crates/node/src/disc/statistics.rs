@@ -1,4 +1,4 @@
-//! How the data directory is doing, for metrics, `ctl status` and `/readyz`.
+//! Data directory statistics for metrics, `ctl status` and `/readyz`.
 
 #[cfg(feature = "http")]
 use mnemon_disc::log::LATENCY_CLASSES;
@@ -22,13 +22,13 @@ pub(super) struct History {
 #[derive(Debug)]
 pub(super) struct Made {
     pub(super) report: CheckpointReport,
-    /// When, by the ticker of the data directory.
+    /// Completion time, on the data directory's monotonic clock.
     pub(super) ended_us: u64,
     pub(super) took_us: u64,
 }
 
 impl Disc {
-    /// What there is to tell. Takes short locks of the log.
+    /// Collects the statistics. Briefly locks the log.
     #[cfg(feature = "http")]
     pub(crate) fn facts(&self) -> DiscStatistics {
         let (status, statistics) = (self.log.status(), self.log.statistics());
@@ -71,11 +71,13 @@ impl Disc {
         let status = self.log.status();
         if let Some(cause) = status.failure {
             return Some(format!(
-                "the log failed ({cause}); reads go on, restart the node when the disc is mended"
+                "the log failed ({cause}); reads still work; fix the disk and restart the node"
             ));
         }
         let cause = status.no_space?;
-        Some(format!("no room for the log to grow ({cause}); reads go on, and writes do when space is freed"))
+        Some(format!(
+            "no disk space for the log ({cause}); reads still work, and writes resume when space is freed"
+        ))
     }
 
     pub(super) fn note_checkpoint(&self, began_us: u64, report: Option<CheckpointReport>) {

@@ -1,11 +1,11 @@
-//! Requests that have waited too long: whom they wait for, and what their callers are told.
+//! Fails requests that have timed out, with an explanation of the cause.
 
 use std::sync::atomic::Ordering;
 
 use super::Engine;
 
 impl Engine {
-    /// Tells those that have waited since before this time.
+    /// Fails the requests that have been waiting since before `time_ms`.
     pub(super) fn fail_before(&mut self, time_ms: u64) {
         let shared = self.around.shared.clone();
         if self.reads.are_older_than(time_ms) || shared.proposals.lock().are_older_than(time_ms) {
@@ -16,7 +16,7 @@ impl Engine {
         }
     }
 
-    /// What keeps the group from agreeing, for those who have waited for it.
+    /// Describes why the group cannot commit, for use in error messages.
     pub(super) fn missing(&self) -> String {
         let voters = &self.member.voters().voters;
         let silent: Vec<String> = voters
@@ -29,24 +29,25 @@ impl Engine {
             })
             .collect();
         if let Some(cause) = self.journal.lacks_room() {
-            return format!("the disc takes no more: {cause}; free space on it");
+            return format!("the disk is full: {cause}; free space on it");
         }
         if voters.is_empty() {
-            return "this node has joined, and has not got the tables yet; do most of the others run?"
+            return "this node has joined but has not received the tables yet; check that a quorum of the \
+             other nodes is running"
                 .to_owned();
         }
         let need = voters.len() / 2 + 1;
         if silent.is_empty() {
             return format!(
-                "the nodes have not agreed in time, of which {need} of {} are needed; try again",
+                "timed out waiting for a quorum ({need} of {} voting nodes); try again",
                 voters.len()
             );
         }
         let have = voters.len() - silent.len();
         let silent = silent.join(", ");
         format!(
-            "{need} of {} voting nodes are needed and this one reaches {have}; missing: {silent}. Start them or mend the network; \
-             dirty reads still answer",
+            "{need} of {} voting nodes are needed and this one reaches {have}; missing: {silent}. \
+             Start them or check the network; dirty reads still work",
             voters.len()
         )
     }

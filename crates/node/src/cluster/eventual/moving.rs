@@ -1,6 +1,6 @@
-//! Moving an eventual partition to other nodes, for the node that leads the cluster.
+//! Moves an eventual partition to other nodes. Runs on the main group's leader.
 //!
-//! What must stay true: a replica is removed when those that stay have its rows, or when its node is lost.
+//! Invariant: a replica is removed only after the remaining replicas have its rows, or when its node is lost.
 
 use std::time::Duration;
 
@@ -15,18 +15,18 @@ use crate::cluster::group_links::MAIN;
 use crate::cluster::groups::GroupController;
 use crate::cluster::service::{Reply, Request, decode, encode};
 
-/// How long new replicas are waited for at a time. They go on loading after that.
+/// How long one attempt waits for new replicas. They continue loading after the timeout.
 const LOAD_WITHIN: Duration = Duration::from_secs(60);
 
 impl GroupController {
-    /// Lets these nodes have a partition, and no others. `is_lost`: a node that is not waited for.
+    /// Places a partition on exactly `nodes`. Does not wait for nodes for which `is_lost` returns true.
     pub(in crate::cluster) async fn move_eventual(
         &self,
         group: u32,
         nodes: &[String],
         is_lost: impl Fn(NodeId) -> bool,
     ) -> Result<(), String> {
-        let current = || self.catalog.eventual_partition(group).ok_or("it was dropped");
+        let current = || self.catalog.eventual_partition(group).ok_or("the partition was dropped");
         let before = current()?;
         let present = self.replicas_of(&before).into_iter().filter(|replica| !is_lost(replica.node));
         let present: Vec<String> = present.map(|replica| replica.name).collect();
@@ -37,23 +37,23 @@ impl GroupController {
             self.replicas_of(&between).into_iter().partition(|replica| nodes.contains(&replica.name));
         staying.retain(|replica| self.peers.can_reach(replica.node));
         if staying.is_empty() {
-            return Err("no node can be reached that is to have it".to_owned());
+            return Err("none of the target nodes is reachable".to_owned());
         }
         let until = Instant::now() + LOAD_WITHIN;
         for replica in &staying {
             while !self.has_rows(group, replica, &going).await {
                 let is_any_away = going.iter().chain([replica]).any(|of| !self.peers.can_reach(of.node));
                 if is_any_away || Instant::now() >= until || current()?.replicas != between.replicas {
-                    return Err(format!("node {} has not got its rows yet", replica.name));
+                    return Err(format!("node {} is still loading the partition", replica.name));
                 }
                 sleep(PAUSE / 4).await;
             }
         }
-        // Another node may lead by now, and have decided otherwise.
-        let main = self.copies.get(MAIN).ok_or("this node stops")?.member;
+        // Another node may have become leader and chosen a different placement.
+        let main = self.copies.get(MAIN).ok_or("this node is stopping")?.member;
         main.read().await.map_err(|cause| cause.to_string())?;
         if main.leader() != Some(main.membership().member) || current()?.replicas != between.replicas {
-            return Err("another node has taken the move over".to_owned());
+            return Err("another node has taken over the move".to_owned());
         }
         self.place_on(&between, nodes).await
     }
