@@ -69,4 +69,3 @@ mod spring;
 #[cfg(target_os = "linux")]
 mod suspend;
 mod tidy;
-mod words;
