@@ -145,7 +145,7 @@ impl Drop for Cluster {
     }
 }
 
-fn start(data: &Path, name: &str, address: &str, flags: &[&str]) -> Running {
+pub(crate) fn start(data: &Path, name: &str, address: &str, flags: &[&str]) -> Running {
     start_in(Vec::new(), data, name, address, flags)
 }
 
@@ -162,7 +162,7 @@ fn start_in(
     Running::start(command.args(["--cluster", address]).args(flags))
 }
 
-fn cluster_address(node: &Running) -> String {
+pub(crate) fn cluster_address(node: &Running) -> String {
     let line = node.banner().lines().find_map(|line| line.trim().strip_prefix("cluster "));
     line.expect("the banner has the address").trim().to_owned()
 }
@@ -437,33 +437,6 @@ fn nodes_of_one_network_find_each_other_without_any_address() {
     nodes.iter().for_each(|node| wait_until(|| is_ready(node)));
     ask::<()>(&mut connect(nodes[0].address()).unwrap(), &["T.CREATE", "shared", "COPIES", "all"]).unwrap();
     for node in &nodes {
-        ask::<()>(&mut connect(node.address()).unwrap(), &["T.READ", "shared", "1"]).unwrap();
-    }
-}
-
-#[test]
-fn founders_look_for_a_cluster_among_all_that_can_be_found() {
-    let place = place("founders");
-    let found = place.join("found");
-    std::fs::create_dir_all(&place).unwrap();
-    let start_two = |names: [&str; 2]| {
-        let free = || TcpListener::bind("127.0.0.1:0").unwrap();
-        let listeners = [free(), free()];
-        let addresses = listeners.map(|listener| listener.local_addr().unwrap().to_string());
-        // Use different host names, because a service also lists the founders.
-        let known = std::fs::read_to_string(&found).unwrap_or_default();
-        let new: String = addresses.iter().map(|at| at.replace("127.0.0.1", "localhost") + "\n").collect();
-        std::fs::write(&found, known + &new).unwrap();
-        let (list, discover) = (addresses.join(","), format!("file:{}", found.display()));
-        let flags = ["--expect", "2", "--join", &list, "--discover", &discover];
-        let nodes = [0, 1].map(|at| start(&place.join(names[at]), names[at], &addresses[at], &flags));
-        nodes.iter().for_each(|node| wait_until(|| is_ready(node)));
-        nodes
-    };
-    let first = start_two(["n1", "n2"]);
-    let second = start_two(["n3", "n4"]);
-    ask::<()>(&mut connect(first[0].address()).unwrap(), &["T.CREATE", "shared", "COPIES", "all"]).unwrap();
-    for node in first.iter().chain(&second) {
         ask::<()>(&mut connect(node.address()).unwrap(), &["T.READ", "shared", "1"]).unwrap();
     }
 }

@@ -13,6 +13,8 @@ mod crash;
 mod data;
 mod deploy;
 #[cfg(unix)]
+mod discovery;
+#[cfg(unix)]
 mod erlang;
 #[cfg(unix)]
 mod eventual;

@@ -121,6 +121,9 @@ impl Entering {
                 match self.peers.links().call_address(address, request.clone(), ANSWER_WITHIN).await {
                     // All nodes may be given the same list.
                     Err(ClusterError::Itself { .. }) if addresses.len() > 1 => {}
+                    Err(ClusterError::Itself { .. }) if !self.join.contains(address) => {
+                        causes.push("discovery has found only this node".to_owned());
+                    }
                     Ok((peer, reply)) => match decode(&reply) {
                         Some(Reply::Joined { cluster, number, members }) => {
                             let membership = Membership { cluster, member: number };
