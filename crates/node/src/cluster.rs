@@ -197,6 +197,13 @@ pub(crate) struct Cluster {
     path: PathBuf,
 }
 
+fn timing(settings: &ClusterSettings, snapshot_bytes: u64) -> Timing {
+    let usual = Timing::default();
+    let patience = settings.quorum_wait.unwrap_or(usual.patience);
+    let busy_poll = settings.busy_poll.unwrap_or(usual.busy_poll);
+    Timing { snapshot_bytes, patience, busy_poll, ..usual }
+}
+
 impl Cluster {
     /// Opens the cluster listener and starts joining. Use [`Cluster::entered`] to wait for the result.
     ///
@@ -233,10 +240,7 @@ impl Cluster {
         let (tell, state) = watch::channel(State::Entering("the node is still starting".to_owned()));
         let (give, member) = watch::channel(None);
         let copies = Arc::new(Copies::new(&path));
-        let usual = Timing::default();
-        let patience = settings.quorum_wait.unwrap_or(usual.patience);
-        let busy_poll = settings.busy_poll.unwrap_or(usual.busy_poll);
-        let timing = Timing { snapshot_bytes, patience, busy_poll, ..usual };
+        let timing = timing(&settings, snapshot_bytes);
         let controller = GroupController {
             peers: peers.clone(),
             copies: copies.clone(),

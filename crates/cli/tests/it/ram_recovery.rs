@@ -20,7 +20,7 @@ fn cluster_of(name: &str, nodes: usize) -> Cluster {
 /// Creates a RAM table whose leader is the node `at`.
 fn create(cluster: &Cluster, at: usize, table: &str, copies: &str) {
     let create = ["T.CREATE", table, "ATTRS", "k:int,v:int", "STORAGE", "ram", "COPIES", copies];
-    ask::<()>(&mut cluster.client(at), &create).unwrap();
+    ask::<()>(&mut cluster.client(at), &create).expect("the table is created");
 }
 
 fn write(cluster: &Cluster, at: usize, table: &str, key: usize) {
@@ -30,7 +30,7 @@ fn write(cluster: &Cluster, at: usize, table: &str, key: usize) {
 /// The number of rows; an error if the node has no answer within two seconds.
 fn try_count(cluster: &Cluster, at: usize, table: &str) -> RedisResult<usize> {
     let mut client = cluster.client(at);
-    client.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
+    client.set_read_timeout(Some(Duration::from_secs(2))).expect("the timeout is not zero");
     ask::<Vec<String>>(&mut client, &["T.MATCH", table, "{}"]).map(|rows| rows.len())
 }
 
@@ -43,7 +43,7 @@ fn count(cluster: &Cluster, at: usize, table: &str) -> usize {
         rows = counted.ok();
         rows.is_some()
     });
-    rows.unwrap()
+    rows.expect("the count was awaited")
 }
 
 /// Waits until the node `at` lists exactly these voters.
