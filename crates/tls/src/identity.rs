@@ -121,10 +121,10 @@ mod tests {
         let paths = ["cert.pem", "key.pem"].map(|name| directory.join(name));
         let settings = TlsSettings { certificate: paths[0].clone(), key: paths[1].clone(), addr: None };
         for (certificate, key, at_fault, told) in [
-            (&key, &certificate, 0, "no certificate, but: private key"),
-            (&request, &key, 0, "no certificate, but: certificate request"),
+            (&key, &certificate, 0, "no certificate; found: private key"),
+            (&request, &key, 0, "no certificate; found: certificate request"),
             (&"not PEM".to_owned(), &key, 0, "not a PEM file"),
-            (&certificate, &certificate, 1, "no private key, but: certificate"),
+            (&certificate, &certificate, 1, "no private key; found: certificate"),
             (&certificate, &locked, 1, "is encrypted"),
             (&certificate, &other.signing_key.serialize_pem(), 1, "does not match"),
         ] {

@@ -222,7 +222,7 @@ fn a_cluster_that_has_lost_its_majority_goes_on_with_one_node() {
     assert!(recover("n1").1.contains("HASQUORUM"));
     cluster.kill(1);
     cluster.kill(2);
-    assert!(recover("n2").1.contains("ask \"n2\" itself"));
+    assert!(recover("n2").1.contains("send the recover command to \"n2\""));
     let mut said = String::new();
     wait_until(|| {
         let (is_done, text) = recover("n1");

@@ -197,7 +197,7 @@ fn http_clients_fetch_through_a_node_from_the_hosts_that_it_allows() {
         (format!("http://localhost:{port}/"), 403, "private network"),
         ("http://127.0.0.2/".to_owned(), 403, "not an allowed host"),
         (format!("http://{address}/gone"), 502, "returned status 410"),
-        (format!("http://{address}/a?b=1&c=2"), 400, "escapes"),
+        (format!("http://{address}/a?b=1&c=2"), 400, "percent-encoded"),
         ("file:///etc/passwd".to_owned(), 400, "only http and https"),
     ] {
         let refused = get(&url);

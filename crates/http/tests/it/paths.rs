@@ -57,7 +57,7 @@ fn a_change_of_a_table_is_told_by_verbose_probes_and_by_the_table() {
             tokio::task::yield_now().await;
         }
     });
-    let told = "add index id: waiting for its turn, since 0 s";
+    let told = "add index id: waiting for its turn, running for 0 s";
     for path in ["/readyz", "/healthz"] {
         let listed = site.get(&format!("{path}?verbose")).body;
         assert!(listed.contains(&format!("[~]change of users: {told}\n")), "{listed}");
