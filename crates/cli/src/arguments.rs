@@ -21,6 +21,7 @@ use crate::ctl::Ctl;
 use crate::erlang::ErlangFlags;
 use crate::error::CliError;
 use crate::fetch::{Fetch, FetchHosts};
+use crate::help;
 use crate::lab::Lab;
 use crate::layers::{self, Effective, ResolveError};
 use crate::reference;
@@ -31,7 +32,7 @@ use crate::values::{address, bytes, durability, host_name, listen_address, some_
 
 /// An in-memory database for Redis clients: tables, queries and transactions.
 #[derive(Debug, Parser)]
-#[command(name = "mnemon", version = env!("MNEMON_VERSION"), disable_help_subcommand = true, flatten_help = true)]
+#[command(name = "mnemon", version = env!("MNEMON_VERSION"), disable_help_subcommand = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -265,7 +266,7 @@ pub(crate) fn program() -> clap::Command {
         };
         command.mut_args(valued).mut_subcommands(lenient)
     }
-    lenient(Arguments::command())
+    help::with_examples(lenient(Arguments::command()))
 }
 
 /// Parses a command line (whose first word is the program name), the environment and the configuration file.

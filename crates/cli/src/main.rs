@@ -18,6 +18,7 @@ mod descriptors;
 mod erlang;
 mod error;
 mod fetch;
+mod help;
 mod lab;
 mod layers;
 mod logging;

@@ -36,7 +36,8 @@ pub(crate) fn completions(program: Command, shell: Shell) -> String {
 
 /// One page for `man`, with a section for each command.
 pub(crate) fn page(program: Command) -> String {
-    let mut program = terse(program).disable_help_flag(false);
+    // Flattening makes the synopsis list every command.
+    let mut program = terse(program).disable_help_flag(false).flatten_help(true);
     program.build();
     let mut text = Vec::new();
     write_page(&program, &mut text).expect("writing to a Vec cannot fail");

@@ -135,7 +135,7 @@ fn flags_beat_the_environment_and_that_beats_the_default() {
 
 #[test]
 fn help_and_version_go_to_stdout_with_status_0() {
-    for (flag, part) in [("--help", "--resp <ADDR>"), ("--version", env!("CARGO_PKG_VERSION"))] {
+    for (flag, part) in [("--help", "mnemon serve --help"), ("--version", env!("CARGO_PKG_VERSION"))] {
         let output = finished(binary().arg(flag));
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() && text.contains(part), "{text}");
