@@ -18,6 +18,7 @@ mod group_links;
 mod groups;
 mod joining;
 mod leaving;
+mod local_databases;
 mod membership;
 mod moving;
 mod names;

@@ -21,7 +21,7 @@ use super::groups::GroupController;
 use super::moving::Moving;
 use super::peers::Peers;
 use super::service::{Reply, Request, Service, decode, encode};
-use super::{State, announce};
+use super::{State, announce, local_databases};
 use crate::disc::{Disc, random_uuid};
 
 /// Timeout for a join request.
@@ -61,6 +61,9 @@ pub(super) async fn enter(mut entering: Entering) {
         }
     };
     announce(&entering.tell, state);
+    if *entering.tell.borrow() == State::In {
+        local_databases::log(&entering.catalog);
+    }
 }
 
 impl Entering {
@@ -129,7 +132,13 @@ impl Entering {
                             let membership = Membership { cluster, member: number };
                             self.peers.has_cluster.store(true, Ordering::SeqCst);
                             directory.join(membership, &members, store).map_err(text)?;
-                            tracing::info!(by = peer.name, number, "this node has joined the cluster");
+                            tracing::info!(
+                                node = self.name,
+                                group = MAIN,
+                                member = number,
+                                by = peer.name,
+                                "this node has joined the cluster"
+                            );
                             return Ok(());
                         }
                         Some(Reply::Refused(cause)) => return Err(cause),
