@@ -59,6 +59,9 @@ const PROMOTION_TICKS: u64 = 4;
 
 /// The transport between members. Frames may be lost, delayed, duplicated or reordered.
 pub trait Links: Send + Sync + 'static {
+    /// The number of the group, for log messages.
+    fn group(&self) -> u32;
+
     /// Sends a frame to member `to`. Must not block.
     fn send(&self, to: u64, frame: Vec<u8>);
 
@@ -452,10 +455,11 @@ impl Engine {
         for message in messages {
             let to = message.to;
             if is_snapshot(&message) {
-                match Sending::new(&self.journal.directory, message) {
+                let (group, node) = (self.group(), self.node_name(to));
+                match Sending::new(&self.journal.directory, message, node.clone()) {
                     Ok(sending) => self.jobs.push(Job::Send(Box::new(sending))),
                     Err(cause) => {
-                        tracing::debug!(to, %cause, "cannot open the snapshot for sending; retrying");
+                        tracing::debug!(group, node, %cause, "cannot open the snapshot for sending; retrying");
                         self.member.report_snapshot(to, false);
                     }
                 }

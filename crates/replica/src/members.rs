@@ -1,7 +1,6 @@
 //! Group membership and membership changes, which are replicated through the log.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use mnemon_store::StoreError;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
@@ -40,24 +39,28 @@ pub(crate) enum MemberChange {
     Demote(u64),
 }
 
-impl fmt::Display for MemberChange {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Add { member, replaces: None } => {
-                write!(f, "node {} at {} has joined as member {}", member.name, member.address, member.number)
-            }
-            Self::Add { member, replaces: Some(gone) } => {
-                let Member { name, address, number, .. } = member;
-                write!(f, "node {name} at {address} replaces member {gone}, as member {number}")
-            }
-            Self::Promote(number) => write!(f, "member {number} is now a voter"),
-            Self::Remove(number) => write!(f, "member {number} was removed"),
-            Self::Demote(number) => write!(f, "member {number} is no longer a voter"),
-        }
-    }
+/// The name of a member's node, for log messages.
+pub(crate) fn node_name<'m>(members: impl IntoIterator<Item = &'m Member>, number: u64) -> String {
+    let found = members.into_iter().find(|member| member.number == number);
+    found.map_or_else(|| "(unknown)".to_owned(), |member| member.name.clone())
 }
 
 impl MemberChange {
+    /// Describes the change for the log. `members` are the members before the change.
+    pub(crate) fn describe(&self, members: &BTreeMap<u64, Member>) -> String {
+        let node = |number: u64| format!("node {} (member {number})", node_name(members.values(), number));
+        match self {
+            Self::Add { member: Member { name, address, number, .. }, replaces } => {
+                let replacing =
+                    replaces.map(|gone| format!(", replacing {}", node(gone))).unwrap_or_default();
+                format!("node {name} (member {number}) at {address} has joined{replacing}")
+            }
+            Self::Promote(number) => format!("{} is now a voter", node(*number)),
+            Self::Remove(number) => format!("{} was removed", node(*number)),
+            Self::Demote(number) => format!("{} is no longer a voter", node(*number)),
+        }
+    }
+
     /// Converts the change to the library's type, and encodes it as the entry's context.
     pub(crate) fn to_raft(&self) -> Result<(ConfChangeV2, Vec<u8>), StoreError> {
         let single = |kind, number| {

@@ -108,6 +108,7 @@ impl Opening {
     /// `Disc` or `Thread` if a thread cannot be spawned; `Damaged` if the tables cannot be loaded.
     pub fn start(self) -> Result<(), GroupError> {
         let Self { raft_replica, mut engine, opened, inbox } = self;
+        let group = raft_replica.links.group();
         engine.load()?;
         let mut workers = None;
         if let Some(opened) = opened {
@@ -115,7 +116,7 @@ impl Opening {
             (engine.committer, workers) = (Some(committer), Some(others));
             if let Some(torn) = &found.torn {
                 let (file, offset) = (&torn.file, torn.offset);
-                tracing::warn!(%file, offset, "truncated an incomplete write that a crash left at the end of the Raft log");
+                tracing::warn!(group, %file, offset, "truncated an incomplete write that a crash left at the end of the Raft log");
             }
         }
         let (driver, shared) = (Driver::new(engine, raft_replica.inbox.clone()), raft_replica.shared.clone());
@@ -125,7 +126,11 @@ impl Opening {
         let engine = thread.spawn(move || {
             let (failure, committer) = driver.run_thread(&inbox);
             if let Some(cause) = &failure {
-                tracing::error!(cause, "this node's copy of the cluster's tables failed and is closing");
+                tracing::error!(
+                    group,
+                    cause,
+                    "this node's copy of the cluster's tables failed and is closing"
+                );
             }
             shared.close(failure);
             committer

@@ -53,7 +53,10 @@ impl RaftReplica {
     pub fn receive(&self, from: u64, frame: &[u8]) {
         match decode_frame(from, frame) {
             Ok(frame) => self.tell(Input::Frame(frame)),
-            Err(cause) => tracing::warn!(from, %cause, "dropped a message from another member"),
+            Err(cause) => {
+                let node = members::node_name(&self.shared.status.borrow().members, from);
+                tracing::warn!(group = self.links.group(), node, %cause, "dropped an invalid message");
+            }
         }
     }
 
@@ -243,7 +246,7 @@ impl RaftReplica {
                 (None, _) => Ok(()),
             };
             if let Err(cause) = closed {
-                tracing::warn!(%cause, "the Raft log was not closed cleanly");
+                tracing::warn!(group = self.links.group(), %cause, "the Raft log was not closed cleanly");
             }
         }
     }

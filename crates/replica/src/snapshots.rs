@@ -52,10 +52,10 @@ impl Job {
         match self {
             Self::Write(writing) => Done::Written(writing.run(store).map(Box::new)),
             Self::Send(sending) => {
-                let to = sending.message.to;
+                let (to, node) = (sending.message.to, sending.node.clone());
                 let sent = sending.run(links);
                 if let Err(cause) = &sent {
-                    tracing::warn!(to, %cause, "the tables could not be sent to a member; retrying");
+                    tracing::warn!(group = links.group(), node, %cause, "cannot send a snapshot; retrying");
                 }
                 Done::Sent { to, has_arrived: sent.is_ok() }
             }
@@ -82,6 +82,8 @@ impl Writing {
 /// A job that sends the current snapshot to a lagging member. Its files stay readable if a newer snapshot
 /// replaces it.
 pub(crate) struct Sending {
+    /// The name of the receiving node, for log messages.
+    node: String,
     message: Message,
     snapshot: Vec<u8>,
     tables: Vec<(CheckpointRef, Checkpoint)>,
@@ -90,7 +92,7 @@ pub(crate) struct Sending {
 impl Sending {
     /// # Errors
     /// `Disc`; `Damaged` if the message refers to an older snapshot.
-    pub(crate) fn new(directory: &DataDirectory, message: Message) -> Result<Self, GroupError> {
+    pub(crate) fn new(directory: &DataDirectory, message: Message, node: String) -> Result<Self, GroupError> {
         let manifest = directory.manifest();
         let snapshot = SnapshotMeta::read(&manifest.meta)?;
         if snapshot.index != message.get_snapshot().get_metadata().index {
@@ -98,7 +100,7 @@ impl Sending {
         }
         let open = |of: &CheckpointRef| Ok((*of, directory.checkpoint(of)?));
         let tables = manifest.checkpoints.iter().map(open).collect::<Result<_, DiscError>>()?;
-        Ok(Self { message, snapshot: manifest.meta.clone(), tables })
+        Ok(Self { node, message, snapshot: manifest.meta.clone(), tables })
     }
 
     fn run(self, links: &dyn Links) -> Result<(), String> {

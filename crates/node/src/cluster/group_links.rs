@@ -96,6 +96,10 @@ impl GroupLinks {
 }
 
 impl mnemon_replica::Links for GroupLinks {
+    fn group(&self) -> u32 {
+        self.group
+    }
+
     fn send(&self, to: u64, mut frame: Vec<u8>) {
         if let Some(node) = self.numbers.node_of(to) {
             frame.extend_from_slice(&self.own.load(Ordering::Relaxed).to_le_bytes());

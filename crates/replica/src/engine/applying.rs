@@ -79,8 +79,9 @@ impl Engine {
         {
             let EngineContext { shared, watcher, .. } = &self.around;
             let to = shared.effects(watcher.as_deref());
+            let description = change.describe(&self.machine.members);
             self.machine.change_members(&to, &change)?;
-            tracing::info!("{change}");
+            tracing::info!(group = self.group(), "{description}");
         }
         self.tell_members();
         Ok(())

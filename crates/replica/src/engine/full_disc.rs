@@ -22,7 +22,8 @@ impl Engine {
         *shared.full.lock() = cause;
         if let Some(next) = self.member.present_voter().filter(|_| is_new) {
             self.next_hand_over = self.ticks + HAND_OVER_TICKS;
-            tracing::warn!(member = next, "the disk is full; transferring leadership to another node");
+            let (group, node) = (self.group(), self.node_name(next));
+            tracing::warn!(group, node, "the disk is full; transferring leadership to another node");
             self.hand_over(next);
         }
     }

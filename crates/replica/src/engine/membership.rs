@@ -14,6 +14,16 @@ use crate::voting::{Candidate, FEW, next_change};
 pub(super) const AWAY_AFTER: Duration = Duration::from_secs(30);
 
 impl Engine {
+    /// The number of the group, for log messages.
+    pub(super) fn group(&self) -> u32 {
+        self.around.links.group()
+    }
+
+    /// The name of a member's node, for log messages.
+    pub(super) fn node_name(&self, member: u64) -> String {
+        members::node_name(self.machine.members.values(), member)
+    }
+
     pub(super) fn change_members(&mut self, change: MemberChange) -> Result<(), GroupError> {
         let change = match change {
             MemberChange::Add { mut member, replaces } => {

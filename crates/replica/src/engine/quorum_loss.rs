@@ -45,7 +45,8 @@ impl Engine {
         self.member.apply_change(Some(&MemberChange::Remove(other)))?;
         self.leasing.begin_again(&self.around.shared.lease, self.now_ms());
         self.member.lead_alone(own);
-        tracing::warn!(member = other, "this node goes on without the other one that has these tables");
+        let (group, node) = (self.group(), self.node_name(other));
+        tracing::warn!(group, node, "continuing without the group's other voter");
         Ok(())
     }
 
@@ -58,7 +59,8 @@ impl Engine {
         self.force_single_voter()?;
         self.member.lead_alone(self.base.own);
         tracing::warn!(
-            "forced recovery: this node goes on alone; entries that only the other nodes had are lost"
+            group = self.group(),
+            "forced recovery: this node continues alone; entries that only the other nodes had are lost"
         );
         Ok(())
     }

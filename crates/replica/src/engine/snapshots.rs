@@ -33,7 +33,7 @@ impl Engine {
                     }
                     (Ok(_), _) => {}
                     (Err(cause), _) => {
-                        tracing::warn!(%cause, "cannot write a snapshot of the replicated tables; the log is kept");
+                        tracing::warn!(group = self.group(), %cause, "cannot write a snapshot of the replicated tables; the log is kept");
                     }
                 }
             }
@@ -144,7 +144,7 @@ impl Engine {
         if self.journal.is_in_ram() {
             self.remove_snapshot();
         }
-        tracing::info!(index = mark.index, "installed a snapshot from another node");
+        tracing::info!(group = self.group(), index = mark.index, "installed a snapshot from another node");
         Ok(())
     }
 

@@ -35,6 +35,10 @@ pub(super) struct Exit {
 }
 
 impl Links for Exit {
+    fn group(&self) -> u32 {
+        0
+    }
+
     fn send(&self, to: u64, frame: Vec<u8>) {
         self.frames.lock().push((self.from, to, frame));
     }

@@ -44,6 +44,10 @@ impl Exit {
 }
 
 impl Links for Exit {
+    fn group(&self) -> u32 {
+        0
+    }
+
     fn send(&self, to: u64, frame: Vec<u8>) {
         if let Some(member) = self.reach(to) {
             member.receive(self.from, &frame);
