@@ -80,13 +80,16 @@ struct Failure(NodeError);
 
 impl From<TableError> for Failure {
     fn from(cause: TableError) -> Self {
-        Self(NodeError::Data(cause.to_string()))
+        match cause {
+            TableError::Store(cause) => cause.into(),
+            other => Self(NodeError::Data(other.to_string())),
+        }
     }
 }
 
 impl From<StoreError> for Failure {
     fn from(cause: StoreError) -> Self {
-        Self(NodeError::Data(cause.to_string()))
+        Self(NodeError::of_store(cause))
     }
 }
 
@@ -131,7 +134,7 @@ impl Disc {
         tracing::info!(entries = found.entries, bytes = found.bytes, in_order = found.closed, "log read");
         catalog.local_store().set_log(log.clone());
         tell_emptied(&catalog);
-        catalog.make_databases().map_err(|cause| NodeError::Data(cause.to_string()))?;
+        catalog.make_databases().map_err(|cause| Failure::from(cause).0)?;
         directory.keep_reserve(RESERVE_BYTES);
         let rows = RowsWork::of(&catalog);
         let (directory, workers) = (Mutex::new(directory), Mutex::new(Some(workers)));

@@ -1,5 +1,7 @@
 //! Node startup errors.
 
+use mnemon_store::StoreError;
+
 /// The reason why a node failed to start. No part of the node is left running.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -47,4 +49,15 @@ pub enum NodeError {
     /// A process of the node did not start.
     #[error("the node's processes did not start: {0}")]
     Process(#[from] mnemon_otp::Error),
+}
+
+impl NodeError {
+    /// Converts a store error that occurred while the node was not running.
+    pub(crate) fn of_store(error: StoreError) -> Self {
+        match error {
+            // This variant's own message describes a running node, in which reads continue.
+            StoreError::Disc(cause) => Self::Data(cause),
+            other => Self::Data(other.to_string()),
+        }
+    }
 }

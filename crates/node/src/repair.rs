@@ -16,7 +16,7 @@ use std::time::Duration;
 use mnemon_disc::rows::LsmTrees;
 use mnemon_disc::time::SystemMonotonicClock;
 use mnemon_disc::{DataDirectory, DirectoryReport, Disc, DiscError, FileReport, FsDisc, LogConfig, Salvage};
-use mnemon_store::{Salvaged, Store, StoreConfig, StoreError, SystemClock};
+use mnemon_store::{Salvaged, Store, StoreConfig, SystemClock};
 use mnemon_table::schema::Schema;
 
 use crate::disc::ROWS_DIRECTORY;
@@ -92,7 +92,7 @@ pub fn repair(path: &Path, dry_run: bool) -> Result<RepairReport, NodeError> {
     let trees = Arc::new(LsmTrees::new(&rows, ROWS_CACHE_BYTES).keeping_all());
     // A dry run must never flush.
     store.set_rows(trees, if dry_run { usize::MAX } else { ROWS_PENDING_BYTES });
-    let salvaged = store.salvage(&salvage).map_err(|cause| NodeError::Data(cause.to_string()))?;
+    let salvaged = store.salvage(&salvage).map_err(NodeError::of_store)?;
     let mut report = report(directory_report, &salvaged);
     if dry_run || report.is_intact() {
         return Ok(report);
@@ -169,8 +169,7 @@ fn write(draft: &Path, salvage: &Salvage, store: Store) -> Result<(), NodeError>
         .map_err(data)?;
     let (log, workers, _) = opened.start().map_err(data)?;
     store.set_log(log.clone());
-    let written =
-        store.checkpoint(&mut directory).map_err(|cause: StoreError| NodeError::Data(cause.to_string()));
+    let written = store.checkpoint(&mut directory).map_err(NodeError::of_store);
     log.sync(SYNC_WITHIN).map_err(data)?;
     workers.close().map_err(data)?;
     written.map(drop)

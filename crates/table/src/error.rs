@@ -252,6 +252,15 @@ impl TableError {
         }
     }
 
+    /// Converts an error from reading `table`. The store knows tables only by number.
+    pub(crate) fn reading(table: String, error: StoreError) -> Self {
+        match error {
+            StoreError::Loading(_) => Self::Loading { table, percent: 0 },
+            StoreError::Damaged { cause, .. } => Self::Damaged { table, cause },
+            other => other.into(),
+        }
+    }
+
     /// The error for a record whose key or index entry is too long for a disk-only table.
     pub(crate) fn key_too_long(table: &str, bytes: usize, limit: usize) -> Self {
         let cause = format!(

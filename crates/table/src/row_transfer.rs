@@ -78,7 +78,8 @@ impl TableVersion {
     fn next_page_of(&self, open: &mut OpenScan) -> Result<Vec<u8>, TableError> {
         let mut bytes = Vec::new();
         while !open.is_done && bytes.len() < PAGE_BYTES {
-            match open.scan.next_page(self.store(), self.copy(), Some(&open.snapshot))? {
+            let page = open.scan.next_page(self.store(), self.copy(), Some(&open.snapshot));
+            match page.map_err(|error| TableError::reading(self.name(), error))? {
                 Some(page) => {
                     for row in &page.rows {
                         bytes = with_row(bytes, row)?;

@@ -189,7 +189,8 @@ impl Table {
 
     fn next_page(&self, snapshot: &Snapshot, scan: &mut Scan) -> Result<Option<Vec<Row>>, TableError> {
         let current = self.as_of(snapshot)?;
-        let page = scan.next_page(current.store(), current.copy(), Some(snapshot))?;
+        let page = scan.next_page(current.store(), current.copy(), Some(snapshot));
+        let page = page.map_err(|error| TableError::reading(current.name(), error))?;
         Ok(page.map(|page| page.rows))
     }
 

@@ -36,6 +36,8 @@ mod kubernetes;
 #[cfg(target_os = "linux")]
 mod larger;
 mod manual;
+#[cfg(unix)]
+mod messages;
 mod mnesia;
 #[cfg(unix)]
 mod mnesia_node;

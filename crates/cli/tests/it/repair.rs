@@ -16,7 +16,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 /// Flips a byte of the table's only checkpoint.
-fn damage(data: &Path) -> String {
+pub(crate) fn damage(data: &Path) -> String {
     let mut names = fs::read_dir(data).expect("it can be listed");
     let name = names.find_map(|entry| {
         let name = entry.expect("an entry").file_name().to_string_lossy().into_owned();

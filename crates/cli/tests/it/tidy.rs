@@ -244,7 +244,7 @@ pub(crate) fn workspace() -> PathBuf {
 }
 
 /// All `.rs` files below `directory`, without following links or entering build output.
-fn rust_files(directory: &Path, into: &mut Vec<PathBuf>) {
+pub(crate) fn rust_files(directory: &Path, into: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(directory).expect("a source directory can be read") {
         let entry = entry.expect("a directory entry can be read");
         let kind = entry.file_type().expect("an entry has a type");

@@ -128,7 +128,8 @@ impl ClusterStatus {
         if !last.is_empty() {
             let last = last.join(", ");
             let message = format!(
-                "only this node has {last}; first copy them to another node with T.COPY ADD or T.PLACE"
+                "only this node has {last}; first copy them to another node with T.COPY ADD or T.PLACE \
+                 (`Node::place_table` in Rust)"
             );
             return Err(refused("LASTCOPY", message));
         }

@@ -60,7 +60,7 @@ impl ClusterTables {
         let nodes = self.nodes(group);
         if nodes.is_empty() {
             return "all nodes that had the table are permanently gone, and its rows are lost; drop it with \
-             T.DROP, or restore it from a backup"
+             T.DROP (`Node::drop_table` in Rust), or restore it from a backup"
                 .to_owned();
         }
         format!(
@@ -251,8 +251,8 @@ impl Placer for ClusterTables {
             (self.controller.peers.links().clone(), table.to_owned(), placement.to_string());
         Box::pin(async move {
             let Some(node) = both.first() else {
-                let cause = "none of the new nodes has its rows; first add a copy on one of them with T.COPY \
-                     ADD";
+                let cause = "none of the new nodes has its rows; first add a copy on one of them with \
+                     T.COPY ADD (`Node::place_table` with the old and new nodes in Rust)";
                 return Err(TableError::Unsupported { table, cause });
             };
             let request = encode(&Request::PlaceTable { table, placement });

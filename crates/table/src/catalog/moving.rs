@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::{Row, Scan, SchemaJob, StoreError, TableId};
+use mnemon_store::{Row, Scan, SchemaJob, TableId};
 use tokio::sync::MutexGuard;
 
 use super::changes::Listed;
@@ -141,11 +141,12 @@ pub(super) async fn copy_rows(
         let page = tokio::task::spawn_blocking(move || {
             let source = source.first_version();
             let page = own.next_page(source.store(), source.copy(), None);
+            let page = page.map_err(|error| TableError::reading(source.name(), error));
             let rows = page.map(|page| page.map(|page| map_all(page.rows, mapping.as_ref())));
             (own, mapping, rows)
         });
         let page = page.await.map_err(|stopped| TableError::Aborted(stopped.to_string()))?;
-        let rows: Result<_, StoreError>;
+        let rows: Result<_, TableError>;
         (scan, mapping, rows) = page;
         let Some(rows) = rows? else { return Ok(count) };
         let (rows, records) = rows?;

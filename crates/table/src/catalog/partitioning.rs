@@ -66,7 +66,8 @@ impl Catalog {
             return Err(TableError::eventual(name));
         }
         if table.schema().storage() == Storage::DiscOnly {
-            let cause = "replicated tables must use disc or ram storage; change the table's storage first (T.STORAGE)";
+            let cause = "replicated tables must use disc or ram storage; change the table's storage first with \
+                 T.STORAGE (`Catalog::change_table_storage` in Rust)";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let before = Arc::clone(&table.schema());
@@ -307,7 +308,8 @@ impl<'t> Filling<'t> {
         let snapshot = self.table.store().snapshot(SNAPSHOT_TTL_MS);
         let (mut scan, mut rows, mut bytes) = (Scan::all(), Vec::new(), 0);
         loop {
-            let page = scan.next_page(self.table.store(), self.table.copy(), Some(&snapshot))?;
+            let page = scan.next_page(self.table.store(), self.table.copy(), Some(&snapshot));
+            let page = page.map_err(|error| TableError::reading(self.table.name(), error))?;
             let is_last = page.is_none();
             let page = page.map(|page| page.rows).unwrap_or_default();
             bytes += page.iter().map(Row::memory).sum::<usize>();

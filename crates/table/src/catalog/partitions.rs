@@ -304,8 +304,7 @@ impl Catalog {
         })?;
         let own = self.database(database).clone();
         if own.is_shared() {
-            let cause =
-                "it is already replicated (by T.PLACE or --default-copies); partition a different database";
+            let cause = "it is already replicated, explicitly or by the default_copies setting; partition a different database";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         if own.size() > 0 {

@@ -188,7 +188,7 @@ impl Catalog {
         let own = self.database(database).clone();
         let name = own.name();
         if own.is_shared() {
-            let cause = "it is already replicated (by T.PLACE or --default-copies); use a different database";
+            let cause = "it is already replicated, explicitly or by the default_copies setting; use a different database";
             return Err(TableError::Unsupported { table: name, cause });
         }
         let schema = own.schema().alter().placement(Placement::All).build()?;

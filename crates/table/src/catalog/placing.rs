@@ -127,7 +127,8 @@ impl Catalog {
         own.check_own("another change has just replicated it; retry")?;
         let storage = if own.is_database() { Storage::Disc } else { own.schema().storage() };
         if storage == Storage::DiscOnly {
-            let cause = "replicated tables must use disc or ram storage; change the table's storage first (T.STORAGE)";
+            let cause = "replicated tables must use disc or ram storage; change the table's storage first with \
+                 T.STORAGE (`Catalog::change_table_storage` in Rust)";
             return Err(TableError::Unsupported { table: own.name(), cause });
         }
         let schema = own.schema().alter().placement(placement).storage(storage);

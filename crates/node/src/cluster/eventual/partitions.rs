@@ -149,7 +149,8 @@ impl GroupController {
                 _ = members.changed() => {}
                 Some(ended) = tasks.join_next() => match ended {
                     Ok(Ok(group)) => drop(running.remove(&group)),
-                    failed => tracing::error!(?failed, "the replica of an eventual partition failed; restart this node"),
+                    Ok(Err(cause)) => tracing::error!(%cause, "the replica of an eventual partition failed; restart this node"),
+                    Err(cause) => tracing::error!(%cause, "the replica of an eventual partition was aborted; restart this node"),
                 },
             }
         }

@@ -1,0 +1,105 @@
+//! Errors and log lines name their subject and their real cause.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use redis::cmd;
+
+use crate::cluster::{Cluster, is_ready};
+use crate::crash::connect;
+use crate::data::place;
+use crate::process::{Running, binary_on, finished, wait_until};
+use crate::repair::damage;
+use crate::tidy::rust_files;
+
+fn run(cluster: &Cluster, command: &str) {
+    let words: Vec<&str> = command.split(' ').collect();
+    cmd(words[0]).arg(&words[1..]).exec(&mut cluster.client(0)).expect(command);
+}
+
+fn lines_with<'l>(log: &'l str, part: &str) -> Vec<&'l str> {
+    log.lines().filter(|line| line.contains(part)).collect()
+}
+
+#[test]
+fn a_clustered_node_lists_its_local_databases_once() {
+    let mut cluster = Cluster::found("local-databases", &[]);
+    wait_until(|| is_ready(cluster.node(0)));
+    run(&cluster, "T.PLACE db0 COPIES all");
+    run(&cluster, "T.PLACE db2 COPIES n1");
+    run(&cluster, "T.PLACE db3 PARTITIONS 2 COPIES 1 STORAGE ram");
+    run(&cluster, "T.PLACE db15 CONSISTENCY eventual");
+    let second = cluster.join();
+    let log = cluster.stop(second);
+    let [line] = lines_with(&log, "databases are local")[..] else { panic!("{log}") };
+    assert!(line.contains(r#""db1, db4…db14""#) && line.contains("T.PLACE db1 COPIES all"), "{line}");
+}
+
+#[test]
+fn a_node_without_local_databases_lists_none() {
+    let mut cluster = Cluster::found("no-local-databases", &["--default-copies", "all"]);
+    wait_until(|| is_ready(cluster.node(0)));
+    let log = cluster.stop(0);
+    assert!(log.contains("founded a cluster") && !log.contains("databases are local"), "{log}");
+}
+
+#[test]
+fn a_membership_change_is_logged_with_its_node_and_group() {
+    let mut cluster = Cluster::found("member-names", &[]);
+    let second = cluster.join();
+    let log = cluster.stop(second);
+    let lines = lines_with(&log, "is now a voter");
+    let is_complete = |line: &&str| line.contains("node n2 (member 2)") && line.contains("group");
+    assert!(!lines.is_empty() && lines.iter().all(is_complete), "{log}");
+}
+
+/// The data directory of a stopped node with the table `orders`.
+fn stopped_with_orders(name: &str) -> PathBuf {
+    let data = place(name);
+    let node = Running::start(&mut binary_on(&data));
+    let mut client = node.connect();
+    client.ask("T.CREATE orders STORAGE disc", "+OK\r\n");
+    client.ask("T.WRITE orders '[1,\"one\"]'", "+OK\r\n");
+    node.signal("TERM");
+    assert_eq!(node.end().0.code(), Some(0));
+    data
+}
+
+#[test]
+fn a_backup_of_a_damaged_table_names_the_table() {
+    let data = stopped_with_orders("damaged-backup");
+    damage(&data);
+    let node = Running::start(&mut binary_on(&data));
+    let mut client = connect(node.address()).expect("it listens");
+    // Returns when the load has failed.
+    cmd("T.WAIT").arg(30_000).arg("orders").exec(&mut client).expect_err("the table is damaged");
+    let error = cmd("T.BACKUP").arg("b").arg("orders").exec(&mut client).expect_err("the table is damaged");
+    assert!(error.to_string().contains(r#"table "orders" is damaged"#), "{error}");
+}
+
+#[test]
+fn a_missing_log_segment_is_reported_as_missing() {
+    let data = stopped_with_orders("missing-segment");
+    fs::remove_file(data.join("log-0000000000000001.seg")).expect("the log has one segment");
+    let output = finished(binary_on(&data).args(["--resp", "127.0.0.1:0"]));
+    let log = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(2), "{log}");
+    assert!(log.contains("data directory: the log is missing") && !log.contains("reads continue"), "{log}");
+}
+
+#[test]
+fn a_library_error_that_suggests_a_command_also_suggests_a_rust_call() {
+    let mut files = Vec::new();
+    for name in ["node", "table"] {
+        rust_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(name).join("src"), &mut files);
+    }
+    assert!(!files.is_empty());
+    for file in files {
+        let text = fs::read_to_string(&file).expect("it can be read").replace("\\\n", "");
+        for line in text.lines().filter(|line| !line.trim_start().starts_with("//")) {
+            let has_command =
+                ["T.PLACE", "T.COPY", "T.DROP", "T.STORAGE"].iter().any(|name| line.contains(name));
+            assert!(!has_command || line.contains("in Rust"), "{}: {line}", file.display());
+        }
+    }
+}
