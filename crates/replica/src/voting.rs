@@ -64,7 +64,7 @@ mod tests {
             let (number, votes) = match change {
                 MemberChange::Promote(number) => (number, true),
                 MemberChange::Demote(number) => (number, false),
-                other => panic!("{other}"),
+                other => panic!("{other:?}"),
             };
             members
                 .iter_mut()
