@@ -62,6 +62,6 @@ pub(crate) fn tell(bar: &ProgressBar, text: &str) {
 pub(crate) fn tell_in_step(bar: &ProgressBar, source: &str) {
     tell(
         bar,
-        &format!("in sync with {source}: stop the writers, press Ctrl-C, then restart them against Mnemon"),
+        &format!("in step with {source}: stop the writers, press Ctrl-C, then restart them against Mnemon"),
     );
 }

@@ -177,7 +177,7 @@ fn a_running_mnesia_is_copied_and_followed_while_it_is_written_to() {
     follower.signal("INT");
     let (status, log) = follower.end();
     assert!(status.success(), "{log}");
-    assert!(log.contains("in sync with shop@127.0.0.1"), "{log}");
+    assert!(log.contains("in step with shop@127.0.0.1"), "{log}");
     check_equal(&mut theirs, &ours);
 
     // Existing tables are replaced only with `--replace`, and are then complete.
