@@ -57,6 +57,10 @@ impl ClusterTables {
     }
 
     pub(super) fn refusal(&self, group: u32) -> String {
+        if self.controller.nodes_of(group).is_none() {
+            // The table has just been partitioned, or this node has not seen its group yet.
+            return "the table is moving to other nodes; retry".to_owned();
+        }
         let nodes = self.nodes(group);
         if nodes.is_empty() {
             return "all nodes that had the table are permanently gone, and its rows are lost; drop it with \
