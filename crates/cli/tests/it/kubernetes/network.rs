@@ -6,7 +6,7 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::Command;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU16, Ordering};
 
 /// Runs `ip`.
 fn ip(words: &[&str]) -> Result<(), String> {
@@ -17,6 +17,9 @@ fn ip(words: &[&str]) -> Result<(), String> {
 
 /// The name prefix of interfaces and namespaces. It is followed by the ID of the creating process.
 const PREFIX: &str = "mnk";
+
+/// Makes names unique across tests, because a host of the previous test may not have been removed yet.
+static HOSTS_CREATED: AtomicU16 = AtomicU16::new(0);
 
 /// Removes the leftovers of processes that no longer exist.
 fn sweep() {
@@ -77,9 +80,10 @@ impl Network {
     /// Adds a host with a previously unused address.
     pub(super) fn join(&self) -> Result<Host, String> {
         let last = self.last.fetch_add(1, Ordering::Relaxed) + 1;
-        let name = format!("{}n{last}", self.prefix);
+        let serial = HOSTS_CREATED.fetch_add(1, Ordering::Relaxed);
+        let name = format!("{}n{serial}", self.prefix);
         let host = Host { name: name.clone(), address: Ipv4Addr::new(198, 18, self.number, last) };
-        let (outside, address) = (format!("{}v{last}", self.prefix), format!("{}/24", host.address));
+        let (outside, address) = (format!("{}v{serial}", self.prefix), format!("{}/24", host.address));
         ip(&["netns", "add", &name])?;
         ip(&["link", "add", &outside, "type", "veth", "peer", "name", "eth0", "netns", &name])?;
         ip(&["link", "set", &outside, "master", &self.bridge(), "up"])?;
