@@ -118,7 +118,9 @@ fn what_a_killed_node_has_begun_to_partition_is_partitioned_by_another_or_droppe
                 // The command fails when its node is killed.
                 drop(ask::<()>(&mut client, &["T.PLACE", name, "PARTITIONS", "64", "COPIES", "1"]));
             });
-            wait_until(|| !loads(&cluster, 0, name).is_empty());
+            // The first two partitions are created by other nodes, which must found a group for them. Such a
+            // slow request would outlive the kill and create its partition after the drop below.
+            wait_until(|| loads(&cluster, 0, name).len() >= 2);
             cluster.node(2).signal("KILL");
         });
         cluster.kill(2);
