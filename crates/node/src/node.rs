@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -19,6 +20,10 @@ use crate::error::NodeError;
 use crate::servers::Servers;
 use crate::tree::Tree;
 use crate::{disc_processes, maintenance};
+
+/// A future that is compiled once, in this crate. An `async fn` would be compiled again in every program that
+/// awaits it, along with all the tasks that it spawns.
+type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// A running node. Dropping it stops its background work immediately; [`Node::shutdown`] also waits for its
 /// clients.
@@ -61,7 +66,11 @@ impl Node {
         NodeBuilder::default()
     }
 
-    pub(crate) async fn start(settings: NodeBuilder) -> Result<Self, NodeError> {
+    pub(crate) fn start(settings: NodeBuilder) -> Boxed<Result<Self, NodeError>> {
+        Box::pin(Self::start_parts(settings))
+    }
+
+    async fn start_parts(settings: NodeBuilder) -> Result<Self, NodeError> {
         let (name, data) = (settings.name, settings.data);
         let default = settings.default_storage.is_on_disc().then_some(settings.default_durability);
         let bytes = DiscBytes { checkpoint: settings.checkpoint_bytes, cache: settings.disc_cache_bytes };
@@ -195,7 +204,11 @@ impl Node {
 
     /// Stops the node: fails `/readyz`, stops accepting clients, closes connections, stops background work,
     /// and stops HTTP last. Tables remain readable through existing handles.
-    pub async fn shutdown(mut self) {
+    pub fn shutdown(self) -> Boxed<()> {
+        Box::pin(self.stop_parts())
+    }
+
+    async fn stop_parts(mut self) {
         self.drain();
         self.tree.stop_others().await;
         self.base.processes.free_names().await;

@@ -1,6 +1,7 @@
 //! Schema, catalog, operations, queries, transactions, subscriptions.
 mod backup_handler;
 mod batch;
+mod boxed;
 mod catalog;
 mod error;
 mod feed;

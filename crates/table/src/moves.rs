@@ -6,7 +6,6 @@
 //! handles lead to the new location.
 
 use std::collections::BTreeSet;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -15,6 +14,7 @@ use mnemon_store::{Group, TableId};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
+use crate::boxed::Boxed;
 use crate::catalog::NOT_IN_PARTITIONS;
 use crate::error::TableError;
 use crate::remote::{Reply, Request};
@@ -24,9 +24,6 @@ use crate::table_version::TableVersion;
 pub const MOVED_WITHIN: Duration = Duration::from_secs(10);
 /// The retry interval during a move.
 pub const TRY_AGAIN_EVERY: Duration = Duration::from_millis(10);
-
-/// A pending reply.
-type Following<'f> = Pin<Box<dyn Future<Output = Result<Reply, TableError>> + Send + 'f>>;
 
 /// The tables that are moving, by name.
 #[derive(Default)]
@@ -157,7 +154,7 @@ impl TableVersion {
     }
 
     /// Boxed because the retry may recursively follow another move.
-    fn ask_again(&self, refused: TableError, request: Request) -> Following<'_> {
+    fn ask_again(&self, refused: TableError, request: Request) -> Boxed<'_, Reply> {
         Box::pin(self.ask_until_moved(refused, request))
     }
 

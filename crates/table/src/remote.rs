@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
+use crate::boxed::Boxed;
 use crate::catalog::{Catalog, NOT_IN_PARTITIONS, Partitioned, Placer};
 use crate::error::TableError;
 use crate::feed::Event;
@@ -238,17 +239,19 @@ impl TableVersion {
     /// # Errors
     /// The errors of the operation; `NoQuorum` if no such node is reachable.
     #[cold]
-    pub(crate) async fn ask(&self, request: Request) -> Result<Reply, TableError> {
-        if self.has_moved_by_now().await? {
-            let moved = Err(TableError::Transforming(self.name()));
-            return self.follow(moved, || Ok(request), Ok).await;
-        }
-        if let Some(of) = self.partitions() {
-            let answer = Box::pin(self.ask_partitions(of, request.clone())).await;
-            return self.follow(answer, || Ok(request), Ok).await;
-        }
-        let answer = self.ask_by_any_schema(&request).await;
-        self.follow(answer, || Ok(request), Ok).await
+    pub(crate) fn ask(&self, request: Request) -> Boxed<'_, Reply> {
+        Box::pin(async move {
+            if self.has_moved_by_now().await? {
+                let moved = Err(TableError::Transforming(self.name()));
+                return self.follow(moved, || Ok(request), Ok).await;
+            }
+            if let Some(of) = self.partitions() {
+                let answer = Box::pin(self.ask_partitions(of, request.clone())).await;
+                return self.follow(answer, || Ok(request), Ok).await;
+            }
+            let answer = self.ask_by_any_schema(&request).await;
+            self.follow(answer, || Ok(request), Ok).await
+        })
     }
 
     async fn ask_by_any_schema(&self, request: &Request) -> Result<Reply, TableError> {
@@ -271,18 +274,20 @@ impl TableVersion {
     /// # Errors
     /// `Transforming` if the table's schema has changed since.
     #[cold]
-    pub(crate) async fn ask_prepared(&self, request: Prepared<Request>) -> Result<Reply, TableError> {
-        let again = request.value.clone();
-        if self.has_moved_by_now().await? {
-            return self.follow(Err(TableError::Transforming(self.name())), || Ok(again), Ok).await;
-        }
-        let schema = Arc::clone(&self.schema());
-        let answer = self.ask_by_schema(request).await;
-        if self.schema().attributes() != schema.attributes() {
-            // The request was prepared for other attributes, so it must not be retried.
-            return answer;
-        }
-        self.follow(answer, || Ok(again), Ok).await
+    pub(crate) fn ask_prepared(&self, request: Prepared<Request>) -> Boxed<'_, Reply> {
+        Box::pin(async move {
+            let again = request.value.clone();
+            if self.has_moved_by_now().await? {
+                return self.follow(Err(TableError::Transforming(self.name())), || Ok(again), Ok).await;
+            }
+            let schema = Arc::clone(&self.schema());
+            let answer = self.ask_by_schema(request).await;
+            if self.schema().attributes() != schema.attributes() {
+                // The request was prepared for other attributes, so it must not be retried.
+                return answer;
+            }
+            self.follow(answer, || Ok(again), Ok).await
+        })
     }
 
     async fn ask_by_schema(&self, request: Prepared<Request>) -> Result<Reply, TableError> {

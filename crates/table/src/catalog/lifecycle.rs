@@ -9,6 +9,7 @@ use std::sync::Arc;
 use mnemon_store::{CommitResult, Replica, SchemaChange, SchemaJob, StoreError, TableId};
 
 use super::{Catalog, Ordering, check_whole, database_number, definition, partition_number};
+use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::schema::{Placement, Schema};
 use crate::table::Table;
@@ -55,22 +56,24 @@ impl Catalog {
     ///
     /// # Errors
     /// Same as `create`, without `NoCopy`.
-    pub async fn create_anywhere(&self, schema: Schema) -> Result<Option<Arc<Table>>, TableError> {
-        let may_be_partition = *schema.placement() != Placement::Local && !schema.is_eventual();
-        if partition_number(schema.name()).is_some() && !may_be_partition {
-            return Err(TableError::TableExists(schema.name().to_owned()));
-        }
-        if schema.partitions().is_some() {
-            return self.create_partitioned(schema).await.map(|()| None);
-        }
-        if schema.is_eventual() {
-            return self.create_eventual(schema).await.map(Some);
-        }
-        if *schema.placement() == Placement::Local || schema.is_of_all() {
-            self.create_here(schema).await.map(Some)
-        } else {
-            self.create_placed(schema).await
-        }
+    pub fn create_anywhere(&self, schema: Schema) -> Boxed<'_, Option<Arc<Table>>> {
+        Box::pin(async move {
+            let may_be_partition = *schema.placement() != Placement::Local && !schema.is_eventual();
+            if partition_number(schema.name()).is_some() && !may_be_partition {
+                return Err(TableError::TableExists(schema.name().to_owned()));
+            }
+            if schema.partitions().is_some() {
+                return self.create_partitioned(schema).await.map(|()| None);
+            }
+            if schema.is_eventual() {
+                return self.create_eventual(schema).await.map(Some);
+            }
+            if *schema.placement() == Placement::Local || schema.is_of_all() {
+                self.create_here(schema).await.map(Some)
+            } else {
+                self.create_placed(schema).await
+            }
+        })
     }
 
     async fn create_here(&self, schema: Schema) -> Result<Arc<Table>, TableError> {

@@ -17,6 +17,7 @@ use super::moving::{RowMapping, copy_rows};
 use super::placeholders::{Located, MAIN};
 use super::reservation::ReservedName;
 use super::{BulkLoad, Catalog, GroupPlace, database_number, definition, partition_number};
+use crate::boxed::Boxed;
 use crate::error::TableError;
 use crate::schema::{Placement, Schema, Storage};
 use crate::table::Table;
@@ -82,36 +83,38 @@ impl Catalog {
     ///
     /// # Errors
     /// Same as [`place_table`](Self::place_table).
-    pub async fn place_any(self: &Arc<Self>, name: &str, placement: Placement) -> Result<(), TableError> {
-        if self.partitioned_table(name).is_some() {
-            return self.unite_table(name, placement).await;
-        }
-        // Another node may have transformed it just before.
-        self.table(name)?.caught_up().await?;
-        let table = self.table(name)?;
-        table.check_exists()?;
-        // An unchanged list of nodes must still be applied, since some may have left the cluster.
-        let is_named = matches!(placement, Placement::Nodes(_));
-        if !table.is_shared() && placement == Placement::Local
-            || *table.schema().placement() == placement && !is_named
-        {
-            return Ok(());
-        }
-        if table.is_shared() && placement != Placement::Local {
-            let storage = table.schema().storage();
-            return self.relocate(table, placement, storage).await;
-        }
-        if table.is_shared() {
-            let cause = "a replicated table cannot be made local; export it, drop it and import it into a local table";
-            return Err(TableError::Unsupported { table: name.to_owned(), cause });
-        }
-        let catalog = self.clone();
-        let placed = tokio::spawn(async move {
-            let listed = catalog.list_change(&table.name(), format!("copies {placement}"));
-            let changing = catalog.changing.lock().await;
-            listed.end(catalog.place(changing, &table, placement, &listed).await)
-        });
-        placed.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+    pub fn place_any<'f>(self: &'f Arc<Self>, name: &'f str, placement: Placement) -> Boxed<'f, ()> {
+        Box::pin(async move {
+            if self.partitioned_table(name).is_some() {
+                return self.unite_table(name, placement).await;
+            }
+            // Another node may have transformed it just before.
+            self.table(name)?.caught_up().await?;
+            let table = self.table(name)?;
+            table.check_exists()?;
+            // An unchanged list of nodes must still be applied, since some may have left the cluster.
+            let is_named = matches!(placement, Placement::Nodes(_));
+            if !table.is_shared() && placement == Placement::Local
+                || *table.schema().placement() == placement && !is_named
+            {
+                return Ok(());
+            }
+            if table.is_shared() && placement != Placement::Local {
+                let storage = table.schema().storage();
+                return self.relocate(table, placement, storage).await;
+            }
+            if table.is_shared() {
+                let cause = "a replicated table cannot be made local; export it, drop it and import it into a local table";
+                return Err(TableError::Unsupported { table: name.to_owned(), cause });
+            }
+            let catalog = self.clone();
+            let placed = tokio::spawn(async move {
+                let listed = catalog.list_change(&table.name(), format!("copies {placement}"));
+                let changing = catalog.changing.lock().await;
+                listed.end(catalog.place(changing, &table, placement, &listed).await)
+            });
+            placed.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
+        })
     }
 
     async fn place(
