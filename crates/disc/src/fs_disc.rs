@@ -72,6 +72,12 @@ impl FsDisc {
         &self.path
     }
 
+    /// The free space, including blocks that only root may use. `None` if the file system reports no size.
+    fn free_bytes(&self) -> Option<u64> {
+        let space = rustix::fs::fstatvfs(&self.directory).ok().filter(|space| space.f_blocks > 0)?;
+        Some(space.f_bfree.saturating_mul(space.f_frsize))
+    }
+
     fn at(&self, name: &str) -> io::Result<PathBuf> {
         if name.is_empty() || name.contains(['/', '\\', '\0']) || name == "." || name == ".." {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a plain file name"));
@@ -83,6 +89,11 @@ impl FsDisc {
 impl Disc for FsDisc {
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiscFile>> {
         let path = self.at(name)?;
+        // A preallocation that fails takes all free space until it is undone. That would fail the checkpoint
+        // that is about to free space, and a crash in between would leave an empty file.
+        if len > 0 && self.free_bytes().is_some_and(|free| free < len) {
+            return Err(Errno::NOSPC.into());
+        }
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path)?;
         let made =
             reserve(&file, len).and_then(|()| file.sync_all()).and_then(|()| self.directory.sync_all());

@@ -162,7 +162,6 @@ fn run(client: &mut Connection, words: &str) -> RedisResult<Value> {
 }
 
 #[test]
-#[ignore = "a race for the last bytes of a disc, which a busy machine may lose: `just all` runs it"]
 fn a_full_disc_can_be_emptied_before_and_after_a_crash_and_takes_writes_again() {
     let mounted = match Mounted::make("emptied") {
         Ok(mounted) => mounted,
