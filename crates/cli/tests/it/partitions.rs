@@ -324,7 +324,6 @@ fn partitions_on_disc_are_there_after_a_restart_of_all_nodes_and_leave_with_a_no
 }
 
 #[test]
-#[ignore = "on a busy machine one of some hundred runs finds a partition that cannot be reached: `just all` runs it"]
 fn databases_that_are_divided_at_the_same_time_stay_apart() {
     let mut cluster = Cluster::found("divided_together", &[]);
     cluster.join();
