@@ -8,6 +8,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{JoinHandle, spawn};
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 /// Longer than any successful wait.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
@@ -40,18 +42,22 @@ pub(crate) fn binary_on(data: &Path) -> Command {
     command
 }
 
+/// Longer than any successful polling. One attempt may run a command that takes seconds.
+const POLLING_DEADLINE: Duration = DEADLINE.saturating_mul(4);
+
 /// Polls until the condition holds.
+#[track_caller]
 pub(crate) fn wait_until(mut is_so: impl FnMut() -> bool) {
     let (_keep, never) = channel::<()>();
-    let found = (0..DEADLINE.as_millis() / 20).any(|_| {
-        let so = is_so();
-        if !so {
-            // Nothing is ever sent, so this is the pause between polls.
-            let _ = never.recv_timeout(Duration::from_millis(20));
-        }
-        so
-    });
-    assert!(found, "it did not become so within {DEADLINE:?}");
+    let started = Instant::now();
+    while !is_so() {
+        assert!(
+            started.elapsed() < POLLING_DEADLINE,
+            "the condition did not hold within {POLLING_DEADLINE:?}"
+        );
+        // Nothing is ever sent, so this is the pause between polls.
+        let _ = never.recv_timeout(Duration::from_millis(20));
+    }
 }
 
 /// Runs a command to completion and returns its output.
