@@ -8,7 +8,7 @@ verify *STEPS:
     bash .ci/run {{ STEPS }}
 
 # What CI runs, and what takes too long for it.
-all: verify (verify "release") (crash "200") (nemesis "200")
+all: verify (verify "benchmarks" "release") (crash "200") (nemesis "200")
 
 # Format, and apply the lints' own suggestions.
 fix:
@@ -39,8 +39,8 @@ nemesis ROUNDS="20":
 
 # Benchmarks beside the peers that are installed: `just bench --quick --only resp`.
 bench *ARGS:
-    cargo build --release -p mnemon-cli -p mnemon-bench
-    cargo run --release -p mnemon-bench -- {{ ARGS }}
+    cargo build --profile dist -p mnemon-cli -p mnemon-bench
+    cargo run --profile dist -p mnemon-bench -- {{ ARGS }}
 
 # The program, a Debian package and checksums, in target/release-files: `just release`, `just release x86_64-unknown-linux-musl`.
 release TARGET="":
@@ -49,7 +49,7 @@ release TARGET="":
 # Tries what `just release` has made, as root: the package under systemd, and the program in containers.
 try-release:
     deploy/tests/service target/release-files/mnemon_*_amd64.deb
-    deploy/tests/image "${CARGO_TARGET_DIR:-target}/dist/x86_64-unknown-linux-gnu/release/mnemon"
+    deploy/tests/image "${CARGO_TARGET_DIR:-target}/published/x86_64-unknown-linux-gnu/dist/mnemon"
 
 # Uses the console of three nodes in a headless Chromium, and takes the pictures of docs/pictures (needs Node.js, npm and chromium).
 try-console:

@@ -11,7 +11,7 @@ use crate::server::Launch;
 /// The timeout for a clean build of the server.
 const BUILD_LIMIT: Duration = Duration::from_secs(30 * 60);
 
-/// The launch command for the server at `given`. The default is the release build next to this benchmark,
+/// The launch command for the server at `given`. The default is the optimised build next to this benchmark,
 /// which is built if it is missing.
 ///
 /// # Errors
@@ -39,15 +39,25 @@ fn built() -> Result<PathBuf, Error> {
     let missing =
         |source| Error::File { what: "cannot locate", path: "the benchmark's own binary".into(), source };
     let own = env::current_exe().map_err(missing)?;
-    // This binary is in TARGET/release, or in TARGET/debug without --release. The server is always a release
-    // build.
+    // This binary is in TARGET/PROFILE. The server is always optimised, even if this binary is not.
+    let is_dist = own.parent().is_some_and(|directory| directory.ends_with("dist"));
+    let profile = if is_dist { "dist" } else { "release" };
     let target = own.ancestors().nth(2).unwrap_or(Path::new("target"));
-    let server = target.join("release").join("mnemon");
+    let server = target.join(profile).join("mnemon");
     if !server.exists() {
         let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../Cargo.toml");
         let (manifest, target) = (manifest.to_string_lossy(), target.to_string_lossy());
-        let arguments =
-            ["build", "--release", "-p", "mnemon-cli", "--manifest-path", &manifest, "--target-dir", &target];
+        let arguments = [
+            "build",
+            "--profile",
+            profile,
+            "-p",
+            "mnemon-cli",
+            "--manifest-path",
+            &manifest,
+            "--target-dir",
+            &target,
+        ];
         CommandLine::new("cargo", arguments).run(BUILD_LIMIT)?;
     }
     absolute(&server)

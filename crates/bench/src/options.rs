@@ -28,7 +28,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) runs: u32,
 
-    /// The mnemon binary [default: target/release/mnemon, built if missing]
+    /// The mnemon binary [default: target/dist/mnemon or target/release/mnemon, built if missing]
     #[arg(long, value_name = "PATH")]
     pub(crate) server: Option<PathBuf>,
 }
