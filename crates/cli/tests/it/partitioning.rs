@@ -128,7 +128,13 @@ fn what_a_killed_node_has_begun_to_partition_is_partitioned_by_another_or_droppe
         assert_eq!(ids(&mut client, &["T.READ", name, "7"]), [7]);
         ask::<()>(&mut client, &["T.WRITE", name, &record(7)]).unwrap();
         if again {
-            ask::<()>(&mut client, &["T.PLACE", name, "PARTITIONS", "3", "COPIES", "2"]).unwrap();
+            // The killed node keeps its reservation until this node has noticed that it has stopped.
+            wait_until(|| {
+                match ask::<()>(&mut client, &["T.PLACE", name, "PARTITIONS", "3", "COPIES", "2"]) {
+                    Err(refused) if refused.code() == Some("TRYAGAIN") => false,
+                    placed => placed.map(|()| true).unwrap(),
+                }
+            });
             assert_eq!(loads(&cluster, 1, name).into_values().collect::<Vec<_>>(), [3, 3]);
             assert_eq!(size(&mut client, name), Some(ROWS));
         }
