@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::faulty_file::{Change, Content};
+use super::faulty_file::{Bytes, Change, Content};
 use crate::disc::{Disc, DiscFile};
 
 /// The effect of a power failure on unsynced changes.
@@ -111,7 +111,7 @@ impl FaultyDisc {
     pub fn restart(&self, fate: Fate) -> Self {
         let state = self.0.lock();
         let mut keep = Keep::new(fate);
-        let mut files: BTreeMap<String, Vec<u8>> = state
+        let mut files: BTreeMap<String, Bytes> = state
             .files
             .iter()
             .map(|(name, content)| (name.clone(), content.lock().after_crash(&mut keep)))
@@ -123,7 +123,7 @@ impl FaultyDisc {
         };
         if let (Some(naming), true) = (&state.halfway, done) {
             match naming {
-                Naming::Create(name, len) => drop(files.insert(name.clone(), vec![0; *len])),
+                Naming::Create(name, len) => drop(files.insert(name.clone(), Bytes::zeros(*len))),
                 Naming::Remove(name) => drop(files.remove(name)),
                 Naming::Rename(from, to) => {
                     if let Some(bytes) = files.remove(from) {
@@ -134,13 +134,17 @@ impl FaultyDisc {
         }
         let disc = Self::new();
         for (name, bytes) in files {
-            disc.put(&name, bytes);
+            disc.store(&name, bytes);
         }
         disc
     }
 
     /// Stores a durable file, bypassing fault injection.
     pub fn put(&self, name: &str, bytes: Vec<u8>) {
+        self.store(name, bytes.into());
+    }
+
+    fn store(&self, name: &str, bytes: Bytes) {
         let content = Arc::new(Mutex::new(Content::durable(bytes)));
         self.0.lock().files.insert(name.to_owned(), content);
     }
@@ -149,7 +153,7 @@ impl FaultyDisc {
     #[must_use]
     pub fn bytes(&self, name: &str) -> Option<Vec<u8>> {
         let content = self.0.lock().files.get(name)?.clone();
-        let seen = content.lock().seen.clone();
+        let seen = content.lock().seen.to_vec();
         Some(seen)
     }
 
@@ -212,7 +216,7 @@ impl Disc for FaultyDisc {
         if let StepOutcome::Fail(cause) = self.step(Some(Naming::Create(name.to_owned(), size)), len) {
             return Err(cause);
         }
-        self.put(name, vec![0; size]);
+        self.store(name, Bytes::zeros(size));
         self.open(name)
     }
 
@@ -283,11 +287,7 @@ impl DiscFile for FaultyFile {
         if self.disc.is_stopped() {
             return Err(stopped());
         }
-        let content = self.content.lock();
-        let rest = usize::try_from(offset).ok().and_then(|offset| content.seen.get(offset..)).unwrap_or(&[]);
-        let count = rest.len().min(buffer.len());
-        buffer[..count].copy_from_slice(&rest[..count]);
-        Ok(count)
+        Ok(self.content.lock().seen.read(usize::try_from(offset).unwrap_or(usize::MAX), buffer))
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {

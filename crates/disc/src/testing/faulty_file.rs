@@ -5,6 +5,54 @@ use std::collections::BTreeSet;
 /// A sector is written as a whole or not at all.
 const SECTOR: usize = 512;
 
+/// The bytes of a file. Trailing zeros are not stored, so preallocated space costs no memory.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Bytes {
+    head: Vec<u8>,
+    len: usize,
+}
+
+impl Bytes {
+    pub(super) fn zeros(len: usize) -> Self {
+        Self { head: Vec::new(), len }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Fills as much of `buffer` as the file allows, and returns the number of bytes read.
+    pub(super) fn read(&self, offset: usize, buffer: &mut [u8]) -> usize {
+        let count = self.len.saturating_sub(offset).min(buffer.len());
+        let stored = self.head.get(offset..).unwrap_or(&[]);
+        let copied = stored.len().min(count);
+        buffer[..copied].copy_from_slice(&stored[..copied]);
+        buffer[copied..count].fill(0);
+        count
+    }
+
+    pub(super) fn to_vec(&self) -> Vec<u8> {
+        let mut bytes = self.head.clone();
+        bytes.resize(self.len, 0);
+        bytes
+    }
+
+    fn write(&mut self, offset: usize, bytes: &[u8]) {
+        let end = offset + bytes.len();
+        if self.head.len() < end {
+            self.head.resize(end, 0);
+        }
+        self.head[offset..end].copy_from_slice(bytes);
+        self.len = self.len.max(end);
+    }
+}
+
+impl From<Vec<u8>> for Bytes {
+    fn from(head: Vec<u8>) -> Self {
+        Self { len: head.len(), head }
+    }
+}
+
 /// A change that is not durable yet.
 #[derive(Clone, Debug)]
 pub(super) enum Change {
@@ -14,20 +62,20 @@ pub(super) enum Change {
 }
 
 impl Change {
-    fn apply(&self, to: &mut Vec<u8>) {
+    fn apply(&self, to: &mut Bytes) {
         match self {
-            Self::Write { offset, bytes } => write(to, *offset, bytes),
-            Self::Clear { len } => {
-                to.clear();
-                to.resize(*len, 0);
+            Self::Write { offset, bytes } => to.write(*offset, bytes),
+            Self::Clear { len } => *to = Bytes::zeros(*len),
+            Self::Cut { len } => {
+                to.head.truncate(*len);
+                to.len = *len;
             }
-            Self::Cut { len } => to.resize(*len, 0),
         }
     }
 
     /// Applies the change as a torn write, keeping the sectors that `coin` picks. A sector that missed one
     /// write also misses all later ones, because it reaches the disk in the state it had at a single moment.
-    fn apply_torn(&self, to: &mut Vec<u8>, missed: &mut BTreeSet<usize>, coin: &mut dyn FnMut() -> bool) {
+    fn apply_torn(&self, to: &mut Bytes, missed: &mut BTreeSet<usize>, coin: &mut dyn FnMut() -> bool) {
         match self {
             Self::Write { offset, bytes } => {
                 let mut done = 0;
@@ -35,7 +83,7 @@ impl Change {
                     let at = offset + done;
                     let step = (SECTOR - at % SECTOR).min(bytes.len() - done);
                     if !missed.contains(&(at / SECTOR)) && coin() {
-                        write(to, at, &bytes[done..done + step]);
+                        to.write(at, &bytes[done..done + step]);
                     } else {
                         missed.insert(at / SECTOR);
                     }
@@ -51,26 +99,18 @@ impl Change {
     }
 }
 
-fn write(to: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
-    let end = offset + bytes.len();
-    if to.len() < end {
-        to.resize(end, 0);
-    }
-    to[offset..end].copy_from_slice(bytes);
-}
-
 /// A file's states.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Content {
     /// The contents that readers see.
-    pub(super) seen: Vec<u8>,
-    durable: Vec<u8>,
+    pub(super) seen: Bytes,
+    durable: Bytes,
     pending: Vec<Change>,
 }
 
 impl Content {
     /// A durable file.
-    pub(super) fn durable(bytes: Vec<u8>) -> Self {
+    pub(super) fn durable(bytes: Bytes) -> Self {
         Self { seen: bytes.clone(), durable: bytes, pending: Vec::new() }
     }
 
@@ -100,7 +140,7 @@ impl Content {
     }
 
     /// Returns the contents after a power failure. `keep` decides which unsynced changes survive.
-    pub(super) fn after_crash(&self, keep: &mut super::faulty_disc::Keep) -> Vec<u8> {
+    pub(super) fn after_crash(&self, keep: &mut super::faulty_disc::Keep) -> Bytes {
         let mut bytes = self.durable.clone();
         let mut missed = BTreeSet::new();
         for change in &self.pending {
