@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use mnemon_http::api::{Alarm, Alarms, Group, Node, Nodes, Placement, Severity};
+use mnemon_http::api::{Alarm, Alarms, Group, Node, Nodes, Placement, Severity, tolerates_a_failure};
 
 use crate::error::CliError;
 use crate::operator::Target;
@@ -36,7 +36,7 @@ pub(crate) fn run(check: &Check) -> Result<ExitCode, CliError> {
         Question::Alarms(target) => Ok(alarms(target)),
         Question::Quorum(target) => {
             let found: Nodes = target.read("/api/v1/nodes")?;
-            let (mut is_safe, mut text) = quorum(&found.nodes);
+            let (is_safe, mut text) = quorum(&found.nodes);
             let placement: Placement = target.read("/api/v1/placement")?;
             let tight = placement.groups.iter().filter(|group| group.spare().unwrap_or(0) == 0);
             let tight: String = tight.map(without_spare).collect();
@@ -45,13 +45,13 @@ pub(crate) fn run(check: &Check) -> Result<ExitCode, CliError> {
                     text = "the cluster can tolerate a node failure, but some tables cannot:\n".to_owned();
                 }
                 text += &tight;
-                is_safe = false;
             } else if let Some(group) = placement.groups.iter().min_by_key(|group| group.spare()) {
                 let (spare, nodes) = (group.spare().unwrap_or(0), group.nodes.join(", "));
                 text +=
                     &format!("among {nodes}, which store {}, {spare} may fail\n", group.tables.join(", "));
             }
             print(&text);
+            let is_safe = tolerates_a_failure(&found.nodes, &placement.groups);
             Ok(if is_safe { ExitCode::SUCCESS } else { ExitCode::from(1) })
         }
     }

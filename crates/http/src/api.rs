@@ -337,6 +337,15 @@ impl Group {
     }
 }
 
+/// Whether the cluster and all its tables stay available if any one node fails. `mnemon check quorum` reports
+/// this.
+#[must_use]
+pub fn tolerates_a_failure(nodes: &[Node], groups: &[Group]) -> bool {
+    let voters = nodes.iter().filter(|node| node.role != "follower");
+    let up = voters.clone().filter(|node| node.state == "up").count();
+    up > voters.count() / 2 + 1 && groups.iter().all(|group| group.spare().is_some_and(|spare| spare > 0))
+}
+
 /// `GET /api/v1/recovery`: the data that would survive if the cluster continued with a single node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Recovery {
