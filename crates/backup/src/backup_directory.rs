@@ -7,7 +7,7 @@ use std::io::{self, BufReader, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use mnemon_disc::{Disc, DiscFile, FsDisc};
+use mnemon_disc::{Disc, DiscFile, volume};
 
 use crate::error::BackupError;
 use crate::format::BackupHeader;
@@ -47,9 +47,10 @@ impl BackupDirectory {
     /// `Io`.
     pub fn open(path: &Path) -> Result<Self, BackupError> {
         let place = path.display().to_string();
-        let disc = FsDisc::open_shared(path)
+        let disc = volume::current()
+            .open_shared(path)
             .map_err(|cause| BackupError::io("open", &place)(io::Error::other(cause.to_string())))?;
-        Ok(Self { disc: Arc::new(disc), place })
+        Ok(Self { disc, place })
     }
 
     /// Uses `disc` as the directory.

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mnemon_disc::{Disc, FsDisc};
+use mnemon_disc::{Disc, volume};
 use mnemon_table::Catalog;
 use serde::{Deserialize, Serialize};
 
@@ -55,9 +55,10 @@ impl Pending {
     /// `Io`.
     pub(crate) fn open(data: &Path) -> Result<Self, BackupError> {
         let shown = data.display().to_string();
-        let disc = FsDisc::open_shared(data)
+        let disc = volume::current()
+            .open_shared(data)
             .map_err(|cause| BackupError::io("open", &shown)(std::io::Error::other(cause.to_string())))?;
-        Ok(Self { disc: Arc::new(disc) })
+        Ok(Self { disc })
     }
 
     /// # Errors

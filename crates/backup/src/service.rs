@@ -3,13 +3,14 @@
 //! Invariants: a file named by a client is inside the backup directory. An operation continues if its caller is dropped. A
 //! stopping node waits for operations that change tables and cancels the rest.
 
-use std::fs::File;
 use std::future::Future;
-use std::io::BufReader;
+use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use mnemon_disc::volume;
+use mnemon_platform::{block_on, spawn_blocking_on};
 use mnemon_table::{Catalog, TableError};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -449,7 +450,7 @@ impl Turn {
         })
     }
 
-    async fn bring<R: std::io::Read + Send>(
+    async fn bring<R: Read + Send>(
         &self,
         open: impl FnMut() -> Result<BackupReader<R>, BackupError>,
         file: PathBuf,
@@ -475,9 +476,9 @@ impl Turn {
 ///
 /// # Errors
 /// `Io`, and the errors of [`BackupReader::open`].
-pub fn open_file(path: &Path) -> Result<BackupReader<BufReader<File>>, BackupError> {
+pub fn open_file(path: &Path) -> Result<BackupReader<impl Read + Send + use<>>, BackupError> {
     let name = path.display().to_string();
-    let file = File::open(path).map_err(BackupError::io("open", &name))?;
+    let file = volume::current().read(path).map_err(BackupError::io("open", &name))?;
     BackupReader::open(&name, BufReader::with_capacity(READ_BYTES, file))
 }
 
@@ -493,7 +494,7 @@ where
     F: Future<Output = Result<T, BackupError>>,
 {
     let own = runtime.clone();
-    let done = runtime.spawn_blocking(move || own.block_on(work())).await;
+    let done = spawn_blocking_on(runtime, move || block_on(&own, work())).await;
     done.unwrap_or_else(|stopped| {
         Err(BackupError::Unsupported(format!("the operation was aborted: {stopped}")))
     })

@@ -3,12 +3,12 @@
 //! The link reconnects for as long as the node is known. It logs when the node is reached or lost, not on
 //! each attempt.
 
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use ring::rand::{SecureRandom, SystemRandom};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
@@ -223,10 +223,8 @@ impl Link {
 /// Returns a random delay between 50% and 100% of `delay`, so that nodes disconnected together do not
 /// reconnect together.
 fn with_jitter(delay: Duration) -> Duration {
-    let mut byte = [0];
-    // If the random source fails, the handshake fails too, so the full delay is acceptable.
-    let _ = SystemRandom::new().fill(&mut byte);
-    delay - delay * u32::from(byte[0]) / 512
+    let [byte, ..] = RandomState::new().hash_one(()).to_le_bytes();
+    delay - delay * u32::from(byte) / 512
 }
 
 /// The dialler's end of a connection.

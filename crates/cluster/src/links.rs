@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mnemon_platform::net::{BoundListener, TcpListener};
 use parking_lot::{Mutex, RwLock};
-use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -74,8 +74,8 @@ impl Links {
         }
         let refused =
             |cause: std::io::Error| ClusterError::Listen { address: listen, cause: cause.to_string() };
-        let listener = TcpListener::bind(listen).await.map_err(refused)?;
-        let address = listener.local_addr().map_err(refused)?;
+        let bound = BoundListener::bind(listen).map_err(refused)?;
+        let (listener, address) = (bound.register().map_err(refused)?, bound.local_addr());
         let local = Local {
             node,
             name,

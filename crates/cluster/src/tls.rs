@@ -6,8 +6,8 @@
 use std::io;
 use std::sync::Arc;
 
+use mnemon_platform::net::TcpStream;
 use tokio::io::BufReader;
-use tokio::net::TcpStream;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use tokio_rustls::rustls::crypto::ring::{self, cipher_suite};
@@ -26,7 +26,9 @@ const READ_BYTES: usize = 64 << 10;
 
 /// Prepares a connection for TLS.
 pub(crate) fn prepare(stream: TcpStream) -> io::Result<Socket> {
-    stream.set_nodelay(true)?;
+    if let Some(socket) = stream.socket() {
+        socket.set_nodelay(true)?;
+    }
     Ok(BufReader::with_capacity(READ_BYTES, stream))
 }
 

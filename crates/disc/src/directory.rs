@@ -12,11 +12,11 @@ use crate::checkpoint::{
 };
 use crate::disc::{DRAFT_SUFFIX, Disc};
 use crate::error::DiscError;
-use crate::fs_disc::FsDisc;
 use crate::identity::{self, IDENTITY_NAME, NodeId};
 use crate::log::{LogConfig, LogPlace, Opened, Record, parse_segment_name};
 use crate::manifest::{CheckpointRef, Manifest, generations, parse_manifest_name};
 use crate::time::MonotonicClock;
+use crate::volume;
 
 /// Name of the marker file that exists while a directory is being replaced by a repaired copy. No node may
 /// use a directory that contains it.
@@ -64,7 +64,7 @@ impl DataDirectory {
     /// # Errors
     /// `Locked` if another node is using the directory; otherwise the same as [`DataDirectory::on`].
     pub fn open(path: &Path, random: impl FnOnce() -> [u8; 16]) -> Result<Self, DiscError> {
-        Self::on(Arc::new(FsDisc::open(path)?), random)
+        Self::on(volume::current().open(path)?, random)
     }
 
     /// Opens the directory represented by `disc` and removes incomplete files left by earlier crashes.

@@ -19,6 +19,7 @@ pub mod rows;
 mod salvage;
 pub mod testing;
 pub mod time;
+pub mod volume;
 
 pub use directory::{DataDirectory, REPAIR_MARK};
 pub use directory_report::{DirectoryReport, FileKind, FileReport};

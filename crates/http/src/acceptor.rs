@@ -18,8 +18,8 @@ use mnemon_otp::{
     ChildSpec, Context, DynamicSpec, DynamicSupervisor, Error, ExitReason, Message, Restart, Shutdown,
     SpawnOptions, Strategy, SupervisorSpec, System,
 };
+use mnemon_platform::net::{BoundListener, TcpListener, TcpStream};
 use parking_lot::Mutex;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use crate::connection::ConnectionServer;
@@ -52,9 +52,9 @@ pub(crate) struct Plan {
 
 /// The listening sockets, which stay open until the server stops.
 pub(crate) struct Listeners {
-    pub(crate) first: std::net::TcpListener,
+    pub(crate) first: BoundListener,
     /// A second listener, if TLS is served on a separate port.
-    pub(crate) beside: Option<std::net::TcpListener>,
+    pub(crate) beside: Option<BoundListener>,
 }
 
 impl Plan {
@@ -73,15 +73,11 @@ impl Plan {
     fn open(&self) -> std::io::Result<Option<(TcpListener, Option<TcpListener>)>> {
         let guard = self.listeners.lock();
         let Some(listeners) = guard.as_ref() else { return Ok(None) };
-        let first = TcpListener::from_std(listeners.first.try_clone()?)?;
-        let beside = match &listeners.beside {
-            Some(listener) => Some(TcpListener::from_std(listener.try_clone()?)?),
-            None => None,
-        };
-        Ok(Some((first, beside)))
+        let beside = listeners.beside.as_ref().map(BoundListener::register).transpose()?;
+        Ok(Some((listeners.first.register()?, beside)))
     }
 
-    fn reject(&self, stream: &TcpStream, secure: bool) {
+    fn reject(&self, mut stream: TcpStream, secure: bool) {
         self.stats.rejected.fetch_add(1, Relaxed);
         if !secure {
             // This small write fits in the send buffer of a new socket.
@@ -95,7 +91,7 @@ impl Plan {
     async fn admit(&self, system: &System, stream: TcpStream, peer: SocketAddr, secure: bool) {
         let secure = secure && self.connection_server.hands.is_some();
         let Ok(place) = self.places.clone().try_acquire_owned() else {
-            self.reject(&stream, secure);
+            self.reject(stream, secure);
             return;
         };
         let connection_server =
@@ -107,7 +103,7 @@ impl Plan {
         if let Err(cause) = started.await {
             tracing::warn!(%cause, "an HTTP connection was rejected");
             if let Some((stream, _)) = given.lock().take() {
-                self.reject(&stream, secure);
+                self.reject(stream, secure);
             }
         }
     }

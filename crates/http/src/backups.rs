@@ -143,7 +143,7 @@ pub(crate) async fn export_table(
         return refusal(&catalog.absence(&name).into());
     };
     let (send, receive) = mpsc::channel(CHUNKS);
-    tokio::task::spawn_blocking(move || {
+    mnemon_platform::spawn_blocking(move || {
         let mut out = Chunks { send, chunk: Vec::with_capacity(CHUNK) };
         let end = match export(&moment, &moment.tables()[place], options, &mut out, &Progress::default()) {
             Ok(_) => Ok(None),

@@ -8,8 +8,8 @@ use axum::{Extension, Router};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use mnemon_platform::net::TcpStream;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -109,7 +109,7 @@ fn is_whole(ended: &hyper::Result<()>) -> bool {
 /// complete body.
 fn reset(stream: &TcpStream) {
     // This fails if the connection is already closed.
-    let _ = stream.set_zero_linger();
+    let _ = stream.socket().map(tokio::net::TcpStream::set_zero_linger);
 }
 
 /// Performs the TLS handshake. A plaintext client receives an error that asks for HTTPS.
@@ -120,7 +120,9 @@ async fn open(
     within: Duration,
 ) -> Option<mnemon_tls::TlsStream<TcpStream>> {
     let mut first = [HANDSHAKE];
-    tokio::time::timeout(within, stream.peek(&mut first)).await.ok()?.ok()?;
+    if let Some(socket) = stream.socket() {
+        tokio::time::timeout(within, socket.peek(&mut first)).await.ok()?.ok()?;
+    }
     if first == [HANDSHAKE] {
         return hands.shake_hands(stream, &peer.to_string()).await;
     }

@@ -38,7 +38,7 @@ pub async fn answer(node: Arc<dyn MonitoredNode>, question: String) -> Result<St
         "cancel-change" => return changes::answer_cancel(&*node, about).await,
         _ => {}
     }
-    let answered = tokio::task::spawn_blocking(move || match question.split_once('?') {
+    let answered = mnemon_platform::spawn_blocking(move || match question.split_once('?') {
         Some(("logs", filter)) => logs::answer(&*node, filter),
         // Serialising strings, numbers and lists cannot fail.
         Some(("status", _)) => Ok(serde_json::to_string(&show::status(&*node)).unwrap_or_default()),

@@ -133,7 +133,7 @@ pub(crate) async fn aside(
     node: Arc<dyn MonitoredNode>,
     work: impl FnOnce(&dyn MonitoredNode) -> Response + Send + 'static,
 ) -> Response {
-    match tokio::task::spawn_blocking(move || work(&*node)).await {
+    match mnemon_platform::spawn_blocking(move || work(&*node)).await {
         Ok(response) => response,
         Err(stopped) => {
             tracing::error!(cause = %stopped, "an HTTP request failed");

@@ -1,12 +1,13 @@
 //! The server: its configuration, listeners and supervision.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use mnemon_otp::{ChildSpec, ExitReason, Strategy, Supervisor, SupervisorSpec, System};
+use mnemon_platform::net::BoundListener;
 use mnemon_tls::TlsSettings;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
@@ -190,15 +191,8 @@ impl std::fmt::Debug for HttpServer {
 }
 
 /// Binds a listener and returns it with its actual address.
-fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), HttpError> {
-    let refused = |cause| HttpError::Bind { address, cause };
-    let listener = open(address).map_err(refused)?;
-    let addr = listener.local_addr().map_err(refused)?;
-    Ok((listener, addr))
-}
-
-fn open(address: SocketAddr) -> std::io::Result<TcpListener> {
-    let listener = TcpListener::bind(address)?;
-    listener.set_nonblocking(true)?;
-    Ok(listener)
+fn listen(address: SocketAddr) -> Result<(BoundListener, SocketAddr), HttpError> {
+    let listener = BoundListener::bind(address).map_err(|cause| HttpError::Bind { address, cause })?;
+    let address = listener.local_addr();
+    Ok((listener, address))
 }

@@ -34,7 +34,7 @@ pub(crate) async fn open(
     backups_every: Option<Duration>,
 ) -> Result<Arc<AlarmLog>, NodeError> {
     let limits = AlarmLimits::new(set, backups_every);
-    let opened = tokio::task::spawn_blocking(move || AlarmLog::open(directory.as_deref(), limits)).await;
+    let opened = mnemon_platform::spawn_blocking(move || AlarmLog::open(directory.as_deref(), limits)).await;
     opened.map(Arc::new).map_err(|stopped| NodeError::Data(stopped.to_string()))
 }
 
@@ -58,7 +58,7 @@ async fn look(monitor: Weak<NodeMonitor>) {
         ticks.tick().await;
         let Some(monitor) = monitor.upgrade() else { return };
         // The check does disk I/O, which must not block the embedding program's tasks.
-        if let Err(stopped) = tokio::task::spawn_blocking(move || monitor.alarms.look(&*monitor)).await {
+        if let Err(stopped) = mnemon_platform::spawn_blocking(move || monitor.alarms.look(&*monitor)).await {
             tracing::error!(cause = %stopped, "alarm check failed; retrying at the next interval");
         }
     }

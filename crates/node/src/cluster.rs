@@ -43,6 +43,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use mnemon_cluster::{Links, LinksConfig, NodeId, Secret};
+use mnemon_disc::volume;
 use mnemon_distribution::Cluster as Processes;
 use mnemon_otp::System;
 use mnemon_replica::{GroupDirectory, RaftReplica, Timing};
@@ -149,7 +150,7 @@ async fn hand_over(copy: &GroupCopy) {
 /// # Errors
 /// `Cluster`; `Data` when the directory cannot be read.
 fn check_alone(path: &Path) -> Result<(), NodeError> {
-    if !path.exists() {
+    if !volume::current().exists(path) {
         return Ok(());
     }
     let directory =
@@ -225,7 +226,7 @@ impl Cluster {
             return Ok(None);
         };
         let at = path.clone();
-        let opened = tokio::task::spawn_blocking(move || GroupDirectory::open(&at, random_uuid)).await;
+        let opened = mnemon_platform::spawn_blocking(move || GroupDirectory::open(&at, random_uuid)).await;
         let directory = opened
             .map_err(|stopped| NodeError::Data(stopped.to_string()))?
             .map_err(|cause| NodeError::Data(cause.to_string()))?;
@@ -385,14 +386,14 @@ impl Cluster {
         self.status.controller.flush_eventual().await;
         self.tasks.iter().for_each(JoinHandle::abort);
         let copies = self.status.copies.clone();
-        if let Err(stopped) = tokio::task::spawn_blocking(move || close_all(&copies)).await {
+        if let Err(stopped) = mnemon_platform::spawn_blocking(move || close_all(&copies)).await {
             tracing::error!(cause = %stopped, "the replicated tables were not closed cleanly");
         }
         self.catalog.remove_groups();
         self.links.shutdown().await;
         if *self.status.state.borrow() == State::Left {
             let path = std::mem::take(&mut self.path);
-            let removed = tokio::task::spawn_blocking(move || std::fs::remove_dir_all(path)).await;
+            let removed = mnemon_platform::spawn_blocking(move || volume::current().remove(&path)).await;
             if let Ok(Err(cause)) = removed {
                 tracing::warn!(%cause, "cannot delete the local replicas; remove the `cluster` directory before this node \
                  rejoins");

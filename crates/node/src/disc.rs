@@ -9,9 +9,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use mnemon_disc::log::{WorkerRun, Workers};
-use mnemon_disc::rows::LsmTrees;
 use mnemon_disc::time::{MonotonicClock, SystemMonotonicClock};
+use mnemon_disc::volume;
 use mnemon_disc::{DataDirectory, DiscError, Log, LogConfig};
+use mnemon_platform::lock_blocking;
 use mnemon_store::{Clock, Loading, SchemaJob, StorageChange, StoreConfig, StoreError, TableId};
 use mnemon_table::schema::Storage;
 use mnemon_table::{Catalog, DATABASES, DefaultStorage, StorageController, TableError};
@@ -111,11 +112,11 @@ impl Disc {
         for cause in directory.damaged() {
             tracing::error!(%cause, "found a damaged file in the data directory; using an older one instead");
         }
-        let trees = LsmTrees::new(&path.join(ROWS_DIRECTORY), bytes.blocks());
+        let trees = volume::current().row_trees(&path.join(ROWS_DIRECTORY), bytes.blocks());
         let mut opened = None;
         let config = StoreConfig::new(clock);
         let catalog = Catalog::recovered(config, default, |store| {
-            store.set_rows(Arc::new(trees), bytes.changes());
+            store.set_rows(trees, bytes.changes());
             let monotonic_clock = Box::new(SystemMonotonicClock::new());
             let (tables, log, loading) =
                 store.begin_recovery(&directory, LogConfig::default(), monotonic_clock)?;
@@ -206,7 +207,7 @@ impl Disc {
     /// # Errors
     /// `Closed`, or the error that failed the log.
     pub(crate) fn take_committer(&self) -> Result<WorkerRun, DiscError> {
-        self.workers.lock().as_ref().ok_or(DiscError::Closed)?.take_committer()
+        lock_blocking(&self.workers).as_ref().ok_or(DiscError::Closed)?.take_committer()
     }
 
     /// Starts the segment preparer; see [`Workers::take_preparer`]. Blocks for at most one file.
@@ -214,7 +215,7 @@ impl Disc {
     /// # Errors
     /// As [`Disc::take_committer`], or if a thread cannot be spawned.
     pub(crate) fn take_preparer(&self) -> Result<WorkerRun, DiscError> {
-        self.workers.lock().as_ref().ok_or(DiscError::Closed)?.take_preparer()
+        lock_blocking(&self.workers).as_ref().ok_or(DiscError::Closed)?.take_preparer()
     }
 
     /// Writes a checkpoint whenever the log reaches its threshold. On a full disk, also tries periodically
@@ -245,7 +246,7 @@ impl Disc {
             }
             let own = self.clone();
             let work = move || if is_due { own.checkpoint() } else { own.directory.lock().restore_reserve() };
-            if let Err(stopped) = tokio::task::spawn_blocking(work).await {
+            if let Err(stopped) = mnemon_platform::spawn_blocking(work).await {
                 tracing::error!(cause = %stopped, "a checkpoint was aborted; the next one starts from scratch");
             }
         }
@@ -261,7 +262,7 @@ impl Disc {
     }
 
     fn checkpoint(&self) {
-        let mut directory = self.directory.lock();
+        let mut directory = lock_blocking(&self.directory);
         let began_us = self.now_us();
         match self.catalog.local_store().checkpoint(&mut directory) {
             Ok(report) => {
@@ -300,13 +301,13 @@ impl Disc {
 
     /// Closes the log and releases the directory lock.
     fn let_go(&self) {
-        let Some(workers) = self.workers.lock().take() else { return };
+        let Some(workers) = lock_blocking(&self.workers).take() else { return };
         // A stopped process may have left a flush or compaction running on a thread.
         self.catalog.local_store().end_rows_work();
         if let Err(cause) = workers.close() {
             tracing::error!(%cause, "the log was not closed cleanly");
         }
-        self.directory.lock().release();
+        lock_blocking(&self.directory).release();
     }
 }
 
@@ -319,7 +320,7 @@ impl Drop for Disc {
 
 impl StorageController for Disc {
     fn change_storage(&self, change: StorageChange, job: &SchemaJob) -> Result<(), StoreError> {
-        self.catalog.local_store().change_storage(&mut self.directory.lock(), change, job).map(drop)
+        self.catalog.local_store().change_storage(&mut lock_blocking(&self.directory), change, job).map(drop)
     }
 
     fn publish_rewrite(
@@ -328,7 +329,7 @@ impl StorageController for Disc {
         definition: Vec<u8>,
         job: &SchemaJob,
     ) -> Result<(), StoreError> {
-        let mut directory = self.directory.lock();
+        let mut directory = lock_blocking(&self.directory);
         self.catalog.local_store().publish_rewrite(&mut directory, table, definition, job).map(drop)
     }
 }

@@ -51,7 +51,7 @@ async fn commit(disc: Arc<Disc>) -> ExitReason {
 
 /// Runs a log worker for as long as this process lives.
 async fn work(disc: Arc<Disc>, take: fn(&Disc) -> Result<WorkerRun, DiscError>) -> ExitReason {
-    let taken = tokio::task::spawn_blocking(move || take(&disc)).await;
+    let taken = mnemon_platform::spawn_blocking(move || take(&disc)).await;
     match taken {
         Ok(Ok(worker_run)) => match worker_run.await {
             WorkerExit::Closed => ExitReason::Normal,

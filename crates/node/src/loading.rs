@@ -31,7 +31,7 @@ impl Loads {
         let (end, ended) = watch::channel(None);
         let stopper = loading.stopper();
         tell_while(ended.clone(), catalog.clone());
-        tokio::task::spawn_blocking(move || {
+        mnemon_platform::spawn_blocking(move || {
             let monotonic_clock = SystemMonotonicClock::new();
             let outcome = caught(&catalog, || load(loading, &catalog, &monotonic_clock))
                 .map(|()| monotonic_clock.now_us());

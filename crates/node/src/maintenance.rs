@@ -54,7 +54,7 @@ async fn work(
         ticks.tick().await;
         let catalog = catalog.clone();
         // Large batches take milliseconds, which must not block the embedding program's tasks.
-        match tokio::task::spawn_blocking(move || pass(&catalog)).await {
+        match mnemon_platform::spawn_blocking(move || pass(&catalog)).await {
             Ok(()) => heartbeat.beat(),
             Err(stopped) => {
                 tracing::error!(work = id, cause = %stopped, "a maintenance pass failed; retrying at the next interval");

@@ -18,7 +18,7 @@ const MINUTE_MS: u64 = 60_000;
 /// # Errors
 /// `Data`, only on an internal error.
 pub(crate) async fn open(directory: Option<PathBuf>) -> Result<Arc<History>, NodeError> {
-    let opened = tokio::task::spawn_blocking(move || History::open(directory.as_deref())).await;
+    let opened = mnemon_platform::spawn_blocking(move || History::open(directory.as_deref())).await;
     opened.map(Arc::new).map_err(|stopped| NodeError::Data(stopped.to_string()))
 }
 
@@ -52,7 +52,7 @@ pub(crate) async fn stop(tree: &Tree, monitor: &Arc<NodeMonitor>) {
 /// Runs `work` on a blocking thread, because it visits every table and may write a file.
 async fn note(monitor: &Arc<NodeMonitor>, work: fn(&NodeMonitor)) {
     let monitor = monitor.clone();
-    if let Err(stopped) = tokio::task::spawn_blocking(move || work(&monitor)).await {
+    if let Err(stopped) = mnemon_platform::spawn_blocking(move || work(&monitor)).await {
         tracing::error!(cause = %stopped, "cannot record this minute's metrics; retrying next minute");
     }
 }

@@ -227,7 +227,7 @@ impl Node {
         if let Some(disc) = self.base.disc.take() {
             disc.stop_loading().await;
             // `close` waits for a running checkpoint, which holds the directory lock.
-            if let Err(stopped) = tokio::task::spawn_blocking(move || disc.close()).await {
+            if let Err(stopped) = mnemon_platform::spawn_blocking(move || disc.close()).await {
                 tracing::error!(cause = %stopped, "the data directory was not closed cleanly");
             }
         }
@@ -252,7 +252,7 @@ async fn open(
     bytes: DiscBytes,
 ) -> Result<Arc<Disc>, NodeError> {
     let open = move || Disc::open(&path, clock, databases, bytes);
-    let opened = tokio::task::spawn_blocking(open).await;
+    let opened = mnemon_platform::spawn_blocking(open).await;
     let disc = opened.unwrap_or_else(|stopped| Err(NodeError::Data(stopped.to_string()))).map(Arc::new)?;
     let controller: Weak<dyn StorageController> = Arc::downgrade(&disc) as Weak<dyn StorageController>;
     disc.catalog().set_storage_controller(controller);

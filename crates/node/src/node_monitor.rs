@@ -79,6 +79,8 @@ impl NodeMonitor {
         heartbeats: Vec<Arc<Heartbeat>>,
         certificates: Vec<TlsSettings>,
     ) -> Result<Self, NodeError> {
+        // These logs use the file system directly, so a simulated node holds them in memory.
+        let files = base.data.as_deref().filter(|_| !mnemon_platform::is_simulated());
         Ok(Self {
             name: base.name.clone(),
             started_ms: base.catalog.monotonic_ms(),
@@ -95,9 +97,9 @@ impl NodeMonitor {
             processes: base.processes.clone(),
             fetcher: settings.fetcher.clone(),
             logs: settings.logs.clone(),
-            history: metrics::open(base.data.clone()).await?,
-            alarms: alarms::open(base.data.clone(), &settings.alarms, base.backup_every).await?,
-            audit: Arc::new(AuditLog::open(base.data.as_ref().map(|data| data.join(AUDIT_FILE)))),
+            history: metrics::open(files.map(Path::to_owned)).await?,
+            alarms: alarms::open(files.map(Path::to_owned), &settings.alarms, base.backup_every).await?,
+            audit: Arc::new(AuditLog::open(files.map(|files| files.join(AUDIT_FILE)))),
             certificates,
         })
     }

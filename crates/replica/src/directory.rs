@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, FsDisc, NodeId};
+use mnemon_disc::{CheckpointRef, DataDirectory, Disc, DiscError, NodeId, volume};
 use mnemon_store::{Store, StoreError};
 use serde::{Deserialize, Serialize};
 
@@ -114,7 +114,7 @@ impl GroupDirectory {
     /// # Errors
     /// `Disc`, `Damaged`.
     pub fn open(path: &Path, random: impl FnOnce() -> [u8; 16]) -> Result<Self, GroupError> {
-        Self::on(Arc::new(FsDisc::open(path)?), random)
+        Self::on(volume::current().open(path)?, random)
     }
 
     /// Like `open`, on any disk implementation.

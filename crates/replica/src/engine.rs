@@ -22,11 +22,11 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::mpsc::Sender;
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
 use mnemon_disc::log::Committer;
+use mnemon_platform::channel::Sender;
 use mnemon_store::{Clock, SchemaWatcher};
 use raft::eraftpb::Message;
 

@@ -6,13 +6,6 @@
 use std::time::Duration;
 
 use mnemon_disc::time::MonotonicClock;
-use rustix::time::{ClockId, clock_gettime};
-
-#[cfg(any(target_os = "linux", target_os = "android", target_os = "openbsd"))]
-const CLOCK: ClockId = ClockId::Boottime;
-/// On macOS this clock includes sleep. On other systems it is the best available.
-#[cfg(not(any(target_os = "linux", target_os = "android", target_os = "openbsd")))]
-const CLOCK: ClockId = ClockId::Monotonic;
 
 /// The operating system's clock for leases.
 #[derive(Clone, Copy, Debug, Default)]
@@ -22,7 +15,7 @@ impl LeaseClock {
     /// The time since the machine booted, including suspends.
     #[must_use]
     pub fn now(self) -> Duration {
-        Duration::try_from(clock_gettime(CLOCK)).expect("the time since boot is not negative")
+        mnemon_platform::since_boot()
     }
 }
 

@@ -10,6 +10,7 @@
 //! - After a snapshot is accepted, nothing else is called until it is durable.
 
 use std::collections::VecDeque;
+use std::hash::{BuildHasher, RandomState};
 
 use mnemon_store::StoreError;
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -53,6 +54,8 @@ pub(crate) struct Member {
     persisted_term: u64,
     /// The voters and learners as of the applied entries.
     voters: Voters,
+    /// The election timeout in ticks, with the term and role for which it was drawn.
+    timeout: Option<((u64, StateRole), usize)>,
 }
 
 impl Member {
@@ -78,10 +81,16 @@ impl Member {
         };
         let (persisted_term, voters) = (log.hard().term, log.snapshot_mark().voters.clone());
         let node = RawNode::new(&config, log, &Logger::root(Discard, o!()))?;
-        Ok(Self { node, held: VecDeque::new(), persisted_term, voters })
+        Ok(Self { node, held: VecDeque::new(), persisted_term, voters, timeout: None })
     }
 
     pub(crate) fn tick(&mut self) {
+        // The library draws its timeouts from a generator that the simulator cannot seed.
+        let raft = &mut self.node.raft;
+        let (state, least) = ((raft.term, raft.state), raft.election_timeout());
+        self.timeout.take_if(|(drawn_for, _)| *drawn_for != state);
+        let draw = || (state, least + usize::from(RandomState::new().hash_one(()) as u16) % least);
+        raft.set_randomized_election_timeout(self.timeout.get_or_insert_with(draw).1);
         self.node.tick();
     }
 
@@ -257,7 +266,7 @@ impl Member {
     /// Sets the election timeout in ticks. It applies until the member's term or role changes.
     #[cfg(test)]
     pub(crate) fn set_patience(&mut self, ticks: usize) {
-        self.node.raft.set_randomized_election_timeout(ticks);
+        self.timeout = Some(((self.node.raft.term, self.node.raft.state), ticks));
     }
 
     /// Starts an election.

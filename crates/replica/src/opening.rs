@@ -1,12 +1,12 @@
 //! Opens a member from its directory and starts it.
 
-use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 
 use mnemon_disc::LogConfig;
 use mnemon_disc::log::Opened;
 use mnemon_disc::time::{MonotonicClock, SystemMonotonicClock};
+use mnemon_platform::channel::{Receiver, Sender, channel};
 use mnemon_store::{SchemaWatcher, Store};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -122,8 +122,7 @@ impl Opening {
         let (driver, shared) = (Driver::new(engine, raft_replica.inbox.clone()), raft_replica.shared.clone());
         let task =
             Handle::try_current().ok().filter(|_| workers.is_none()).map(|runtime| (runtime, driver.clone()));
-        let thread = std::thread::Builder::new().name("group-main".to_owned());
-        let engine = thread.spawn(move || {
+        let engine = mnemon_platform::thread::spawn("group-main", move || {
             let (failure, committer) = driver.run_thread(&inbox);
             if let Some(cause) = &failure {
                 tracing::error!(

@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::Sender;
 use std::sync::{Arc, OnceLock, Weak};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use mnemon_disc::log::{Committer, Workers};
+use mnemon_platform::channel::Sender;
+use mnemon_platform::thread::JoinHandle;
 use mnemon_store::{
     Applied, Check, Commit, CommitResult, GuardedChange, Op, OpResult, Precondition, Replica, SchemaChange,
     Store, StoreError, TableOp, TableReplica,
@@ -233,9 +233,9 @@ impl RaftReplica {
     /// outcome. Blocks.
     pub fn close(&self) {
         self.tell(Input::End);
-        if let Some(Running { engine, workers }) = self.running.lock().take() {
+        if let Some(Running { engine, workers }) = mnemon_platform::lock_blocking(&self.running).take() {
             // The engine may drop the last reference itself. It then exits without being joined.
-            if engine.thread().id() == std::thread::current().id() {
+            if engine.is_current() {
                 return;
             }
             let ended = engine.join();

@@ -11,15 +11,16 @@ mod notifier;
 mod thread;
 mod tree;
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_otp::{ChildSpec, System};
+use mnemon_platform::net::BoundListener;
+use mnemon_platform::thread::{JoinHandle, parallelism};
 use mnemon_table::Catalog;
 use mnemon_tls::{Acceptor, TlsSettings};
 use parking_lot::Mutex;
-use socket2::{Domain, Protocol, Socket, Type};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::bounds::Bounds;
@@ -32,8 +33,6 @@ use acceptor::Transport;
 pub(crate) use connection_slot::ConnectionSlot;
 use tree::Plan;
 
-/// The listen backlog.
-const BACKLOG: i32 = 1024;
 /// How long the processes may take to start.
 const START_WITHIN: Duration = Duration::from_secs(10);
 /// How long a shutdown waits for the I/O threads.
@@ -65,10 +64,9 @@ pub struct ServerConfig {
 
 impl Default for ServerConfig {
     fn default() -> Self {
-        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         Self {
             addr: ([127, 0, 0, 1], 7070).into(),
-            threads: (cores / 2).max(1),
+            threads: (parallelism() / 2).max(1),
             password: None,
             cluster_addr: None,
             users: Vec::new(),
@@ -109,7 +107,7 @@ pub struct Server {
     cluster_addr: Option<SocketAddr>,
     host: Arc<Host>,
     stop: watch::Sender<bool>,
-    threads: Vec<std::thread::JoinHandle<()>>,
+    threads: Vec<JoinHandle<()>>,
     /// Closed when the last thread exits.
     ended: mpsc::Receiver<()>,
     plan: Arc<Plan>,
@@ -140,7 +138,7 @@ impl Server {
             return Err(RespError::Process("there is no I/O thread".to_owned()));
         };
         let system = System::with(mnemon_otp::Settings::default(), runtime.clone());
-        let (started, ready) = std::sync::mpsc::channel();
+        let (started, ready) = mnemon_platform::channel::channel();
         let spec = server.plan.spec();
         runtime.spawn(async move { started.send(spec.start(&system).await.map(drop)) });
         match ready.recv_timeout(START_WITHIN) {
@@ -223,7 +221,7 @@ impl Server {
     /// Whether all I/O threads are running. A thread exits early only by panicking.
     #[must_use]
     pub fn is_serving(&self) -> bool {
-        !self.threads.iter().any(std::thread::JoinHandle::is_finished)
+        !self.threads.iter().any(JoinHandle::is_finished)
     }
 
     /// The state shared by the sessions, including settings and counters.
@@ -255,19 +253,8 @@ impl Server {
 }
 
 /// Opens a listener and returns it with its bound address.
-fn listen(addr: SocketAddr) -> Result<(TcpListener, SocketAddr), RespError> {
-    let open = || {
-        let socket = Socket::new(Domain::for_address(addr), Type::STREAM, Some(Protocol::TCP))?;
-        // A restarted server must not wait for its old connections to leave `TIME_WAIT`. On Windows this
-        // option would also let other processes bind the port.
-        #[cfg(unix)]
-        socket.set_reuse_address(true)?;
-        socket.bind(&addr.into())?;
-        socket.listen(BACKLOG)?;
-        socket.set_nonblocking(true)?;
-        let listener = TcpListener::from(socket);
-        let addr = listener.local_addr()?;
-        Ok((listener, addr))
-    };
-    open().map_err(|cause| RespError::Bind { address: addr, cause })
+fn listen(address: SocketAddr) -> Result<(BoundListener, SocketAddr), RespError> {
+    let listener = BoundListener::bind(address).map_err(|cause| RespError::Bind { address, cause })?;
+    let address = listener.local_addr();
+    Ok((listener, address))
 }

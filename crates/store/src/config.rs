@@ -44,7 +44,7 @@ impl StoreConfig {
     /// The defaults, with this clock and random hash keys.
     #[must_use]
     pub fn new(clock: Box<dyn Clock>) -> Self {
-        let cores = std::thread::available_parallelism().map_or(2, std::num::NonZero::get);
+        let cores = mnemon_platform::thread::parallelism();
         let random = || std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0);
         Self {
             clock,

@@ -35,7 +35,8 @@ struct Waiting {
     has_thread: bool,
 }
 
-/// Frees a large value in the background, or inline if no thread can be spawned.
+/// Frees a large value in the background, or inline if no thread can be spawned. Simulated processes also
+/// free inline, because they would share the queue.
 #[cold]
 pub(crate) fn free(garbage: impl Send + 'static) {
     #[cfg(test)]
@@ -44,7 +45,7 @@ pub(crate) fn free(garbage: impl Send + 'static) {
     waiting.garbage.push_back(Box::new(garbage));
     if !std::mem::replace(&mut waiting.has_thread, true) {
         drop(waiting);
-        if std::thread::Builder::new().name("free-rows".to_owned()).spawn(free_all).is_err() {
+        if mnemon_platform::is_simulated() || mnemon_platform::thread::spawn("free-rows", free_all).is_err() {
             free_all();
         }
     }

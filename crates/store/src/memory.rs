@@ -49,10 +49,15 @@ pub fn held() -> Option<u64> {
 /// Reads the field `name`, given in kilobytes, from a Linux `/proc` file and returns it in bytes.
 #[must_use]
 pub fn kilobytes_in(file: &str, name: &str) -> Option<u64> {
-    let text = std::fs::read_to_string(file).ok()?;
+    let text = read_system_file(file)?;
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     let kilobytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     Some(kilobytes * 1024)
+}
+
+/// Returns `None` in a simulation, which must not depend on the real machine.
+fn read_system_file(file: &str) -> Option<String> {
+    if mnemon_platform::is_simulated() { None } else { std::fs::read_to_string(file).ok() }
 }
 
 /// A control group with a limit.
@@ -80,7 +85,7 @@ const VERSION_2: Names =
     Names { limit: "memory.max", used: "memory.current", files: ["inactive_file ", "active_file "] };
 
 fn own_groups() -> Vec<Group> {
-    let own = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let own = read_system_file("/proc/self/cgroup").unwrap_or_default();
     groups(Path::new("/sys/fs/cgroup"), &own)
 }
 

@@ -4,8 +4,9 @@
 //! is closed when its time to live expires, at the latest.
 
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Weak, mpsc};
+use std::sync::{Arc, Weak};
 
+use mnemon_platform::channel;
 use mnemon_store::{Check, Commit, Op, Outcome, Row, Scan, Snapshot, StoreError, TableOp, row_image};
 use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
@@ -170,7 +171,7 @@ impl TableVersion {
 
 /// A blocking iterator over the rows of all partitions, one partition at a time.
 pub(crate) struct PartitionPages {
-    pages: mpsc::Receiver<Result<Vec<Row>, TableError>>,
+    pages: channel::Receiver<Result<Vec<Row>, TableError>>,
     /// How many pages may be fetched ahead.
     ahead: Arc<Semaphore>,
 }
@@ -178,7 +179,7 @@ pub(crate) struct PartitionPages {
 impl PartitionPages {
     /// Opens a consistent snapshot of each partition and starts reading them.
     pub(crate) fn read(placer: Weak<dyn Placer>, of: Arc<Partitioned>) -> Self {
-        let (send, pages) = mpsc::channel();
+        let (send, pages) = channel::channel();
         let ahead = Arc::new(Semaphore::new(PAGES_AHEAD));
         match Handle::try_current() {
             Ok(runtime) => drop(runtime.spawn(send_pages(placer, of, send, ahead.clone()))),
@@ -201,7 +202,7 @@ impl Iterator for PartitionPages {
 async fn send_pages(
     placer: Weak<dyn Placer>,
     of: Arc<Partitioned>,
-    send: mpsc::Sender<Result<Vec<Row>, TableError>>,
+    send: channel::Sender<Result<Vec<Row>, TableError>>,
     ahead: Arc<Semaphore>,
 ) {
     let scan = random_number();

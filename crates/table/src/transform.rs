@@ -194,7 +194,7 @@ impl Catalog {
         let old = Schema::clone(&table.schema());
         let (shape, job) = (schema.clone(), rewriting.job.clone());
         let source = table.clone();
-        let reshaped = tokio::task::spawn_blocking(move || reshape(&source, &shape, change, &job)).await;
+        let reshaped = mnemon_platform::spawn_blocking(move || reshape(&source, &shape, change, &job)).await;
         let reshaped = reshaped.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))?;
         // A crash or a full disk must not leave a partial transformation, so nothing is logged until it is
         // complete.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
@@ -56,7 +56,10 @@ impl Acceptor {
 
     /// Performs the handshake. Returns `None` if the client does not use TLS, does not trust the certificate,
     /// or takes longer than ten seconds. `peer` identifies the client in the log.
-    pub async fn shake_hands(&self, stream: TcpStream, peer: &str) -> Option<TlsStream<TcpStream>> {
+    pub async fn shake_hands<S>(&self, stream: S, peer: &str) -> Option<TlsStream<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
         let acceptor = TlsAcceptor::from(self.config());
         match tokio::time::timeout(HANDSHAKE_WITHIN, acceptor.accept(stream)).await {
             Ok(Ok(stream)) => Some(stream),

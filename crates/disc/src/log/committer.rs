@@ -276,7 +276,7 @@ impl Committer {
                     } else {
                         CommitterState::Napping
                     };
-                    if self.shared.work.wait_for(&mut state, nap).timed_out() {
+                    if !self.shared.work.wait_for(&mut state, nap) {
                         break;
                     }
                 }

@@ -7,7 +7,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use parking_lot::{Condvar, Mutex};
+use mnemon_platform::Condvar;
+use parking_lot::Mutex;
 
 use super::committer::Committer;
 use super::config::LogConfig;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::task::Waker;
 
-use parking_lot::{Condvar, Mutex};
+use mnemon_platform::Condvar;
+use parking_lot::Mutex;
 
 use super::config::LogConfig;
 use super::state::{CommitterState, LogState};

@@ -8,9 +8,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{self, Thread};
 use std::time::Duration;
 
+use mnemon_platform::channel::{Sender, channel};
 use parking_lot::Mutex;
 
 use super::shared::Shared;
@@ -142,7 +142,8 @@ impl Synced {
     /// # Errors
     /// `OutcomeUnknown` when the log has failed, `Timeout`.
     pub fn wait(mut self, timeout: Duration) -> Result<(), DiscError> {
-        let waker = Waker::from(Arc::new(Parker(thread::current())));
+        let (wake, woken) = channel();
+        let waker = Waker::from(Arc::new(Wakeup(wake)));
         let monotonic_clock = &self.shared.monotonic_clock;
         let deadline_us =
             monotonic_clock.now_us().saturating_add(u64::try_from(timeout.as_micros()).unwrap_or(u64::MAX));
@@ -156,7 +157,8 @@ impl Synced {
                 let waited_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
                 return Err(DiscError::Timeout { waited_ms });
             }
-            thread::park_timeout(Duration::from_micros(left_us));
+            // After a timeout, the next iteration returns the error.
+            let _ = woken.recv_timeout(Duration::from_micros(left_us));
         }
     }
 }
@@ -181,14 +183,12 @@ impl Drop for Synced {
     }
 }
 
-struct Parker(Thread);
+/// Wakes the thread that is blocked in [`Synced::wait`].
+struct Wakeup(Sender<()>);
 
-impl Wake for Parker {
+impl Wake for Wakeup {
     fn wake(self: Arc<Self>) {
-        self.0.unpark();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        self.0.unpark();
+        // The send fails if the wait has timed out.
+        let _ = self.0.send(());
     }
 }

@@ -104,7 +104,7 @@ impl Drop for WorkerRun {
             match self.worker_kind {
                 WorkerKind::Committer => self.shared.work.notify_all(),
                 WorkerKind::Preparer => self.shared.prepare.notify_all(),
-            };
+            }
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The log's committer and preparer threads.
 
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
 
+use mnemon_platform::thread::{self, JoinHandle};
 use parking_lot::Mutex;
 
 use super::committer::{Committer, End};
@@ -151,12 +151,12 @@ impl Workers {
 }
 
 fn spawn(committer: Committer) -> Result<JoinHandle<End>, DiscError> {
-    let started = thread::Builder::new().name("log-committer".to_owned()).spawn(move || committer.run());
+    let started = thread::spawn("log-committer", move || committer.run());
     started.map_err(DiscError::io("start a thread for", "the log"))
 }
 
 fn spawn_preparer(preparer: Preparer) -> Result<JoinHandle<()>, DiscError> {
-    let started = thread::Builder::new().name("log-preparer".to_owned()).spawn(move || preparer.run());
+    let started = thread::spawn("log-preparer", move || preparer.run());
     started.map_err(DiscError::io("start a thread for", "the log"))
 }
 

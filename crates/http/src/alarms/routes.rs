@@ -75,7 +75,7 @@ async fn act(
     let named = format!("{} {}", wanted.name, wanted.subject);
     audited.is(format!("{verb} the alarm {}", named.trim_end()));
     let (node, asked) = (shared.node, wanted.clone());
-    let done = tokio::task::spawn_blocking(move || {
+    let done = mnemon_platform::spawn_blocking(move || {
         let at_ms = node.catalog().now_ms();
         node.alarm_log().is_some_and(|log| act(log, &asked, &caller.user, at_ms))
     });

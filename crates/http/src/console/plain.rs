@@ -29,7 +29,7 @@ pub(crate) async fn plain(
     }
     let warnings = logs::warnings(shared.node.clone(), LINES).await;
     let reports = Reports::gather(&shared.node, "").await;
-    let shown = tokio::task::spawn_blocking(move || {
+    let shown = mnemon_platform::spawn_blocking(move || {
         let node = &*shared.node;
         let tables = reports.list(node, &caller).into_iter().filter(|table| !table.is_foreign);
         let tables: Vec<_> = tables.take(show::PAGE).collect();

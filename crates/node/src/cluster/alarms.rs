@@ -67,7 +67,7 @@ pub(super) async fn take_alarms(peers: &Arc<Peers>, from: NodeId, news: String) 
     if !news.start.is_empty() {
         peers.starts.lock().insert(from, news.start);
     }
-    let merged = tokio::task::spawn_blocking(move || {
+    let merged = mnemon_platform::spawn_blocking(move || {
         if let Some(log) = node.alarm_log() {
             log.merge(news.alarms);
         }

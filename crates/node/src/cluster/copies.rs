@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use mnemon_cluster::NodeId;
+use mnemon_disc::volume;
 use mnemon_replica::Member;
 use parking_lot::RwLock;
 
@@ -41,7 +42,7 @@ impl Copies {
 
     /// Whether this node stores data for a group, even if the replica is not open.
     pub(super) fn has_directory(&self, group: u32) -> bool {
-        self.directory(group).exists()
+        volume::current().exists(&self.directory(group))
     }
 
     pub(super) fn get(&self, group: u32) -> Option<GroupCopy> {

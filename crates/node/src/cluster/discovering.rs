@@ -55,8 +55,8 @@ pub(super) async fn resolved(peers: &Peers, words: &[String]) -> Vec<String> {
                 Err(cause) => tracing::debug!(file, %cause, "cannot read the address file"),
             }
         } else if let Some(name) = word.strip_prefix("dns:") {
-            match tokio::net::lookup_host(name).await {
-                Ok(found) => addresses.extend(found.map(|address| address.to_string())),
+            match mnemon_platform::net::lookup_host(name).await {
+                Ok(found) => addresses.extend(found.iter().map(ToString::to_string)),
                 Err(cause) => tracing::debug!(name, %cause, "DNS lookup failed"),
             }
         } else if let Some(Ok(group)) = multicast_group(word) {

@@ -15,11 +15,11 @@ use std::time::Duration;
 
 use mnemon_cluster::NodeId;
 use mnemon_eventual::{EventualReplica, HandOver, Repair};
+use mnemon_platform::spawn_blocking;
 use mnemon_replica::{GroupClock, Member, RaftReplica};
 use mnemon_store::{Group, Replica as _, Store};
 use mnemon_table::Catalog;
 use parking_lot::Mutex;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::groups::GroupController;

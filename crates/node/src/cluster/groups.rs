@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_cluster::NodeId;
+use mnemon_disc::volume;
 use mnemon_replica::{
     GroupClock, GroupDirectory, Member, Membership, Placed, RaftReplica, Setup, Status, Timing,
 };
@@ -248,7 +249,7 @@ impl GroupController {
 
     pub(super) async fn remove_directory(&self, group: u32) -> Result<(), String> {
         let path = self.copies.directory(group);
-        let removed = tokio::task::spawn_blocking(move || std::fs::remove_dir_all(path)).await;
+        let removed = mnemon_platform::spawn_blocking(move || volume::current().remove(&path)).await;
         removed.map_err(|stopped| stopped.to_string())?.map_err(|cause| cause.to_string())
     }
 
@@ -420,7 +421,9 @@ impl GroupController {
         self.copies.remove(group);
         let replica: Arc<dyn Group> = member.clone();
         self.catalog.remove_group(&replica);
-        tokio::task::spawn_blocking(move || member.close()).await.map_err(|stopped| stopped.to_string())?;
+        mnemon_platform::spawn_blocking(move || member.close())
+            .await
+            .map_err(|stopped| stopped.to_string())?;
         tracing::info!(group, "removed this node's replica of a group; its tables are on other nodes");
         self.remove_directory(group).await
     }

@@ -288,7 +288,7 @@ fn text(cause: GroupError) -> String {
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, GroupError> + Send + 'static,
 ) -> Result<T, String> {
-    match tokio::task::spawn_blocking(work).await {
+    match mnemon_platform::spawn_blocking(work).await {
         Ok(done) => done.map_err(text),
         Err(stopped) => Err(stopped.to_string()),
     }

@@ -129,7 +129,7 @@ impl Peers {
 
     /// Must be called from a thread outside the runtime.
     pub(super) fn block_on<F: Future>(&self, future: F) -> F::Output {
-        self.runtime.block_on(future)
+        mnemon_platform::block_on(&self.runtime, future)
     }
 
     /// Whether `node` is this node, is connected, or is believed to be reachable on demand.

@@ -351,7 +351,7 @@ async fn take_part(copy: GroupCopy, from: NodeId, part: Vec<u8>) -> Reply {
     let Some(number) = copy.links.numbers().number_of(from) else {
         return Reply::Refused("snapshot rejected: the sender is not a member of the group".to_owned());
     };
-    match tokio::task::spawn_blocking(move || copy.member.receive_part(number, &part)).await {
+    match mnemon_platform::spawn_blocking(move || copy.member.receive_part(number, &part)).await {
         Ok(Ok(())) => Reply::Taken,
         Ok(Err(cause)) => Reply::Refused(cause.to_string()),
         Err(stopped) => Reply::Refused(stopped.to_string()),

@@ -74,7 +74,7 @@ impl Disc {
         what: &'static str,
     ) {
         let catalog = self.catalog.clone();
-        let done = tokio::task::spawn_blocking(move || work(catalog.local_store())).await;
+        let done = mnemon_platform::spawn_blocking(move || work(catalog.local_store())).await;
         let failed = match done {
             Ok(done) => done.err(),
             Err(stopped) => Some(StoreError::Disc(stopped.to_string())),

@@ -9,11 +9,12 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
+use std::sync::mpsc::RecvTimeoutError;
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use mnemon_disc::log::Committer;
+use mnemon_platform::channel::{Receiver, Sender};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -175,10 +176,7 @@ impl Driver {
                 (engine.around.shared.clone(), engine.around.links.clone(), self.outlet.clone());
             // Ignore the send error if the engine has stopped.
             let work = move || drop(outlet.send(Input::Done(job.run(&shared.store, &*links))));
-            thread::Builder::new()
-                .name("group-snapshot".to_owned())
-                .spawn(work)
-                .map_err(GroupError::Thread)?;
+            mnemon_platform::thread::spawn("group-snapshot", work).map_err(GroupError::Thread)?;
         }
         Ok(())
     }

@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, channel};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use mnemon_disc::LogConfig;
 use mnemon_disc::log::{Committer, Preparer};
 use mnemon_disc::testing::{Fate, FaultyDisc};
 use mnemon_disc::time::ManualMonotonicClock;
+use mnemon_platform::channel::{Receiver, channel};
 use mnemon_store::{ManualClock, Replica, Store, StoreConfig};
 use parking_lot::Mutex;
 use tokio::sync::oneshot::Receiver as Awaited;

@@ -101,7 +101,7 @@ impl Request {
     /// Outside of a tokio runtime.
     pub(crate) async fn answer_aside(self) -> Answer {
         let runtime = tokio::runtime::Handle::current();
-        aside(move || runtime.block_on(self.answer())).await
+        aside(move || mnemon_platform::block_on(&runtime, self.answer())).await
     }
 
     /// Runs the query against the state inside a transaction's commit, after its first `ahead` operations.
@@ -149,7 +149,7 @@ impl Request {
 
 /// Computes a reply on a blocking thread. Must be awaited inside a tokio runtime.
 pub(crate) async fn aside(answer: impl FnOnce() -> Answer + Send + 'static) -> Answer {
-    match tokio::task::spawn_blocking(answer).await {
+    match mnemon_platform::spawn_blocking(answer).await {
         Ok(answer) => answer,
         Err(stopped) => Answer::failure(format!("ERR the query was aborted: {stopped}; retry it")),
     }

@@ -46,7 +46,7 @@ impl Spares {
         } else if buffer.capacity() >= LARGE
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            drop(runtime.spawn_blocking(move || drop(buffer)));
+            drop(mnemon_platform::spawn_blocking_on(&runtime, move || drop(buffer)));
         }
     }
 }

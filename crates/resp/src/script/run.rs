@@ -205,7 +205,7 @@ impl Run<'static> {
         let mut contender = Contender::new(run.host.catalog.clone(), LONGEST);
         for lost in 0..ATTEMPTS {
             let (own, request) = (run.clone(), request.clone());
-            let running = tokio::task::spawn_blocking(move || {
+            let running = mnemon_platform::spawn_blocking(move || {
                 let now_ms = own.base.database.now_ms();
                 (own.attempt(request.as_args(), Some(&mut contender), lost, now_ms), contender)
             });

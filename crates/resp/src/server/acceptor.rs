@@ -1,6 +1,6 @@
 //! The process that accepts connections. Each connection gets its own process on the thread with the fewest.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
@@ -10,9 +10,9 @@ use mnemon_otp::{
     ChildSpec, Context, DynamicSupervisor, Error, ExitReason, Me, Message, Pid, Restart, Result, Shutdown,
     SpawnOptions, System,
 };
+use mnemon_platform::net::{BoundListener, DetachedStream, TcpListener, TcpStream};
 use parking_lot::Mutex;
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::TcpStream;
 
 use crate::bounds::Bounds;
 use crate::connection::Connection;
@@ -44,11 +44,11 @@ pub(super) enum Transport {
 }
 
 /// A listener and its transport.
-pub(super) type Listener = (TcpListener, Transport);
+pub(super) type Listener = (BoundListener, Transport);
 
 /// A socket that waits for its process.
 struct Arrival {
-    stream: std::net::TcpStream,
+    stream: DetachedStream,
     place: ConnectionSlot,
     transport: Transport,
 }
@@ -97,13 +97,11 @@ pub(super) async fn say_goodbye(host: &Host) {
     drop(tokio::time::timeout(GOODBYE_WITHIN, host.vacated()).await);
 }
 
-type Opened = (tokio::net::TcpListener, Transport);
+type Opened = (TcpListener, Transport);
 
 /// Clones the listeners for this process. Empty once the server has stopped.
 fn open(plan: &Plan) -> std::io::Result<Vec<Opened>> {
-    let opened = |(listener, transport): &Listener| {
-        Ok((tokio::net::TcpListener::from_std(listener.try_clone()?)?, *transport))
-    };
+    let opened = |(listener, transport): &Listener| Ok((listener.register()?, *transport));
     plan.open_listeners.lock().iter().map(opened).collect()
 }
 
@@ -120,7 +118,7 @@ async fn accept_any(listeners: &[Opened]) -> (std::io::Result<(TcpStream, Socket
 }
 
 /// Starts the client's process.
-async fn admit(plan: &Arc<Plan>, stream: TcpStream, transport: Transport, system: &System) {
+async fn admit(plan: &Arc<Plan>, mut stream: TcpStream, transport: Transport, system: &System) {
     let host = &plan.host;
     let connected: usize = host.stats.threads().iter().map(|thread| thread.connected.load(Relaxed)).sum();
     let bounds = host.bounds();
@@ -135,7 +133,7 @@ async fn admit(plan: &Arc<Plan>, stream: TcpStream, transport: Transport, system
     prepare(&stream, &bounds);
     let fewest =
         host.stats.threads().iter().enumerate().min_by_key(|(_, thread)| thread.connected.load(Relaxed));
-    let (Some((number, _)), Ok(stream)) = (fewest, stream.into_std()) else { return };
+    let (Some((number, _)), Ok(stream)) = (fewest, stream.detach()) else { return };
     let place = ConnectionSlot::take(host.clone(), number);
     let id = place.client;
     let arrival = Arc::new(Mutex::new(Some(Arrival { stream, place, transport })));
@@ -181,7 +179,7 @@ fn serve(plan: &Plan, arrival: Arrival, me: &Me) -> Result<Pid> {
     let runtime = plan.runtimes.get(place.number).ok_or(Error::NoProcess)?;
     // Register the socket with the runtime of the thread that serves it.
     let entered = runtime.enter();
-    let stream = TcpStream::from_std(stream).map_err(|error| {
+    let stream = stream.attach().map_err(|error| {
         Error::Start(ExitReason::error(format!("cannot register the socket with the I/O runtime: {error}")))
     })?;
     drop(entered);
@@ -210,6 +208,7 @@ fn serve(plan: &Plan, arrival: Arrival, me: &Me) -> Result<Pid> {
 
 /// Sets the socket options. The connection still works if this fails.
 fn prepare(stream: &TcpStream, bounds: &Bounds) {
+    let Some(stream) = stream.socket() else { return };
     // Replies are written in whole batches, so Nagle's algorithm would only add latency.
     let _ = stream.set_nodelay(true);
     if bounds.tcp_keepalive_s > 0 {
@@ -241,11 +240,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_dead_peer_is_given_up_after_twice_the_keepalive_time() -> std::io::Result<()> {
-        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let listener = BoundListener::bind(([127, 0, 0, 1], 0).into())?;
         for (tcp_keepalive_s, given_up_s) in [(300, 600), (1, 4)] {
-            let stream = TcpStream::connect(listener.local_addr()?).await?;
+            let stream = TcpStream::connect(listener.local_addr()).await?;
             prepare(&stream, &Bounds { tcp_keepalive_s, ..Bounds::default() });
-            let socket = SockRef::from(&stream);
+            let socket = SockRef::from(stream.socket().unwrap());
             let probing = socket.tcp_keepalive_interval()? * socket.tcp_keepalive_retries()?;
             assert_eq!((socket.tcp_keepalive_time()? + probing).as_secs(), given_up_s);
         }

@@ -1,9 +1,10 @@
 //! An I/O thread with its own runtime, which runs the processes of its clients.
 
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
+use mnemon_platform::ThreadRuntime;
+use mnemon_platform::thread::{self, JoinHandle};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{mpsc, oneshot};
 
@@ -28,17 +29,17 @@ pub(super) fn start(
 ) -> Result<(JoinHandle<()>, Handle), RespError> {
     let name = format!("resp-{number}");
     let failed = |cause| RespError::Thread { name: name.clone(), cause };
-    let runtime = Builder::new_current_thread()
+    let mut builder = Builder::new_current_thread();
+    builder
         .enable_all()
         .on_thread_park(move || host.stats.thread(number).coalescing.out_of_work())
         .max_blocking_threads(QUERY_THREADS)
-        .thread_name(format!("{name}-query"))
-        .build()
-        .map_err(failed)?;
+        .thread_name(format!("{name}-query"));
+    let runtime = ThreadRuntime::build(&mut builder).map_err(failed)?;
     let handle = runtime.handle().clone();
     let run = move || {
         rest_precisely();
-        runtime.block_on(async {
+        let main = async {
             // The sender is dropped if the server failed to start.
             let Ok(plan) = plan.await else { return };
             let mut stopped = plan.stopped.clone();
@@ -47,10 +48,10 @@ pub(super) fn start(
             // Wait for the clients of other threads too: they are linked to the acceptor, which may run on
             // this thread.
             say_goodbye(&plan.host).await;
-        });
-        runtime.shutdown_timeout(QUERIES_WITHIN);
+        };
+        runtime.run(main, QUERIES_WITHIN);
         drop(alive);
     };
-    let thread = std::thread::Builder::new().name(name.clone()).spawn(run).map_err(failed)?;
+    let thread = thread::spawn(&name, run).map_err(failed)?;
     Ok((thread, handle))
 }

@@ -41,7 +41,7 @@ impl Session {
         self.wish = Some(wish);
         Some(Execution::Later(Box::pin(async move {
             let Ok(request) = request.await else { return failed("the request is no longer available") };
-            match tokio::task::spawn_blocking(move || run(session, &request)).await {
+            match mnemon_platform::spawn_blocking(move || run(session, &request)).await {
                 Ok(Execution::Done(answer)) => answer,
                 Ok(Execution::Later(answering) | Execution::Waiting(answering)) => answering.await,
                 Ok(Execution::Behind(_)) => failed("the table has moved to other nodes"),

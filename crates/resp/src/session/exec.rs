@@ -211,7 +211,7 @@ impl Session {
                 let planner = Planner { host: &host, database: &database };
                 let attempt = planner.attempt(&queue, &watches);
                 let answer = exec_later(planner, queue, watches, attempt, guard::MAX_ATTEMPTS);
-                runtime.block_on(answer).unwrap_or_else(|refusal| refusal)
+                mnemon_platform::block_on(&runtime, answer).unwrap_or_else(|refusal| refusal)
             };
             aside(exec).await
         }))

@@ -205,7 +205,7 @@ impl Scripted {
         let mut contender = Contender::new(self.host.catalog.clone(), LONGEST);
         for _ in 0..guard::MAX_ATTEMPTS {
             let own = self.clone();
-            let running = tokio::task::spawn_blocking(move || (own.attempt(&mut contender), contender));
+            let running = mnemon_platform::spawn_blocking(move || (own.attempt(&mut contender), contender));
             let given_up = |stopped| Answer::failure(format!("ERR the transaction was aborted: {stopped}"));
             let attempt;
             (attempt, contender) = running.await.map_err(given_up)?;

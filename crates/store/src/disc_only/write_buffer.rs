@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use mnemon_disc::Purpose;
 use mnemon_disc::rows::RowTrees;
-use parking_lot::{Condvar, Mutex, RwLock, RwLockReadGuard};
+use mnemon_platform::Condvar;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use crate::copy::TableReplica;
 use crate::error::StoreError;

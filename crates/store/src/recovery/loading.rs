@@ -192,7 +192,7 @@ impl Loading {
             queue: Mutex::new(Queue { waiting: loads, reading: Vec::new() }),
             failure: Mutex::new(None),
         };
-        let threads = thread::available_parallelism().map_or(1, usize::from);
+        let threads = mnemon_platform::thread::parallelism();
         thread::scope(|scope| {
             let others: Vec<_> = (1..threads).map(|_| scope.spawn(|| work.run())).collect();
             work.run();

@@ -259,7 +259,7 @@ impl Catalog {
     ) -> Result<(), TableError> {
         job.enter("indexing", table.size() as u64);
         let (replica, id, job) = (table.replica_here()?.clone(), table.id(), job.clone());
-        let built = tokio::task::spawn_blocking(move || replica.build_index(id, attribute, &job)).await;
+        let built = mnemon_platform::spawn_blocking(move || replica.build_index(id, attribute, &job)).await;
         match built {
             Ok(result) => result.await.map_err(|refused| match refused {
                 StoreError::WriteLocked(_) => table.explain(refused),

@@ -138,7 +138,7 @@ pub(super) async fn copy_rows(
     loop {
         let (source, mut own) = (old.clone(), scan);
         // Use a blocking thread, since reading may wait for the disk and the mapping may be slow.
-        let page = tokio::task::spawn_blocking(move || {
+        let page = mnemon_platform::spawn_blocking(move || {
             let source = source.first_version();
             let page = own.next_page(source.store(), source.copy(), None);
             let page = page.map_err(|error| TableError::reading(source.name(), error));

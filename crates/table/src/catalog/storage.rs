@@ -149,7 +149,7 @@ impl Catalog {
 }
 
 async fn blocking(work: impl FnOnce() -> Result<(), StoreError> + Send + 'static) -> Result<(), TableError> {
-    match tokio::task::spawn_blocking(work).await {
+    match mnemon_platform::spawn_blocking(work).await {
         Ok(done) => Ok(done?),
         Err(stopped) => Err(TableError::Aborted(format!("the storage change was interrupted: {stopped}"))),
     }

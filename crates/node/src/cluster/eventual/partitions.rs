@@ -13,11 +13,12 @@ use std::time::Duration;
 
 use mnemon_cluster::NodeId;
 use mnemon_eventual::{EventualReplica, HandOver};
+use mnemon_platform::spawn_blocking;
 use mnemon_replica::RaftReplica;
 use mnemon_store::Group;
 use mnemon_table::{EventualPartition, PartitionReplica, TableError};
 use serde::{Deserialize, Serialize};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::replication::{Remote, Replication, Route};

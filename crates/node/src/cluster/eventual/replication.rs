@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use mnemon_cluster::NodeId;
 use mnemon_eventual::{EventualReplica, Told};
+use mnemon_platform::spawn_blocking;
 use tokio::sync::watch;
-use tokio::task::{AbortHandle, JoinSet, spawn_blocking};
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{PAUSE, PartitionRequest};

@@ -1,0 +1,91 @@
+//! The directory tree that holds a node's files: the operating system's file system, or a simulated one.
+//!
+//! Code that runs in a cluster node opens and removes directories only through [`current`].
+
+use std::cell::RefCell;
+use std::fs;
+use std::io::{self, Read};
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use crate::disc::Disc;
+use crate::error::DiscError;
+use crate::fs_disc::FsDisc;
+use crate::rows::{LsmTrees, RowTrees};
+
+/// A tree of directories.
+pub trait Volume {
+    /// Opens and locks a directory, creating it if necessary.
+    ///
+    /// # Errors
+    /// `Locked` if the directory is in use; `Io`.
+    fn open(&self, directory: &Path) -> Result<Arc<dyn Disc>, DiscError>;
+
+    /// Opens a directory without locking it, creating it if necessary.
+    ///
+    /// # Errors
+    /// `Io`.
+    fn open_shared(&self, directory: &Path) -> Result<Arc<dyn Disc>, DiscError>;
+
+    /// Opens the rows of disk-only tables, with a block cache of `cache_bytes`.
+    fn row_trees(&self, directory: &Path, cache_bytes: u64) -> Arc<dyn RowTrees>;
+
+    /// Opens a file for sequential reading.
+    ///
+    /// # Errors
+    /// `NotFound` or any other operating system error.
+    fn read(&self, file: &Path) -> io::Result<Box<dyn Read + Send>>;
+
+    /// Whether a directory exists.
+    fn exists(&self, directory: &Path) -> bool;
+
+    /// Removes a directory and everything in it.
+    ///
+    /// # Errors
+    /// `NotFound` or any other operating system error.
+    fn remove(&self, directory: &Path) -> io::Result<()>;
+}
+
+thread_local! {
+    static SIMULATED: RefCell<Option<Rc<dyn Volume>>> = const { RefCell::new(None) };
+}
+
+/// The calling thread's volume: the file system, unless a simulator has called [`set`].
+#[must_use]
+pub fn current() -> Rc<dyn Volume> {
+    SIMULATED.with_borrow(Clone::clone).unwrap_or_else(|| Rc::new(FileSystem))
+}
+
+/// Replaces the file system for the calling thread, or restores it.
+pub fn set(simulated: Option<Rc<dyn Volume>>) {
+    SIMULATED.set(simulated);
+}
+
+struct FileSystem;
+
+impl Volume for FileSystem {
+    fn open(&self, directory: &Path) -> Result<Arc<dyn Disc>, DiscError> {
+        Ok(Arc::new(FsDisc::open(directory)?))
+    }
+
+    fn open_shared(&self, directory: &Path) -> Result<Arc<dyn Disc>, DiscError> {
+        Ok(Arc::new(FsDisc::open_shared(directory)?))
+    }
+
+    fn row_trees(&self, directory: &Path, cache_bytes: u64) -> Arc<dyn RowTrees> {
+        Arc::new(LsmTrees::new(directory, cache_bytes))
+    }
+
+    fn read(&self, file: &Path) -> io::Result<Box<dyn Read + Send>> {
+        Ok(Box::new(fs::File::open(file)?))
+    }
+
+    fn exists(&self, directory: &Path) -> bool {
+        directory.exists()
+    }
+
+    fn remove(&self, directory: &Path) -> io::Result<()> {
+        fs::remove_dir_all(directory)
+    }
+}

@@ -1,0 +1,22 @@
+//! A monotonic clock that runs while the machine is suspended. `Instant` stops then on Linux and macOS.
+
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
+
+use crate::simulation;
+
+#[cfg(any(target_os = "linux", target_os = "android", target_os = "openbsd"))]
+const CLOCK: ClockId = ClockId::Boottime;
+/// On macOS this clock includes sleep. On other systems it is the best available.
+#[cfg(not(any(target_os = "linux", target_os = "android", target_os = "openbsd")))]
+const CLOCK: ClockId = ClockId::Monotonic;
+
+/// The time since the machine booted, including suspends.
+#[must_use]
+pub fn since_boot() -> Duration {
+    match simulation::current() {
+        Some(simulation) => simulation.since_boot(),
+        None => Duration::try_from(clock_gettime(CLOCK)).expect("the time since boot is not negative"),
+    }
+}

@@ -1,0 +1,24 @@
+//! Threads, blocking waits, sockets and the boot clock.
+//!
+//! Each item behaves like its counterpart in `std`, `tokio` or `parking_lot`, unless the calling thread has
+//! entered a [`Simulation`]. Code that runs in a cluster node must use these items, so that the simulator
+//! controls every source of waiting and concurrency. `clippy.toml` forbids the direct calls.
+//!
+//! Files are covered by `mnemon_disc::volume`.
+
+#![expect(clippy::disallowed_methods, reason = "this crate wraps the calls that other crates must not make")]
+
+mod boot_clock;
+pub mod channel;
+mod condvar;
+mod lock;
+pub mod net;
+mod runtime;
+pub mod simulation;
+pub mod thread;
+
+pub use boot_clock::since_boot;
+pub use condvar::Condvar;
+pub use lock::lock_blocking;
+pub use runtime::{ThreadRuntime, block_on, spawn_blocking, spawn_blocking_on};
+pub use simulation::{Simulation, is_simulated};
