@@ -8,7 +8,7 @@ verify *STEPS:
     bash .ci/run {{ STEPS }}
 
 # What CI runs, and what takes too long for it.
-all: verify (verify "benchmarks" "release") (crash "200") (nemesis "200")
+all: verify (verify "benchmarks" "release") (crash "200") (nemesis "200") (sim "600")
 
 # Format, and apply the lints' own suggestions.
 fix:
@@ -36,6 +36,18 @@ nemesis ROUNDS="20":
     cargo build --release -p mnemon-cli
     MNEMON_BINARY="${CARGO_TARGET_DIR:-$PWD/target}/release/mnemon" MNEMON_NEMESIS_ROUNDS={{ ROUNDS }} \
         cargo test -p mnemon-cli --test it nemesis -- --nocapture
+
+# Runs fresh seeds of the cluster simulator on all cores: `just sim 600`.
+sim SECONDS="60" *ARGS:
+    cargo run --profile sim -p mnemon-simulator -- search {{ SECONDS }} {{ ARGS }}
+
+# Prints the timeline of a seed or of a stored scenario: `just sim-replay 42 --verbose`.
+sim-replay SCENARIO *ARGS:
+    cargo run --profile sim -p mnemon-simulator -- replay {{ SCENARIO }} {{ ARGS }}
+
+# Injects a fault at every step of an operation: `just sim-sweep --operation leave --fault cut`.
+sim-sweep *ARGS:
+    cargo run --profile sim -p mnemon-simulator -- sweep {{ ARGS }}
 
 # Benchmarks beside the peers that are installed: `just bench --quick --only resp`.
 bench *ARGS:

@@ -1,0 +1,266 @@
+//! The machines of a run, and the service manager that keeps their nodes running.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use mnemon_http::api::Nodes;
+use tokio::time::sleep;
+
+use crate::calm::Calm;
+use crate::client::http;
+use crate::history::History;
+use crate::invariants::Invariant;
+use crate::machine::disk::Disk;
+use crate::machine::network::{CLUSTER_PORT, Network};
+use crate::machine::{self, Machine};
+use crate::node::{Exit, Launch};
+use crate::scenario::Scenario;
+use crate::tables::Table;
+use crate::timeline::{self, note};
+
+/// How often the state of the nodes is polled.
+pub(crate) const POLL: Duration = Duration::from_millis(100);
+/// How long the service manager waits before it restarts a node that has failed.
+const RESTART_AFTER_MS: u64 = 1_000;
+
+/// Everything that the clients, the operator, the faults and the invariants share.
+pub(crate) struct Cluster {
+    pub(crate) scenario: Scenario,
+    pub(crate) network: Rc<Network>,
+    pub(crate) nodes: Vec<NodeState>,
+    pub(crate) tables: Vec<Table>,
+    pub(crate) history: History,
+    pub(crate) calm: Calm,
+    /// The machine that last reported itself as the leader of the main group.
+    pub(crate) leader: Cell<usize>,
+    /// The machine that received the most recent operation.
+    pub(crate) coordinator: Cell<usize>,
+    /// The number of ticks in which some node has synced a file.
+    pub(crate) steps: Cell<u64>,
+    syncs: Cell<u64>,
+}
+
+/// A machine, and what the operator knows about its node.
+pub(crate) struct NodeState {
+    pub(crate) machine: Machine,
+    /// Whether the node should run.
+    is_member: Cell<bool>,
+    /// Whether the node has reported ready since it started.
+    is_ready: Cell<bool>,
+    /// Whether the node has ever been ready with its current disk.
+    has_joined: Cell<bool>,
+    /// Whether the node was asked to leave, so that it may find itself removed.
+    pub(crate) may_leave: Cell<bool>,
+    /// The number of faults and operations that keep the node from being restarted.
+    holds: Cell<u32>,
+    restart_at_ms: Cell<u64>,
+    /// When the process started.
+    pub(crate) started_ms: Cell<u64>,
+    /// The machines that the node joins through, and the `expect` setting.
+    seeds: RefCell<(Vec<usize>, Option<usize>)>,
+}
+
+/// Keeps a stopped node from being restarted until it is dropped.
+pub(crate) struct Hold<'a>(&'a NodeState);
+
+impl Drop for Hold<'_> {
+    fn drop(&mut self) {
+        self.0.holds.update(|holds| holds - 1);
+    }
+}
+
+impl Cluster {
+    /// Creates the machines. The initial nodes start with the first tick.
+    pub(crate) fn new(scenario: Scenario, network: Rc<Network>, machines: usize) -> Self {
+        let node = |index| {
+            let disk = Disk::default();
+            disk.state.latency_ms.store(scenario.settings.disk_latency_ms, Relaxed);
+            let seeds = match index {
+                _ if scenario.settings.start_together && scenario.nodes > 1 => {
+                    ((0..scenario.nodes).collect(), Some(scenario.nodes))
+                }
+                0 => (Vec::new(), None),
+                _ => (vec![0], None),
+            };
+            let (is_ready, has_joined, may_leave, holds, restart_at_ms, started_ms) = Default::default();
+            NodeState {
+                machine: Machine::new(index, network.clone(), disk),
+                is_member: Cell::new(index < scenario.nodes),
+                seeds: RefCell::new(seeds),
+                is_ready,
+                has_joined,
+                may_leave,
+                holds,
+                restart_at_ms,
+                started_ms,
+            }
+        };
+        let nodes = (0..machines).map(node).collect();
+        let founders: Vec<usize> = (0..scenario.nodes).collect();
+        let tables = scenario.tables.iter().map(|spec| Table::new(spec, &founders)).collect();
+        let (history, calm, leader, coordinator, steps, syncs) = Default::default();
+        Self { scenario, network, nodes, tables, history, calm, leader, coordinator, steps, syncs }
+    }
+
+    /// The machines whose nodes belong to the cluster or are joining it, whether or not they are running.
+    pub(crate) fn members(&self) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|node| self.is_member(*node)).collect()
+    }
+
+    /// The member at a position.
+    pub(crate) fn member(&self, position: usize) -> usize {
+        let members = self.members();
+        members[position % members.len()]
+    }
+
+    pub(crate) fn is_member(&self, node: usize) -> bool {
+        self.nodes[node].is_member.get()
+    }
+
+    pub(crate) fn is_ready(&self, node: usize) -> bool {
+        self.nodes[node].is_ready.get()
+    }
+
+    pub(crate) fn is_running(&self, node: usize) -> bool {
+        self.nodes[node].machine.is_running()
+    }
+
+    pub(crate) fn are_all_ready(&self) -> bool {
+        self.members().into_iter().all(|node| self.is_ready(node))
+    }
+
+    /// Runs all processes for one tick.
+    pub(crate) fn run(&self, tick: Duration) {
+        let now_ms = timeline::now().ms;
+        for (index, node) in self.nodes.iter().enumerate() {
+            let is_wanted = node.is_member.get() && node.holds.get() == 0;
+            if is_wanted && !node.machine.is_running() && now_ms >= node.restart_at_ms.get() {
+                self.start(index);
+            }
+            if let Some(exit) = node.machine.run(tick) {
+                self.end_process(index, &exit);
+            }
+        }
+        let syncs = self.nodes.iter().map(|node| node.machine.disk.state.syncs.load(Relaxed)).sum();
+        if self.syncs.replace(syncs) != syncs {
+            self.steps.update(|steps| steps + 1);
+        }
+        self.calm.observe(self.are_all_ready());
+    }
+
+    fn start(&self, index: usize) {
+        let (node, name) = (&self.nodes[index], machine::name(index));
+        note(&name, "process started");
+        let (seeds, expect) = node.seeds.borrow().clone();
+        let join = seeds.into_iter().map(|seed| format!("{}:{CLUSTER_PORT}", machine::name(seed))).collect();
+        let is_founding = self.history.is_empty();
+        let create = self.tables.iter().filter(|_| is_founding).find_map(Table::created_at_start);
+        let create = create.filter(|_| self.scenario.settings.create_at_start);
+        let (address, settings) = (self.network.cluster_address(index), self.scenario.settings);
+        node.started_ms.set(timeline::now().ms);
+        node.machine.start(Launch { name, address, join, expect, settings, create });
+    }
+
+    /// Keeps a node from being restarted.
+    pub(crate) fn hold(&self, node: usize) -> Hold<'_> {
+        self.nodes[node].holds.update(|holds| holds + 1);
+        Hold(&self.nodes[node])
+    }
+
+    pub(crate) fn kill(&self, node: usize) {
+        if self.is_running(node) {
+            self.end_process(node, &Exit::Killed);
+        }
+    }
+
+    /// Stops a node gracefully, and waits until its process has ended.
+    pub(crate) async fn terminate(&self, node: usize) {
+        let _hold = self.hold(node);
+        self.nodes[node].machine.terminate();
+        while self.is_running(node) {
+            sleep(POLL).await;
+        }
+    }
+
+    /// Kills a node for good and erases its disk. The cluster still lists it as a member.
+    pub(crate) fn destroy(&self, node: usize) {
+        note(&machine::name(node), "machine lost");
+        self.kill(node);
+        self.nodes[node].machine.disk.wipe();
+        self.nodes[node].is_member.set(false);
+        self.nodes[node].has_joined.set(false);
+        let members = self.members();
+        self.tables.iter().for_each(|table| table.note_lost_disk(node, members.len()));
+    }
+
+    /// Starts a node that joins through all members.
+    pub(crate) fn join(&self, node: usize) {
+        *self.nodes[node].seeds.borrow_mut() = (self.members(), None);
+        self.nodes[node].may_leave.set(false);
+        self.nodes[node].is_member.set(true);
+    }
+
+    /// Replaces a machine with a new one of the same name.
+    pub(crate) fn replace(&self, node: usize) {
+        self.destroy(node);
+        self.join(node);
+        self.calm.outages.begin();
+        self.calm.outages.end();
+    }
+
+    /// A machine that has never had a node.
+    pub(crate) fn spare(&self) -> Option<usize> {
+        (self.scenario.nodes..self.nodes.len()).find(|node| self.nodes[*node].started_ms.get() == 0)
+    }
+
+    fn end_process(&self, index: usize, exit: &Exit) {
+        let (node, name) = (&self.nodes[index], machine::name(index));
+        note(&name, format_args!("process ended: {exit:?}"));
+        node.machine.kill();
+        let has_failed = matches!(exit, Exit::Failed(_));
+        let is_disk_full = node.machine.disk.state.full.load(Relaxed) > 0;
+        if *exit == Exit::Left || (has_failed && node.may_leave.get() && !is_disk_full) {
+            node.is_member.set(false);
+            self.tables.iter().for_each(|table| table.note_departure(index, self.members().len()));
+        } else if has_failed && !is_disk_full {
+            Invariant::NoCrashes.violated(None, format!("{name} exited: {exit:?}"));
+        } else if node.has_joined.get() {
+            let members = self.members().len();
+            self.tables.iter().for_each(|table| table.note_lost_memory(index, exit, &self.calm, members));
+        }
+        if has_failed {
+            node.restart_at_ms.set(timeline::now().ms + RESTART_AFTER_MS);
+        }
+        node.is_ready.set(false);
+        self.calm.note_exit();
+    }
+
+    /// Tracks a node's readiness and leadership, as a monitoring system would.
+    pub(crate) async fn monitor(self: Rc<Self>, index: usize) {
+        let node = &self.nodes[index];
+        loop {
+            if node.is_ready.get() {
+                let found = http::get::<Nodes>(&self, index, "/api/v1/nodes").await;
+                if found
+                    .is_ok_and(|found| found.nodes.iter().any(|node| node.is_this && node.role == "leader"))
+                {
+                    self.leader.set(index);
+                }
+                sleep(10 * POLL).await;
+                continue;
+            }
+            let started_ms = node.started_ms.get();
+            if http::is_ready(&self, index).await
+                && self.is_running(index)
+                && node.started_ms.get() == started_ms
+            {
+                note(&machine::name(index), "ready");
+                node.is_ready.set(true);
+                node.has_joined.set(true);
+            }
+            sleep(POLL).await;
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! What goes wrong. Each fault lasts for a time and then ends by itself.
+
+use std::cell::Cell;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use mnemon_disc::testing::Fate;
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use crate::cluster::{Cluster, POLL};
+use crate::machine::network::Throttle;
+use crate::operations::membership::can_lose_a_node;
+
+/// A fault of one or more machines.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Fault {
+    /// SIGKILL. Unsynced writes survive, and peers see their connections close.
+    Kill,
+    /// The machine goes silent, and loses its unsynced writes.
+    PowerLoss {
+        /// Whether some sectors of those writes survive.
+        is_torn: bool,
+    },
+    /// SIGTERM.
+    Terminate,
+    /// SIGSTOP. The kernel and all clocks keep running.
+    Pause,
+    /// The machine sleeps. Its monotonic clock stops.
+    Suspend,
+    /// No data flows between these machines and the others.
+    Cut,
+    /// No data flows in one direction between these machines and the others.
+    OneWayCut {
+        /// Whether the machines cannot receive, as opposed to send.
+        is_inbound: bool,
+    },
+    /// These machines reach only each other and the one at this position among the others, which reaches all.
+    BridgeCut(usize),
+    /// Connections to other machines are reset repeatedly.
+    DropConnections,
+    /// Links to other machines are slow.
+    SlowLinks {
+        /// The added delay.
+        delay_ms: u64,
+        /// The bandwidth of each connection.
+        bytes_per_s: u32,
+    },
+    /// No file can grow.
+    FullDisk,
+    /// Syncs and blocking work are slow.
+    SlowDisk {
+        /// The added delay.
+        latency_ms: u64,
+    },
+    /// The system clock is stepped, and stepped back when the fault ends.
+    ClockJump {
+        /// The size of the step.
+        by_ms: i64,
+    },
+    /// One machine restarts with an empty disk. It is only killed unless the cluster is calm and can lose it.
+    WipedDisk,
+}
+
+/// How often [`Fault::DropConnections`] strikes.
+const DROP_EVERY: Duration = Duration::from_millis(700);
+
+impl Fault {
+    /// The names of all kinds of fault.
+    pub const KINDS: &[&str] = &[
+        "kill",
+        "power",
+        "sigterm",
+        "pause",
+        "suspend",
+        "cut",
+        "one-way",
+        "bridge",
+        "reset",
+        "slow-net",
+        "full",
+        "slow-disk",
+        "clock",
+        "wipe",
+    ];
+
+    /// One of [`Fault::KINDS`].
+    #[must_use]
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Kill => "kill",
+            Self::PowerLoss { .. } => "power",
+            Self::Terminate => "sigterm",
+            Self::Pause => "pause",
+            Self::Suspend => "suspend",
+            Self::Cut => "cut",
+            Self::OneWayCut { .. } => "one-way",
+            Self::BridgeCut(_) => "bridge",
+            Self::DropConnections => "reset",
+            Self::SlowLinks { .. } => "slow-net",
+            Self::FullDisk => "full",
+            Self::SlowDisk { .. } => "slow-disk",
+            Self::ClockJump { .. } => "clock",
+            Self::WipedDisk => "wipe",
+        }
+    }
+
+    /// The fault that the guarantees cover in the cluster's current state.
+    pub(crate) fn limited(&self, cluster: &Cluster) -> Self {
+        let is_too_much = *self == Self::WipedDisk && !(cluster.calm.is_calm() && can_lose_a_node(cluster));
+        if is_too_much { Self::Kill } else { self.clone() }
+    }
+
+    /// Injects the fault into some machines, and returns when it has ended.
+    pub(crate) async fn inject(&self, cluster: &Cluster, nodes: &[usize], duration: Duration) {
+        let class = match self {
+            Self::Kill | Self::PowerLoss { .. } | Self::Terminate | Self::WipedDisk => None,
+            Self::SlowLinks { .. } | Self::SlowDisk { .. } | Self::ClockJump { .. } => {
+                Some(&cluster.calm.slowdowns)
+            }
+            _ => Some(&cluster.calm.outages),
+        };
+        // A peer notices an absence a few seconds late, and absences add up.
+        if cluster.scenario.settings.replace_after_s < 60 {
+            cluster.tables.iter().for_each(|table| table.note_long_absence(cluster.members().len()));
+        }
+        class.inspect(|class| class.begin());
+        match self {
+            Self::Kill | Self::PowerLoss { .. } | Self::Terminate | Self::WipedDisk => {
+                self.stop(cluster, nodes, duration).await;
+            }
+            Self::DropConnections => {
+                for _ in 0..=duration.as_millis() / DROP_EVERY.as_millis() {
+                    nodes.iter().for_each(|node| cluster.network.reset_connections(*node));
+                    sleep(DROP_EVERY.min(duration)).await;
+                }
+            }
+            _ => {
+                self.set(cluster, nodes, true);
+                let blocked = self.blocked_directions(cluster, nodes);
+                blocked.iter().for_each(|(from, to)| cluster.network.cut(*from, *to));
+                sleep(duration).await;
+                blocked.iter().for_each(|(from, to)| cluster.network.heal(*from, *to));
+                self.set(cluster, nodes, false);
+            }
+        }
+        class.inspect(|class| class.end());
+    }
+
+    /// Stops the nodes, and keeps them down.
+    async fn stop(&self, cluster: &Cluster, nodes: &[usize], duration: Duration) {
+        let nodes = if *self == Self::WipedDisk { &nodes[..1] } else { nodes };
+        let _holds: Vec<_> = nodes.iter().map(|node| cluster.hold(*node)).collect();
+        let blocked = self.blocked_directions(cluster, nodes);
+        blocked.iter().for_each(|(from, to)| cluster.network.cut(*from, *to));
+        for &node in nodes {
+            match self {
+                Self::Terminate => cluster.nodes[node].machine.terminate(),
+                Self::WipedDisk => cluster.replace(node),
+                _ => cluster.kill(node),
+            }
+            if let Self::PowerLoss { is_torn } = self {
+                let fate = if *is_torn { Fate::Torn(cluster.history.new_value()) } else { Fate::Lost };
+                cluster.nodes[node].machine.disk.lose_power(fate);
+            }
+        }
+        while nodes.iter().any(|node| cluster.is_running(*node)) {
+            sleep(POLL).await;
+        }
+        sleep(duration).await;
+        if matches!(self, Self::PowerLoss { .. }) {
+            nodes.iter().for_each(|node| cluster.network.reset_connections(*node));
+        }
+        blocked.iter().for_each(|(from, to)| cluster.network.heal(*from, *to));
+    }
+
+    /// Turns a lasting condition of the machines on or off.
+    fn set(&self, cluster: &Cluster, nodes: &[usize], is_on: bool) {
+        let sign: i32 = if is_on { 1 } else { -1 };
+        let count = |faults: &Cell<u32>| faults.update(|count| count.strict_add_signed(sign));
+        for machine in nodes.iter().map(|node| &cluster.nodes[*node].machine) {
+            let (disk, mut throttles) = (&machine.disk.state, cluster.network.throttles.borrow_mut());
+            match *self {
+                Self::Pause => count(&machine.pauses),
+                Self::Suspend => count(&machine.suspends),
+                Self::FullDisk if is_on => _ = disk.full.fetch_add(1, Relaxed),
+                Self::FullDisk => _ = disk.full.fetch_sub(1, Relaxed),
+                Self::SlowDisk { latency_ms } if is_on => _ = disk.latency_ms.fetch_add(latency_ms, Relaxed),
+                Self::SlowDisk { latency_ms } => _ = disk.latency_ms.fetch_sub(latency_ms, Relaxed),
+                Self::SlowLinks { delay_ms, bytes_per_s } if is_on => {
+                    throttles.insert(
+                        machine.index,
+                        Throttle { delay: Duration::from_millis(delay_ms), bytes_per_s },
+                    );
+                }
+                Self::SlowLinks { .. } => _ = throttles.remove(&machine.index),
+                Self::ClockJump { by_ms } => {
+                    cluster.calm.has_clock_jumped.set(true);
+                    machine.clocks.jump(by_ms * i64::from(sign));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// The pairs of sender and receiver between which no data flows.
+    fn blocked_directions(&self, cluster: &Cluster, nodes: &[usize]) -> Vec<(usize, usize)> {
+        let mut others: Vec<usize> = (0..cluster.nodes.len()).filter(|node| !nodes.contains(node)).collect();
+        let (is_outbound, is_inbound) = match *self {
+            Self::Cut | Self::Suspend | Self::PowerLoss { .. } => (true, true),
+            Self::OneWayCut { is_inbound } => (!is_inbound, is_inbound),
+            Self::BridgeCut(position) => {
+                let members: Vec<usize> =
+                    others.iter().copied().filter(|node| cluster.is_member(*node)).collect();
+                others.retain(|node| members.is_empty() || *node != members[position % members.len()]);
+                (true, true)
+            }
+            _ => (false, false),
+        };
+        let pairs = nodes.iter().flat_map(|node| others.iter().map(move |other| (*node, *other)));
+        let directions = pairs.flat_map(|(node, other)| {
+            [is_outbound.then_some((node, other)), is_inbound.then_some((other, node))]
+        });
+        directions.flatten().collect()
+    }
+}

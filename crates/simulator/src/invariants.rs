@@ -1,0 +1,95 @@
+//! What must hold in every run. Each invariant is checked by the file of the same name.
+
+pub(crate) mod alarms;
+pub(crate) mod availability;
+pub(crate) mod convergence;
+mod counters;
+pub(crate) mod durability;
+pub(crate) mod events;
+mod expiry;
+pub(crate) mod leftovers;
+mod linearizability;
+pub(crate) mod no_crashes;
+mod queues;
+pub(crate) mod quorum_check;
+mod serializability;
+pub(crate) mod termination;
+
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::Cluster;
+use crate::history::Call;
+use crate::report::Violation;
+use crate::tables::Table;
+use crate::timeline;
+
+/// A property of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Invariant {
+    /// Acknowledged rows are present, and refused or deleted rows are absent.
+    Durability,
+    /// Reads and writes of one key are linearizable.
+    Linearizability,
+    /// A counter counts each increment once.
+    Counters,
+    /// Transactions and scripts are strictly serializable.
+    Serializability,
+    /// A queue delivers each value once.
+    Queues,
+    /// A row exists until its TTL has passed, and no longer.
+    Expiry,
+    /// A subscriber receives every change, unless it is told that it has lagged.
+    Events,
+    /// All nodes return the same rows once writes have stopped.
+    Convergence,
+    /// After the faults, every table is readable and writable through every node.
+    Availability,
+    /// After the faults, every operation ends.
+    Termination,
+    /// Stopping a node that `mnemon check quorum` allows to fail does not interrupt the service.
+    QuorumCheck,
+    /// A table that is out of service has an alarm.
+    Alarms,
+    /// No job, lock or replica is left behind.
+    Leftovers,
+    /// No task panics, no node exits with an error, and no node stops making progress.
+    NoCrashes,
+}
+
+/// The result of a check, with the evidence of a violation.
+type Checked = Result<(), String>;
+
+impl Invariant {
+    /// Ends the run with a violation.
+    pub(crate) fn violated(self, table: Option<&Table>, message: String) -> ! {
+        timeline::finish(Some(Violation {
+            invariant: self,
+            table: table.map(|table| table.name.clone()),
+            message,
+        }))
+    }
+
+    fn require(self, table: &Table, checked: Checked) {
+        if let Err(message) = checked {
+            self.violated(Some(table), message);
+        }
+    }
+}
+
+/// Checks the invariants that need only the calls on each key.
+pub(crate) fn check_history(cluster: &Cluster) {
+    let checks: [(_, fn(&[Call]) -> Checked); _] = [
+        (Invariant::Linearizability, linearizability::check),
+        (Invariant::Counters, counters::check),
+        (Invariant::Serializability, serializability::check),
+        (Invariant::Queues, queues::check),
+    ];
+    for table in &cluster.tables {
+        for calls in cluster.history.by_key(table, false) {
+            checks.iter().for_each(|(invariant, check)| invariant.require(table, check(&calls)));
+            if !cluster.calm.has_clock_jumped.get() {
+                Invariant::Expiry.require(table, expiry::check(&calls));
+            }
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! A table that is out of service has an alarm.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use mnemon_http::api::Alarms;
+
+use super::Invariant;
+use crate::client::http;
+use crate::cluster::Cluster;
+use crate::history::{Action, Call};
+use crate::timeline;
+
+/// How long all writes to a table may fail without an alarm.
+const WITHIN_MS: u64 = 15_000;
+/// The alarms that describe a risk, and are also active while all tables work.
+const STANDING: [&str; 2] = ["one_copy", "two_nodes"];
+
+/// Watches the calls of the clients for the whole run.
+pub(crate) async fn watch(cluster: Rc<Cluster>) {
+    // The last time at which an alarm explained an outage.
+    let mut explained_ms = 0;
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let Some((table, failed)) =
+            (0..cluster.tables.len()).find_map(|table| Some((table, outage(&cluster, table, 0)?)))
+        else {
+            continue;
+        };
+        if has_alarm(&cluster).await {
+            explained_ms = timeline::now().ms;
+        } else if outage(&cluster, table, explained_ms).is_some() {
+            let message = format!("no node has an alarm, but all writes have failed since {failed}");
+            Invariant::Alarms.violated(Some(&cluster.tables[table]), message);
+        }
+    }
+}
+
+/// The first failed insert after `since_ms`, if no later one has succeeded for too long.
+fn outage(cluster: &Cluster, table: usize, since_ms: u64) -> Option<Call> {
+    let (table, calls) = (&cluster.tables[table], cluster.history.calls());
+    let is_relevant = |call: &&Call| {
+        call.table == table.name
+            && call.action == Action::Insert
+            && call.era == table.era()
+            && table.is_served_by(call.node)
+    };
+    let failed: Vec<&Call> = calls
+        .iter()
+        .rev()
+        .filter(is_relevant)
+        .take_while(|call| !call.is_done() && call.end.ms > since_ms)
+        .collect();
+    let (last, first) = (failed.first()?, failed.last()?);
+    let is_long = last.start.ms > first.end.ms + WITHIN_MS && timeline::now().ms < last.end.ms + 1_000;
+    is_long.then(|| (*first).clone())
+}
+
+/// Whether some node has an alarm, or does not answer, which any monitoring system reports too.
+async fn has_alarm(cluster: &Cluster) -> bool {
+    for node in cluster.members() {
+        let asked = http::get::<Alarms>(cluster, node, "/api/v1/alarms");
+        let Ok(Ok(Alarms { alarms })) = tokio::time::timeout(Duration::from_secs(1), asked).await else {
+            return true;
+        };
+        if alarms.iter().any(|alarm| !STANDING.contains(&alarm.name.as_str())) {
+            return true;
+        }
+    }
+    false
+}

@@ -1,0 +1,74 @@
+//! After the faults, every node is ready, and every table is readable and writable through it.
+
+use std::rc::Rc;
+
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::Invariant;
+use crate::client::{Failure, http};
+use crate::cluster::{Cluster, POLL};
+use crate::machine;
+use crate::timeline;
+use crate::workloads::TableClient;
+
+/// How long the cluster may take to recover.
+pub(crate) const WITHIN_MS: u64 = 15_000;
+
+/// Checks all tables and all nodes.
+pub(crate) async fn check(cluster: &Rc<Cluster>) {
+    let until_ms = timeline::now().ms + WITHIN_MS;
+    if let Err((table, message)) = probe_all(cluster, &cluster.members(), until_ms).await {
+        Invariant::Availability.violated(Some(&cluster.tables[table]), message);
+    }
+    check_ready(cluster, until_ms).await;
+}
+
+/// Waits until all members are ready.
+pub(crate) async fn check_ready(cluster: &Cluster, until_ms: u64) {
+    for node in cluster.members() {
+        while cluster.is_member(node) && !(cluster.is_ready(node) && http::is_ready(cluster, node).await) {
+            if timeline::now().ms > until_ms {
+                let answer = http::readiness(cluster, node).await;
+                Invariant::Availability
+                    .violated(None, format!("{} is not ready: {answer:?}", machine::name(node)));
+            }
+            sleep(POLL).await;
+        }
+    }
+}
+
+/// Writes and reads every table through each of these nodes. Returns a table that still fails at `until_ms`.
+pub(super) async fn probe_all(
+    cluster: &Rc<Cluster>,
+    nodes: &[usize],
+    until_ms: u64,
+) -> Result<(), (usize, String)> {
+    let mut probes = JoinSet::new();
+    for (table, &node) in
+        (0..cluster.tables.len()).flat_map(|table| nodes.iter().map(move |node| (table, node)))
+    {
+        let probe = probe(cluster.clone(), table, node, until_ms);
+        let failed = move |cause| (table, format!("cannot be used via {}: {cause}", machine::name(node)));
+        probes.spawn_local(async move { probe.await.map_err(failed) });
+    }
+    // A probe is not cancelled, because its write must be recorded.
+    probes.join_all().await.into_iter().collect()
+}
+
+async fn probe(cluster: Rc<Cluster>, table: usize, node: usize, until_ms: u64) -> Result<(), Failure> {
+    let mut client = TableClient::new(&cluster, table, node);
+    while cluster.is_member(node) && cluster.tables[table].is_served_by(node) {
+        let is_last = timeline::now().ms >= until_ms;
+        let attempt = async {
+            let key = client.insert(1).await?;
+            client.get(&key).await
+        };
+        match attempt.await {
+            Ok(_) => break,
+            Err(cause) if is_last => return Err(cause),
+            Err(_) => sleep(POLL).await,
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,68 @@
+//! Acknowledged rows are present, and refused or deleted rows are absent.
+
+use std::collections::BTreeSet;
+
+use super::Invariant;
+use crate::cluster::Cluster;
+use crate::history::{Action, Call, Outcome};
+use crate::tables::{Effect, Reset, Table};
+
+/// Checks the `keys` that a table has at the end of a run.
+pub(crate) fn check(cluster: &Cluster, table: &Table, keys: &BTreeSet<String>) {
+    let (calls, resets) = (cluster.history.calls(), table.resets.borrow());
+    let inserts = calls.iter().filter(|call| call.table == table.name && call.action == Action::Insert);
+    let is_wrong =
+        |call: &&Call| must_exist(call, &resets).is_some_and(|must| must != keys.contains(&call.key));
+    let wrong: Vec<&Call> = inserts.filter(is_wrong).collect();
+    if let (Some(first), Some(last)) = (wrong.first(), wrong.last()) {
+        let state = if keys.contains(&first.key) { "present" } else { "missing" };
+        let message =
+            format!("{} rows are wrong; the first is {state}: {first}; the last: {last}", wrong.len());
+        Invariant::Durability.violated(Some(table), message);
+    }
+}
+
+/// Whether an inserted row must exist or must not exist after these resets, or `None` if both are allowed.
+fn must_exist(insert: &Call, resets: &[Reset]) -> Option<bool> {
+    match insert.outcome {
+        Outcome::Done => {}
+        Outcome::Refused(_) => return Some(false),
+        Outcome::Unknown(_) => return None,
+    }
+    let apply = |exists, reset: &Reset| match reset.effect {
+        _ if insert.start > reset.end => exists,
+        Effect::Lost(since) if insert.end < since && exists == Some(true) => exists,
+        Effect::Restored(began, _) if insert.end < began => exists,
+        Effect::Restored(_, ended) if insert.start > ended && insert.end < reset.start => Some(false),
+        Effect::Removed if insert.end < reset.start && !is_lost_during(reset, resets) => Some(false),
+        _ => None,
+    };
+    resets.iter().fold(Some(true), apply)
+}
+
+/// Whether a loss may have undone `reset` before it was acknowledged.
+fn is_lost_during(reset: &Reset, resets: &[Reset]) -> bool {
+    resets.iter().any(|other| matches!(other.effect, Effect::Lost(_)) && other.end > reset.start)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::timeline::Moment;
+
+    fn after(effect: Effect, insert_ms: [u64; 4]) -> [Option<bool>; 4] {
+        let reset = Reset { start: Moment::at(50), end: Moment::at(60), effect };
+        insert_ms.map(|at_ms| must_exist(&Call::done(at_ms, at_ms + 1, Action::Insert), &[reset]))
+    }
+
+    #[test]
+    fn a_reset_decides_about_the_rows_that_were_written_before_it() {
+        let (present, absent, times) = (Some(true), Some(false), [0, 40, 55, 70]);
+        assert_eq!(after(Effect::Removed, times), [absent, absent, None, present]);
+        assert_eq!(after(Effect::Lost(Moment::at(30)), times), [present, None, None, present]);
+        assert_eq!(
+            after(Effect::Restored(Moment::at(20), Moment::at(30)), times),
+            [present, absent, None, present]
+        );
+    }
+}

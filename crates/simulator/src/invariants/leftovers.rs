@@ -1,0 +1,49 @@
+//! No job, lock or replica is left behind: every table can be dropped, and no node stores it afterwards.
+
+use std::rc::Rc;
+
+use mnemon_http::api::{Placement, Status};
+use tokio::time::sleep;
+
+use super::Invariant;
+use super::availability::WITHIN_MS;
+use crate::client::http;
+use crate::cluster::{Cluster, POLL};
+use crate::machine;
+use crate::operations::command;
+use crate::timeline;
+
+/// Drops all tables of records, and checks what remains.
+pub(crate) async fn check(cluster: &Rc<Cluster>) {
+    let until_ms = timeline::now().ms + WITHIN_MS;
+    for table in cluster.tables.iter().filter(|table| table.database().is_none() && table.is_in_service.get())
+    {
+        table.is_in_service.set(false);
+        let via = table.home().unwrap_or_else(|| cluster.member(0));
+        while let Err(cause) = command(cluster, via, None, &format!("T.DROP {}", table.name)).await {
+            if timeline::now().ms > until_ms {
+                Invariant::Leftovers.violated(Some(table), format!("the table cannot be dropped: {cause}"));
+            }
+            sleep(10 * POLL).await;
+        }
+    }
+    for node in cluster.members() {
+        while let Some(left) = leftover(cluster, node).await {
+            if timeline::now().ms > until_ms {
+                Invariant::Leftovers.violated(None, format!("{} still has {left}", machine::name(node)));
+            }
+            sleep(5 * POLL).await;
+        }
+    }
+}
+
+/// Describes a running job, or a replica of a table that is not a database.
+async fn leftover(cluster: &Cluster, node: usize) -> Option<String> {
+    let status: Status = http::get(cluster, node, "/api/v1/status").await.ok()?;
+    if let Some(change) = status.changes.first() {
+        return Some(format!("the job {change:?}"));
+    }
+    let placement: Placement = http::get(cluster, node, "/api/v1/placement").await.ok()?;
+    let mut tables = placement.groups.iter().flat_map(|group| &group.tables);
+    tables.find(|table| !table.starts_with("db")).map(|table| format!("a replica of {table}"))
+}

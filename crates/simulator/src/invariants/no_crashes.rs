@@ -1,0 +1,30 @@
+//! No task panics, and no node stops making progress. `cluster.rs` reports nodes that exit with an error.
+
+use std::backtrace::Backtrace;
+use std::time::Duration;
+
+use super::Invariant;
+use crate::timeline;
+
+/// How long one tick may take in real time.
+const TICK_WITHIN: Duration = Duration::from_secs(15);
+
+/// Makes a panic on any thread end the run, even if a supervisor would have caught it, and starts a watchdog
+/// for deadlocks and endless loops.
+pub(crate) fn watch() {
+    std::panic::set_hook(Box::new(|panic| {
+        timeline::note("panic", Backtrace::force_capture());
+        Invariant::NoCrashes.violated(None, panic.to_string());
+    }));
+    #[expect(clippy::disallowed_methods, reason = "the watchdog runs outside of the simulation")]
+    std::thread::spawn(|| {
+        let mut last_ms = None;
+        loop {
+            std::thread::sleep(TICK_WITHIN);
+            let now_ms = Some(timeline::with_report(|report| report.simulated_ms));
+            if std::mem::replace(&mut last_ms, now_ms) == now_ms {
+                Invariant::NoCrashes.violated(None, "a node is deadlocked or in an endless loop".to_owned());
+            }
+        }
+    });
+}

@@ -1,0 +1,33 @@
+//! Runs whole clusters on a simulated network, disks and clocks.
+//!
+//! A [`Scenario`] starts real nodes on simulated machines. Clients use their tables while an operator runs
+//! [`Operation`]s and [`Fault`]s strike. Afterwards, each [`Invariant`] is checked. The same scenario always
+//! gives the same [`Report`]. `CONTRIBUTING.md` describes how to run and extend the simulator.
+
+mod calm;
+mod client;
+mod cluster;
+mod faults;
+mod history;
+mod invariants;
+pub mod known;
+mod machine;
+mod node;
+mod operations;
+mod report;
+mod run;
+pub mod scenario;
+mod schedule;
+mod search;
+mod tables;
+mod timeline;
+mod workloads;
+
+pub use faults::Fault;
+pub use invariants::Invariant;
+pub use operations::{NodeOperation, Operation, TableOperation};
+pub use report::{Report, Violation};
+pub use run::run;
+pub use scenario::Scenario;
+pub use search::{Runner, Summary};
+pub use workloads::Workload;

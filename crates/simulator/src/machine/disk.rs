@@ -1,0 +1,218 @@
+//! A machine's disk: a tree of [`FaultyDisc`] directories that can lose power, fill up or become slow.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io::{self, Cursor, Read};
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use mnemon_disc::rows::RowTrees;
+use mnemon_disc::testing::{Fate, FaultyDisc, MemoryTrees};
+use mnemon_disc::volume::Volume;
+use mnemon_disc::{Disc, DiscError, DiscFile};
+
+use super::fiber;
+
+/// The prefix of the names of log segments.
+const LOG_PREFIX: &str = "log-";
+
+/// The disk of one machine.
+#[derive(Default)]
+pub(crate) struct Disk {
+    directories: RefCell<BTreeMap<PathBuf, Directory>>,
+    rows: RefCell<MemoryTrees>,
+    pub(crate) state: Arc<State>,
+}
+
+/// The state that the files share with their disk.
+#[derive(Debug, Default)]
+pub(crate) struct State {
+    /// How long a sync of a log takes, and how long blocking work waits before it starts.
+    pub(crate) latency_ms: AtomicU64,
+    /// The number of faults that keep the disk full.
+    pub(crate) full: AtomicU64,
+    /// The number of completed syncs.
+    pub(crate) syncs: AtomicU64,
+}
+
+impl State {
+    fn allocate(&self) -> io::Result<()> {
+        if self.full.load(Relaxed) > 0 { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+    }
+
+    fn latency(&self) -> Duration {
+        Duration::from_millis(self.latency_ms.load(Relaxed))
+    }
+}
+
+#[derive(Clone, Default)]
+struct Directory {
+    files: FaultyDisc,
+    is_locked: Arc<AtomicBool>,
+}
+
+impl Disk {
+    pub(super) fn latency(&self) -> Duration {
+        self.state.latency()
+    }
+
+    /// Releases the locks of a process that has ended.
+    pub(super) fn unlock_all(&self) {
+        self.directories.borrow_mut().values_mut().for_each(|directory| directory.is_locked = Arc::default());
+    }
+
+    /// Applies `fate` to all unsynced writes. No process may be running.
+    pub(crate) fn lose_power(&self, fate: Fate) {
+        for directory in self.directories.borrow_mut().values_mut() {
+            directory.files = directory.files.restart(fate);
+        }
+    }
+
+    /// Erases everything. No process may be running.
+    pub(crate) fn wipe(&self) {
+        self.directories.take();
+        self.rows.take();
+    }
+
+    fn directory(&self, path: &Path) -> Directory {
+        self.directories.borrow_mut().entry(path.to_owned()).or_default().clone()
+    }
+}
+
+impl Volume for Disk {
+    fn open(&self, path: &Path) -> Result<Arc<dyn Disc>, DiscError> {
+        let Directory { files, is_locked } = self.directory(path);
+        if is_locked.swap(true, Relaxed) {
+            return Err(DiscError::Locked(path.to_owned()));
+        }
+        Ok(Arc::new(OpenDirectory { files, state: self.state.clone(), lock: Some(is_locked).into() }))
+    }
+
+    fn open_shared(&self, path: &Path) -> Result<Arc<dyn Disc>, DiscError> {
+        let files = self.directory(path).files;
+        Ok(Arc::new(OpenDirectory { files, state: self.state.clone(), lock: None.into() }))
+    }
+
+    fn row_trees(&self, _: &Path, _: u64) -> Arc<dyn RowTrees> {
+        self.rows.replace_with(|rows| rows.restart());
+        Arc::new(self.rows.borrow().clone())
+    }
+
+    fn read(&self, file: &Path) -> io::Result<Box<dyn Read + Send>> {
+        let bytes =
+            || self.directories.borrow().get(file.parent()?)?.files.bytes(file.file_name()?.to_str()?);
+        Ok(Box::new(Cursor::new(bytes().ok_or(io::ErrorKind::NotFound)?)))
+    }
+
+    fn exists(&self, path: &Path) -> bool {
+        self.directories.borrow().keys().any(|known| known.starts_with(path))
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        if !self.exists(path) {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        self.directories.borrow_mut().retain(|known, _| !known.starts_with(path));
+        Ok(())
+    }
+}
+
+#[derive(Debug)]
+struct OpenDirectory {
+    files: FaultyDisc,
+    state: Arc<State>,
+    lock: parking_lot::Mutex<Option<Arc<AtomicBool>>>,
+}
+
+impl OpenDirectory {
+    fn wrap(&self, name: &str, file: Arc<dyn DiscFile>) -> Arc<dyn DiscFile> {
+        Arc::new(OpenFile { file, state: self.state.clone(), is_log: name.starts_with(LOG_PREFIX) })
+    }
+}
+
+impl Disc for OpenDirectory {
+    fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiscFile>> {
+        if len > 0 {
+            self.state.allocate()?;
+        }
+        self.files.create(name, len).map(|file| self.wrap(name, file))
+    }
+
+    fn open(&self, name: &str) -> io::Result<Arc<dyn DiscFile>> {
+        self.files.open(name).map(|file| self.wrap(name, file))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.files.rename(from, to)
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.files.remove(name)
+    }
+
+    fn list(&self) -> io::Result<Vec<String>> {
+        self.files.list()
+    }
+
+    fn release(&self) {
+        if let Some(is_locked) = self.lock.lock().take() {
+            is_locked.store(false, Relaxed);
+        }
+    }
+}
+
+impl Drop for OpenDirectory {
+    fn drop(&mut self) {
+        self.release();
+    }
+}
+
+#[derive(Debug)]
+struct OpenFile {
+    file: Arc<dyn DiscFile>,
+    state: Arc<State>,
+    is_log: bool,
+}
+
+impl OpenFile {
+    fn grow_to(&self, len: u64) -> io::Result<()> {
+        if len > self.file.len()? { self.state.allocate() } else { Ok(()) }
+    }
+}
+
+impl DiscFile for OpenFile {
+    fn len(&self) -> io::Result<u64> {
+        self.file.len()
+    }
+
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        self.file.read_at(offset, buffer)
+    }
+
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.grow_to(offset + bytes.len() as u64)?;
+        self.file.write_at(offset, bytes)
+    }
+
+    fn clear(&self, len: u64) -> io::Result<()> {
+        self.grow_to(len)?;
+        self.file.clear(len)
+    }
+
+    fn cut(&self, len: u64) -> io::Result<()> {
+        self.file.cut(len)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        // Other files are synced under locks, where a simulated thread must not wait.
+        let latency = self.state.latency();
+        if self.is_log && !latency.is_zero() && fiber::is_running() {
+            fiber::block_on(pin!(tokio::time::sleep(latency)));
+        }
+        self.state.syncs.fetch_add(1, Relaxed);
+        self.file.sync()
+    }
+}

@@ -1,0 +1,184 @@
+//! The simulator's command line.
+//!
+//! Linking `mad_turmoil` replaces the C library's clocks and random numbers in this program. Hash map orders
+//! and tokio's choices then follow from the seed, and `Instant` follows simulated time. Code outside of a run
+//! must use [`since_boot`] for real time.
+
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "this is a command-line program")]
+
+use std::hash::{BuildHasher, RandomState};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::builder::PossibleValuesParser;
+use clap::{Parser, Subcommand};
+use mnemon_platform::since_boot;
+use mnemon_simulator::scenario::Sweep;
+use mnemon_simulator::{Fault, Operation, Report, Runner, Scenario, Summary, known};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use tracing::Level;
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+/// Runs Mnemon clusters on a simulated network, disks and clocks.
+#[derive(Parser)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+    /// Runs this many scenarios at the same time [default: the number of cores].
+    #[arg(long, global = true)]
+    jobs: Option<usize>,
+    /// Adds the nodes' debug lines to timelines.
+    #[arg(long, global = true)]
+    verbose: bool,
+    /// Lists failures without reducing the first one.
+    #[arg(long, global = true)]
+    no_reduce: bool,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Runs consecutive seeds for a time.
+    Search {
+        /// The time in seconds.
+        seconds: u64,
+        /// The first seed [default: a random one].
+        #[arg(long)]
+        from: Option<u64>,
+    },
+    /// Injects one kind of fault at every step of one kind of operation, on every node.
+    Sweep {
+        /// The operation [default: each in turn].
+        #[arg(long, value_parser = PossibleValuesParser::new(Operation::KINDS))]
+        operation: Option<String>,
+        /// The fault [default: each in turn].
+        #[arg(long, value_parser = PossibleValuesParser::new(Fault::KINDS))]
+        fault: Option<String>,
+        /// Selects the cluster, the tables and the parameters [default: a random seed].
+        #[arg(long)]
+        seed: Option<u64>,
+    },
+    /// Runs one scenario and prints its timeline.
+    Replay {
+        /// A seed, or a file with a scenario.
+        scenario: String,
+    },
+    /// Shrinks a failing scenario, prints its timeline and saves it.
+    Reduce {
+        /// A seed, or a file with a scenario.
+        scenario: String,
+    },
+    /// Runs the scenario on standard input in this process.
+    #[command(hide = true)]
+    Worker,
+}
+
+fn main() -> ExitCode {
+    match execute(Arguments::parse()) {
+        Ok(has_passed) => ExitCode::from(u8::from(!has_passed)),
+        Err(cause) => {
+            eprintln!("error: {cause}");
+            ExitCode::from(2)
+        }
+    }
+}
+
+/// Returns whether no run has failed.
+fn execute(Arguments { command, jobs, verbose, no_reduce }: Arguments) -> Result<bool> {
+    let jobs = jobs.unwrap_or_else(mnemon_platform::thread::parallelism).max(1);
+    let runner = Runner { binary: std::env::current_exe()?, jobs, is_verbose: verbose };
+    let fresh_seed = || RandomState::new().hash_one(()) >> 24;
+    let mut summary = Summary::default();
+    let mut finished = |scenario: Scenario, report: Report| {
+        if let Some(violation) = report.violation.as_ref().filter(|_| known::explain(&report).is_none()) {
+            println!("seed {} failed: {violation}", scenario.seed);
+        }
+        summary.add(scenario, report);
+    };
+    match command {
+        Command::Search { seconds, from } => {
+            let (from, until) =
+                (from.unwrap_or_else(fresh_seed), since_boot().saturating_add(Duration::from_secs(seconds)));
+            println!("running the seeds from {from} for {seconds} s on {jobs} cores");
+            runner.run_all(
+                (from..=u64::MAX).take_while(|_| since_boot() < until).map(Scenario::from_seed),
+                finished,
+            );
+        }
+        Command::Sweep { operation, fault, seed } => {
+            let seed = seed.unwrap_or_else(fresh_seed);
+            for operation in
+                Operation::KINDS.iter().filter(|kind| operation.as_ref().is_none_or(|only| only == *kind))
+            {
+                for fault in
+                    Fault::KINDS.iter().filter(|kind| fault.as_ref().is_none_or(|only| only == *kind))
+                {
+                    println!("sweep --operation {operation} --fault {fault} --seed {seed}");
+                    runner.sweep(&Sweep::draw(seed, operation, fault), &mut finished);
+                }
+            }
+        }
+        Command::Replay { scenario } => {
+            let scenario = load(&scenario)?;
+            return Ok(show(&scenario, &runner.run(&scenario)));
+        }
+        Command::Reduce { scenario } => {
+            let scenario = load(&scenario)?;
+            let report = runner.run(&scenario);
+            return reduce(&runner, scenario, report);
+        }
+        Command::Worker => work(if verbose { Level::DEBUG } else { Level::INFO })?,
+    }
+    let has_passed = summary.failures.is_empty();
+    if let Some((scenario, report)) = summary.failures.first().filter(|_| !no_reduce) {
+        reduce(&runner, scenario.clone(), report.clone())?;
+    }
+    println!("{summary}");
+    Ok(has_passed)
+}
+
+fn work(level: Level) -> Result<()> {
+    let scenario: Scenario = serde_json::from_reader(std::io::stdin().lock())?;
+    mad_turmoil::rand::set_rng(StdRng::seed_from_u64(scenario.seed));
+    let _clocks = mad_turmoil::time::SimClocksGuard::init();
+    // A new thread, because this one may have drawn its hash keys already.
+    let run = mnemon_platform::thread::spawn("simulation", move || -> () {
+        mnemon_simulator::run(scenario, level)
+    })?;
+    run.join().map_err(|_| "the run has panicked".into())
+}
+
+fn load(seed_or_file: &str) -> Result<Scenario> {
+    if let Ok(seed) = seed_or_file.parse() {
+        return Ok(Scenario::from_seed(seed));
+    }
+    let json = std::fs::read(seed_or_file).map_err(|cause| format!("cannot read {seed_or_file}: {cause}"))?;
+    Ok(serde_json::from_slice(&json).map_err(|cause| format!("{seed_or_file} is not a scenario: {cause}"))?)
+}
+
+/// Prints a run, and returns whether it has passed.
+fn show(scenario: &Scenario, report: &Report) -> bool {
+    println!("{}\n\n{scenario}", report.timeline.join("\n"));
+    match (&report.violation, known::explain(report)) {
+        (None, _) => println!("passed; digest {:016x}", report.digest),
+        (Some(violation), None) => println!("failed: {violation}"),
+        (Some(violation), Some(name)) => println!("known failure {name}: {violation}"),
+    }
+    report.violation.is_none()
+}
+
+/// Reduces a scenario if it has failed, and saves the result next to the binary.
+fn reduce(runner: &Runner, scenario: Scenario, report: Report) -> Result<bool> {
+    if report.violation.is_none() {
+        return Ok(show(&scenario, &report));
+    }
+    let file: PathBuf = runner.binary.with_file_name(format!("scenario-{}.json", scenario.seed));
+    println!("reducing the scenario of seed {}", scenario.seed);
+    let (scenario, report) = runner.reduce(scenario, report);
+    std::fs::write(&file, serde_json::to_string(&scenario)? + "\n")?;
+    show(&scenario, &report);
+    println!("replay it with: just sim-replay {}", file.display());
+    Ok(false)
+}

@@ -1,0 +1,103 @@
+//! The program that each machine runs: a node with the same life cycle as `mnemon serve`.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use mnemon_node::{Durability, Node, NodeError};
+use mnemon_table::schema::{Consistency, Placement, parse_attributes};
+use mnemon_table::{Catalog, TableError};
+use tokio::sync::oneshot;
+
+use crate::machine::clock::Clocks;
+use crate::scenario::{Settings, Storage, TableSpec};
+use crate::workloads::ATTRIBUTES;
+
+pub(crate) const RESP_PORT: u16 = 7070;
+pub(crate) const HTTP_PORT: u16 = 7072;
+
+/// The command line of a node.
+pub(crate) struct Launch {
+    pub(crate) name: String,
+    pub(crate) address: SocketAddr,
+    pub(crate) join: Vec<String>,
+    /// The number of nodes that found the cluster together.
+    pub(crate) expect: Option<usize>,
+    pub(crate) settings: Settings,
+    /// A table on all nodes that the program creates as soon as its node has started.
+    pub(crate) create: Option<TableSpec>,
+}
+
+/// Why a node's process ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Exit {
+    /// It shut down on request.
+    Stopped,
+    /// It left the cluster.
+    Left,
+    /// It failed to start, or stopped with an error.
+    Failed(String),
+    /// The simulator killed it.
+    Killed,
+}
+
+/// Runs a node until it fails, leaves its cluster or is terminated.
+pub(crate) async fn main(launch: Launch, clocks: Arc<Clocks>, terminated: oneshot::Receiver<()>) -> Exit {
+    let create = launch.create.clone();
+    let node = match start(launch, clocks).await {
+        Ok(node) => node,
+        Err(cause) => return Exit::Failed(cause.to_string()),
+    };
+    if let Some(table) = create {
+        tokio::spawn(create_table(node.catalog().clone(), table));
+    }
+    let exit = tokio::select! {
+        Err(cause) = node.loaded() => Exit::Failed(cause.to_string()),
+        cause = node.failed() => Exit::Failed(cause),
+        () = node.left() => Exit::Left,
+        _ = terminated => Exit::Stopped,
+    };
+    node.shutdown().await;
+    exit
+}
+
+async fn start(launch: Launch, clocks: Arc<Clocks>) -> Result<Node, NodeError> {
+    let Launch { name, address, join, expect, settings, .. } = launch;
+    let builder = Node::builder()
+        .advertise(format!("{name}:{}", address.port()))
+        .name(name)
+        .data("/data")
+        .clock(clocks)
+        .resp((Ipv4Addr::LOCALHOST, RESP_PORT).into())
+        .http((Ipv4Addr::LOCALHOST, HTTP_PORT).into())
+        .cluster(address)
+        .secret("the secret of a simulated cluster")
+        .join(join)
+        .default_durability(Durability::Commit)
+        .checkpoint_bytes(settings.checkpoint_bytes)
+        .replace_after(Duration::from_secs(settings.replace_after_s))
+        // Simulated time stands still while a task polls.
+        .busy_poll(Duration::ZERO)
+        .load_in_background(true);
+    match expect {
+        Some(nodes) => builder.expect(nodes).start().await,
+        None => builder.start().await,
+    }
+}
+
+/// Creates a table through the library, and retries until it exists.
+async fn create_table(catalog: Arc<Catalog>, TableSpec { name, placement }: TableSpec) {
+    loop {
+        let schema = catalog.schema(&name).placement(Placement::All);
+        let schema = schema.attributes(parse_attributes(ATTRIBUTES).expect("they are valid"));
+        let schema = match placement.storage {
+            _ if placement.is_eventual => schema.consistency(Consistency::Eventual),
+            Storage::Ram => schema.storage(mnemon_node::Storage::Ram),
+            Storage::Disc | Storage::DiscOnly => schema,
+        };
+        match catalog.create(schema.build().expect("the schema is valid")).await {
+            Ok(_) | Err(TableError::TableExists(_)) => return,
+            Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! What the operator does. Each operation uses the same commands and HTTP routes as `mnemon ctl`, and updates
+//! the model of the tables according to their replies.
+
+mod backups;
+pub(crate) mod membership;
+mod restarts;
+pub(crate) mod tables;
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::client::{Client, Failure};
+use crate::cluster::Cluster;
+use crate::machine;
+use crate::scenario::{Copies, Placement, Storage, TableSpec};
+use crate::timeline::note;
+
+/// How long the operator waits for the reply to a command.
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// An administrative operation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Operation {
+    /// An operation on the table with this name.
+    Table(String, TableOperation),
+    /// An operation on nodes.
+    Nodes(NodeOperation),
+}
+
+/// An operation on one table. Numbers are positions among the nodes that qualify.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TableOperation {
+    /// Drops the table and creates it again.
+    Recreate(Placement),
+    /// Replicates a local table, moves a replicated one, or merges partitions.
+    Place(Copies),
+    /// Partitions the table, after merging its partitions if it has any.
+    Partition {
+        /// The number of partitions.
+        partitions: usize,
+        /// The number of replicas of each.
+        copies: usize,
+    },
+    /// `T.COPY ADD`, after `T.COPY DROP` if every node has a replica.
+    AddCopy(usize),
+    /// `T.COPY DROP`
+    DropCopy(usize),
+    /// `T.COPY MOVE`
+    MoveCopy(usize, usize),
+    /// Rewrites all records with another attribute.
+    Transform,
+    /// `T.STORAGE`
+    ChangeStorage(Storage),
+    /// Deletes all rows.
+    Clear,
+    /// Backs up the table, and restores the backup a little later.
+    Restore {
+        /// Whether to use the mode `recreate` instead of `clear`.
+        recreate: bool,
+    },
+}
+
+/// An operation on nodes. Numbers are positions among the members.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NodeOperation {
+    /// Starts a new node.
+    Join,
+    /// Removes the node that receives the command.
+    Leave,
+    /// Destroys a machine, and removes its node.
+    Forget(usize),
+    /// Destroys a machine, and starts a new node under the same name.
+    Replace(usize),
+    /// Destroys all machines but one, recovers the cluster there, and lets new nodes join.
+    Recover,
+    /// Restarts every node, and waits until it is ready before it stops the next.
+    RollingRestart,
+    /// Kills a node as soon as `mnemon check quorum` allows it.
+    StopIfAllowed(usize),
+}
+
+/// Whether an operation took effect. An error does not violate an invariant by itself.
+type Done = Result<(), Failure>;
+
+/// The result of an operation whose preconditions do not hold.
+fn skipped(reason: &str) -> Done {
+    Err(Failure::new("SKIPPED", reason))
+}
+
+impl Operation {
+    /// The names of all kinds of operation.
+    pub const KINDS: &[&str] = &[
+        "recreate",
+        "place",
+        "partition",
+        "add-copy",
+        "drop-copy",
+        "move-copy",
+        "transform",
+        "storage",
+        "clear",
+        "restore",
+        "join",
+        "leave",
+        "forget",
+        "replace",
+        "recover",
+        "rolling-restart",
+        "stop-if-allowed",
+    ];
+
+    /// One of [`Operation::KINDS`].
+    #[must_use]
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Table(_, operation) => operation.kind(),
+            Self::Nodes(operation) => operation.kind(),
+        }
+    }
+
+    /// Whether the operation loses a machine, which the guarantees cover only in a calm cluster.
+    pub(crate) fn needs_calm(&self) -> bool {
+        matches!(
+            self,
+            Self::Nodes(NodeOperation::Forget(_) | NodeOperation::Replace(_) | NodeOperation::Recover)
+        )
+    }
+
+    /// Runs the operation through the node of machine `via`.
+    pub(crate) async fn run(&self, cluster: &Rc<Cluster>, via: usize) -> Done {
+        match self {
+            Self::Table(name, operation) => {
+                let Some(table) = cluster.tables.iter().find(|table| table.name == *name) else {
+                    return skipped("the scenario has no such table");
+                };
+                tables::run(cluster, table, operation, via).await
+            }
+            Self::Nodes(_) if self.needs_calm() && !cluster.calm.is_calm() => {
+                skipped("the cluster is not calm")
+            }
+            Self::Nodes(NodeOperation::Join) => membership::join(cluster).await,
+            Self::Nodes(NodeOperation::Leave) => membership::leave(cluster, via).await,
+            Self::Nodes(NodeOperation::Forget(position)) => membership::forget(cluster, *position, via).await,
+            Self::Nodes(NodeOperation::Replace(position)) => membership::replace(cluster, *position).await,
+            Self::Nodes(NodeOperation::Recover) => membership::recover(cluster, via).await,
+            Self::Nodes(NodeOperation::RollingRestart) => restarts::roll(cluster).await,
+            Self::Nodes(NodeOperation::StopIfAllowed(position)) => {
+                restarts::stop_if_allowed(cluster, *position, via).await
+            }
+        }
+    }
+}
+
+impl TableOperation {
+    pub(crate) fn kind(&self) -> &'static str {
+        match self {
+            Self::Recreate(_) => "recreate",
+            Self::Place(_) => "place",
+            Self::Partition { .. } => "partition",
+            Self::AddCopy(_) => "add-copy",
+            Self::DropCopy(_) => "drop-copy",
+            Self::MoveCopy(..) => "move-copy",
+            Self::Transform => "transform",
+            Self::ChangeStorage(_) => "storage",
+            Self::Clear => "clear",
+            Self::Restore { .. } => "restore",
+        }
+    }
+
+    /// Whether the product supports the operation on the table as it is created.
+    pub(crate) fn suits(&self, TableSpec { name, placement }: &TableSpec) -> bool {
+        let (has_records, is_strong) = (!name.starts_with("db"), !placement.is_eventual);
+        let is_whole = is_strong && placement.partitions.is_none();
+        match self {
+            Self::Recreate(_) => has_records,
+            Self::Place(_) => is_whole || (is_strong && has_records),
+            Self::Partition { .. } => is_strong && has_records,
+            Self::AddCopy(_) | Self::DropCopy(_) => is_whole && !matches!(placement.copies, Copies::Local(_)),
+            Self::MoveCopy(..) => is_whole && matches!(placement.copies, Copies::Count(_) | Copies::Named(_)),
+            Self::Transform | Self::ChangeStorage(_) => is_whole && has_records,
+            Self::Clear | Self::Restore { .. } => true,
+        }
+    }
+}
+
+impl NodeOperation {
+    pub(crate) fn kind(&self) -> &'static str {
+        match self {
+            Self::Join => "join",
+            Self::Leave => "leave",
+            Self::Forget(_) => "forget",
+            Self::Replace(_) => "replace",
+            Self::Recover => "recover",
+            Self::RollingRestart => "rolling-restart",
+            Self::StopIfAllowed(_) => "stop-if-allowed",
+        }
+    }
+}
+
+/// Sends an administrative command, and notes it and its result in the timeline.
+pub(crate) async fn command(
+    cluster: &Rc<Cluster>,
+    via: usize,
+    database: Option<&str>,
+    command: &str,
+) -> Done {
+    let mut client = Client::new(cluster, via, database);
+    client.patience = PATIENCE;
+    noted(via, command, client.call(command)).await.map(drop)
+}
+
+async fn noted<T>(
+    via: usize,
+    request: &str,
+    reply: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    let node = machine::name(via);
+    note("operator", format_args!("{node}> {request}"));
+    let reply = reply.await;
+    let shown = reply.as_ref().map_or_else(ToString::to_string, |_| "OK".to_owned());
+    note("operator", format_args!("{node}> {request}: {shown}"));
+    reply
+}

@@ -1,0 +1,61 @@
+//! Backing up and restoring a table.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::tables::note_reset;
+use super::{Done, noted};
+use crate::client::{Failure, http};
+use crate::cluster::Cluster;
+use crate::tables::{Effect, REPLICATED_WITHIN_MS, Table};
+use crate::timeline::{self, Moment};
+
+/// The time between the backup and the restore, in which clients write rows that the restore must remove.
+const PAUSE: Duration = Duration::from_millis(300);
+
+pub(super) async fn back_up_and_restore(
+    cluster: &Rc<Cluster>,
+    table: &Table,
+    via: usize,
+    recreate: bool,
+) -> Done {
+    let name = format!("backup{}", cluster.history.new_value());
+    let (began, was_calm, faults) = (timeline::now(), cluster.calm.is_calm(), cluster.calm.faults());
+    job(cluster, via, "/api/v1/backups", &json!({"name": name, "tables": [table.name]})).await?;
+    let ended = timeline::now();
+    // Without a quorum, a backup contains the state of the local replica, which can be arbitrarily old.
+    let is_current = was_calm && cluster.calm.is_calm() && cluster.calm.faults() == faults;
+    let lag_ms = if table.is_eventual() { REPLICATED_WITHIN_MS } else { 0 };
+    let effect = match is_current {
+        true => Effect::Restored(Moment::at(began.ms.saturating_sub(lag_ms)), ended),
+        false => Effect::Lost(Moment::default()),
+    };
+    tokio::time::sleep(PAUSE).await;
+    let (start, mode) = (timeline::now(), if recreate { "recreate" } else { "clear" });
+    let path = format!("/api/v1/backups/{name}/restore");
+    let done = job(cluster, via, &path, &json!({"plan": {"default": mode}})).await;
+    note_reset(cluster, table, start, &done, effect).await;
+    done
+}
+
+/// Starts a background job and waits until it has ended.
+async fn job(cluster: &Cluster, via: usize, path: &str, body: &Value) -> Done {
+    let work = async {
+        let started_ms = cluster.nodes[via].started_ms.get();
+        let mut job = http::post(cluster, via, path, body).await?;
+        while job["state"] == "running" {
+            let path = format!("/api/v1/jobs/{}?wait", job["id"]);
+            job = http::get(cluster, via, &path).await.map_err(Failure::unanswered)?;
+        }
+        match job["error"].as_str() {
+            _ if cluster.nodes[via].started_ms.get() != started_ms => {
+                Err(Failure::unanswered("the node restarted"))
+            }
+            Some(code) => Err(Failure::new(code, &job["message"])),
+            None => Ok(()),
+        }
+    };
+    noted(via, &format!("POST {path} {body}"), work).await
+}

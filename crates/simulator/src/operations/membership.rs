@@ -1,0 +1,132 @@
+//! Operations that add and remove nodes.
+
+use std::time::Duration;
+
+use mnemon_http::api::Nodes;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::{Done, noted, skipped};
+use crate::client::http;
+use crate::cluster::{Cluster, POLL};
+use crate::machine;
+use crate::scenario::{Copies, Storage};
+use crate::timeline;
+
+/// How long the operator waits before repeating a command that has failed.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+async fn post(cluster: &Cluster, via: usize, path: &str, body: &Value) -> Done {
+    noted(via, &format!("POST {path}"), http::post(cluster, via, path, body)).await.map(drop)
+}
+
+/// Waits until a node is ready, or is no longer a member.
+pub(super) async fn until_ready(cluster: &Cluster, node: usize) {
+    while cluster.is_member(node) && !cluster.is_ready(node) {
+        sleep(POLL).await;
+    }
+}
+
+pub(super) async fn join(cluster: &Cluster) -> Done {
+    let Some(node) = cluster.spare() else { return skipped("there is no spare machine") };
+    cluster.coordinator.set(node);
+    cluster.join(node);
+    until_ready(cluster, node).await;
+    Ok(())
+}
+
+pub(super) async fn leave(cluster: &Cluster, node: usize) -> Done {
+    if cluster
+        .members()
+        .iter()
+        .filter(|member| !cluster.nodes[**member].may_leave.get() && **member != node)
+        .count()
+        == 0
+    {
+        return skipped("no other node is certain to stay");
+    }
+    cluster.nodes[node].may_leave.set(true);
+    loop {
+        match post(cluster, node, "/api/v1/leave", &json!({})).await {
+            // The request times out while replicas are still being moved.
+            Err(failure) if failure.is_unknown() && cluster.is_member(node) => sleep(RETRY_AFTER).await,
+            Err(failure) if cluster.is_member(node) => return Err(failure),
+            _ => break,
+        }
+    }
+    while cluster.is_member(node) {
+        sleep(POLL).await;
+    }
+    Ok(())
+}
+
+/// Whether the main group keeps its quorum without one of its nodes.
+pub(crate) fn can_lose_a_node(cluster: &Cluster) -> bool {
+    cluster.members().into_iter().filter(|node| !cluster.nodes[*node].may_leave.get()).count() >= 3
+}
+
+pub(super) async fn forget(cluster: &Cluster, position: usize, via: usize) -> Done {
+    if !can_lose_a_node(cluster) {
+        return skipped("the cluster is too small");
+    }
+    let lost = cluster.member(position);
+    let name = machine::name(lost);
+    cluster.destroy(lost);
+    cluster.calm.outages.begin();
+    loop {
+        let via = if cluster.is_member(via) { via } else { cluster.member(via) };
+        cluster.coordinator.set(via);
+        let is_gone =
+            |found: Nodes| !found.nodes.is_empty() && found.nodes.iter().all(|node| node.name != name);
+        if post(cluster, via, &format!("/api/v1/nodes/{name}/forget"), &json!({})).await.is_ok()
+            || http::get(cluster, via, "/api/v1/nodes").await.is_ok_and(is_gone)
+        {
+            cluster.calm.outages.end();
+            return Ok(());
+        }
+        sleep(RETRY_AFTER).await;
+    }
+}
+
+pub(super) async fn replace(cluster: &Cluster, position: usize) -> Done {
+    if !can_lose_a_node(cluster) {
+        return skipped("the cluster is too small");
+    }
+    let node = cluster.member(position);
+    cluster.coordinator.set(node);
+    cluster.replace(node);
+    until_ready(cluster, node).await;
+    Ok(())
+}
+
+pub(super) async fn recover(cluster: &Cluster, survivor: usize) -> Done {
+    let lost: Vec<usize> = cluster.members().into_iter().filter(|node| *node != survivor).collect();
+    if lost.is_empty() || cluster.nodes[survivor].may_leave.get() {
+        return skipped("the cluster is too small");
+    }
+    // Only the main group's tables are certain to have a replica on the survivor, and it may lag.
+    for table in &cluster.tables {
+        let is_in_main_group = table
+            .placements
+            .borrow()
+            .iter()
+            .all(|placement| placement.copies == Copies::All && placement.storage == Storage::Disc);
+        if is_in_main_group && table.turn.try_lock().is_ok() {
+            table.distrust(timeline::now());
+        } else if table.home() != Some(survivor) {
+            table.abandon(timeline::now());
+        }
+    }
+    cluster.calm.outages.begin();
+    lost.iter().for_each(|node| cluster.destroy(*node));
+    let keep = json!({"keep": machine::name(survivor)});
+    while post(cluster, survivor, "/api/v1/recover", &keep).await.is_err() {
+        sleep(RETRY_AFTER).await;
+    }
+    cluster.calm.outages.end();
+    for node in lost {
+        cluster.join(node);
+        until_ready(cluster, node).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,55 @@
+//! The result of one run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::invariants::Invariant;
+
+/// What a run did and found.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Report {
+    /// The violation that ended the run, if any.
+    pub violation: Option<Violation>,
+    /// The simulated duration.
+    pub simulated_ms: u64,
+    /// A hash of the timeline and of all client calls with their times and results.
+    pub digest: u64,
+    /// Operations, faults and the nodes' log lines.
+    pub timeline: Vec<String>,
+    /// The kinds of operation and fault that were in progress at the same time.
+    pub overlaps: BTreeSet<(String, String)>,
+    /// The kinds of fault that were injected.
+    pub faults: BTreeSet<String>,
+    /// How many operations and client calls succeeded, and how many were attempted, by kind.
+    pub successes: BTreeMap<String, (u64, u64)>,
+    /// The conditions of the [known failures](crate::known) that arose, each with the affected table.
+    pub hazards: BTreeSet<(crate::known::Hazard, Option<String>)>,
+}
+
+impl Report {
+    pub(crate) fn count(&mut self, kind: &str, has_succeeded: bool) {
+        let (succeeded, attempted) = self.successes.entry(kind.to_owned()).or_default();
+        *succeeded += u64::from(has_succeeded);
+        *attempted += 1;
+    }
+}
+
+/// A violated invariant.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Violation {
+    /// The invariant.
+    pub invariant: Invariant,
+    /// The affected table, if there is one.
+    pub table: Option<String>,
+    /// The evidence.
+    pub message: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let table = self.table.as_ref().map(|table| format!(" of {table}")).unwrap_or_default();
+        write!(f, "{:?}{table}: {}", self.invariant, self.message)
+    }
+}

@@ -1,0 +1,144 @@
+//! One run: start the cluster, let clients work during the operations and faults, then check the invariants.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::{Duration, SystemTime};
+
+use tokio::task::{JoinSet, spawn_local};
+use tokio::time::sleep;
+use tracing::Level;
+
+use crate::cluster::{Cluster, POLL};
+use crate::invariants::availability::{self, WITHIN_MS};
+use crate::invariants::{self, Invariant, alarms, convergence, durability, events, leftovers, no_crashes};
+use crate::machine::network::Network;
+use crate::operations::{NodeOperation, Operation, tables};
+use crate::scenario::{Copies, Placement, Scenario, Storage};
+use crate::schedule;
+use crate::timeline::{self, NodeLogs, note};
+use crate::workloads::{TableClient, Workload, subscriptions};
+
+/// How long the clients keep working after the last operation or fault.
+const AFTERMATH: Duration = Duration::from_secs(1);
+
+/// Runs a scenario, writes its [`Report`](crate::Report) to standard output as JSON, and exits. The nodes' log
+/// lines up to `level` appear in the timeline.
+///
+/// The run is repeatable only in a new process whose clocks and random numbers are simulated; see `main.rs`.
+///
+/// # Panics
+/// If the process already has a `tracing` subscriber.
+pub fn run(scenario: Scenario, level: Level) -> ! {
+    no_crashes::watch();
+    tracing::subscriber::set_global_default(NodeLogs(level)).expect("each run has its own process");
+    let (settings, join) = (scenario.settings, Operation::Nodes(NodeOperation::Join));
+    let tick = Duration::from_millis(settings.tick_ms.max(1));
+    let mut sim = turmoil::Builder::new()
+        .rng_seed(scenario.seed)
+        .epoch(SystemTime::UNIX_EPOCH)
+        .simulation_duration(Duration::MAX)
+        .tick_duration(tick)
+        .max_message_latency(Duration::from_millis(settings.max_latency_ms))
+        .enable_random_order()
+        .build();
+    let machines =
+        scenario.nodes + scenario.operations.iter().filter(|planned| planned.operation == join).count();
+    let cluster = Rc::new(Cluster::new(scenario, Network::new(&mut sim, machines), machines));
+    sim.client("clients", phases(cluster.clone()));
+    while !sim.step().expect("the hosts return no errors") {
+        cluster.run(tick);
+        timeline::advance(settings.tick_ms.max(1));
+    }
+    timeline::finish(None)
+}
+
+async fn phases(cluster: Rc<Cluster>) -> turmoil::Result {
+    let (cluster, nodes) = (&cluster, 0..cluster.nodes.len());
+    nodes.clone().for_each(|node| drop(spawn_local(cluster.clone().monitor(node))));
+    availability::check_ready(cluster, 2 * WITHIN_MS).await;
+    create_tables(cluster).await;
+
+    note("run", "the clients start");
+    let (is_over, received) = (Rc::new(Cell::new(false)), Rc::new(RefCell::default()));
+    let (mut clients, mut watchers) = (JoinSet::new(), JoinSet::new());
+    for (table, node) in
+        (0..cluster.tables.len()).flat_map(|table| nodes.clone().map(move |node| (table, node)))
+    {
+        clients.spawn_local(TableClient::new(cluster, table, node).run(is_over.clone()));
+        if cluster.scenario.workloads.contains(&Workload::Subscriptions)
+            && cluster.tables[table].database().is_none()
+        {
+            watchers.spawn_local(subscriptions::subscribe(cluster.clone(), table, node, received.clone()));
+        }
+    }
+    watchers.spawn_local(alarms::watch(cluster.clone()));
+    schedule::run(cluster).await;
+
+    note("run", "all operations and faults have ended");
+    availability::check(cluster).await;
+    settle_tables(cluster).await;
+    sleep(AFTERMATH).await;
+    is_over.set(true);
+    clients.join_all().await;
+    watchers.shutdown().await;
+
+    note("run", "the clients have stopped");
+    invariants::check_history(cluster);
+    for (index, table) in cluster.tables.iter().enumerate().filter(|(_, table)| table.is_in_service.get()) {
+        durability::check(cluster, table, &convergence::check(cluster, index).await);
+    }
+    invariants::check_history(cluster);
+    received.borrow().iter().for_each(|received| events::check(cluster, received));
+    leftovers::check(cluster).await;
+    Ok(())
+}
+
+async fn create_tables(cluster: &Rc<Cluster>) {
+    let settings = cluster.scenario.settings;
+    for (index, table) in cluster.tables.iter().enumerate() {
+        let via = table.home().unwrap_or_else(|| cluster.member(index));
+        match tables::create(cluster, table, via).await {
+            Err(cause) if !(settings.create_at_start && table.created_at_start().is_some()) => {
+                Invariant::Availability.violated(Some(table), format!("cannot be created: {cause}"));
+            }
+            _ => {}
+        }
+    }
+    availability::check(cluster).await;
+    for (index, table) in cluster.tables.iter().enumerate() {
+        let mut writers = JoinSet::new();
+        for _ in 0..settings.initial_rows {
+            let mut client = TableClient::new(cluster, index, table.home().unwrap_or(0));
+            writers.spawn_local(async move { client.insert(settings.row_bytes).await });
+        }
+        writers.join_all().await;
+    }
+}
+
+/// Ends the uncertainty that interrupted operations have left. A table that is out of service is dropped and
+/// created again, which must be possible whatever has happened to it.
+async fn settle_tables(cluster: &Rc<Cluster>) {
+    let until_ms = timeline::now().ms + WITHIN_MS;
+    for table in cluster.tables.iter().filter(|table| table.database().is_none()) {
+        while !table.is_in_service.get() {
+            let via =
+                table.home().filter(|home| cluster.is_member(*home)).unwrap_or_else(|| cluster.member(0));
+            let on_all = Placement {
+                copies: Copies::All,
+                storage: Storage::Disc,
+                partitions: None,
+                is_eventual: false,
+            };
+            match tables::recreate(cluster, table, on_all, via).await {
+                Err(cause) if timeline::now().ms > until_ms => {
+                    Invariant::Leftovers
+                        .violated(Some(table), format!("cannot be dropped and created again: {cause}"));
+                }
+                Err(_) => sleep(10 * POLL).await,
+                Ok(()) => {}
+            }
+        }
+    }
+    sleep(AFTERMATH).await;
+    cluster.tables.iter().filter(|table| table.is_in_service.get()).for_each(crate::tables::Table::settle);
+}

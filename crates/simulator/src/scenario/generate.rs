@@ -1,0 +1,219 @@
+//! Draws scenarios from seeds.
+//!
+//! Each scenario uses only a random subset of the kinds of operation, fault and workload. Kinds then repeat
+//! within a run, and combinations occur that a uniform choice would almost never produce.
+
+use mnemon_sim::Random;
+
+use super::{
+    Copies, Placement, PlannedFault, PlannedOperation, Scenario, Settings, Storage, Sweep, TableSpec, Target,
+    Trigger,
+};
+use crate::faults::Fault;
+use crate::operations::{NodeOperation, Operation, TableOperation};
+use crate::workloads::Workload;
+
+/// Positions are drawn below this number, which most cluster sizes divide.
+const POSITIONS: usize = 420;
+
+impl Scenario {
+    /// The scenario of a seed. Every third seed is one point of a [`Sweep`]; the others combine several
+    /// operations and faults.
+    #[must_use]
+    pub fn from_seed(seed: u64) -> Self {
+        let random = &mut Random::from_state(seed);
+        if seed.is_multiple_of(3) {
+            let sweep = Sweep::draw(seed, random.pick(Operation::KINDS), random.pick(Fault::KINDS));
+            return sweep.point(step(random), target(random));
+        }
+        let nodes = random.pick(&[1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 6, 7]);
+        let nodes = if random.chance(2) { 12 } else { nodes };
+        let mut scenario = Self::without_events(seed, nodes, random);
+        let span_ms = random.pick(&[3_000, 10_000, 25_000]);
+        let kinds = some_of(Operation::KINDS, 4, random);
+        for _ in 0..random.within(0..=7) {
+            let kind = random.pick(&kinds);
+            let Some(operation) = operation(kind, &scenario.tables, random) else { continue };
+            let (at_ms, via) = (random.below(span_ms), random.index(POSITIONS));
+            scenario.operations.push(PlannedOperation { at_ms, via, operation });
+        }
+        scenario.operations.sort_by_key(|planned| planned.at_ms);
+        let kinds = some_of(Fault::KINDS, 3, random);
+        for _ in 0..random.pick(&[0, 1, 1, 2, 2, 3, 4, 6, 8]) {
+            let trigger = match scenario.operations.len() {
+                count @ 1.. if random.chance(60) => {
+                    Trigger::Step { operation: random.index(count), step: step(random) }
+                }
+                _ => Trigger::At(random.below(span_ms)),
+            };
+            let fault = fault(random.pick(&kinds), random);
+            let for_ms = duration_ms(&fault, random);
+            scenario.faults.push(PlannedFault { trigger, target: target(random), fault, for_ms });
+        }
+        scenario
+    }
+
+    /// Draws the settings, tables and workloads.
+    pub(super) fn without_events(seed: u64, nodes: usize, random: &mut Random) -> Self {
+        let tables = (1..=random.pick(&[1, 2, 2, 3, 4])).map(|number| table(number, random)).collect();
+        let mut workloads = some_of(Workload::ALL, 6, random);
+        if !workloads.contains(&Workload::Rows) {
+            workloads.push(Workload::Rows);
+        }
+        let (operations, faults) = Default::default();
+        Self { seed, nodes, settings: settings(nodes, random), tables, workloads, operations, faults }
+    }
+}
+
+/// Between one and `most` different elements.
+fn some_of<T: Clone + PartialEq>(all: &[T], most: u64, random: &mut Random) -> Vec<T> {
+    let drawn: Vec<T> = (0..random.within(1..=most)).map(|_| random.pick(all)).collect();
+    all.iter().filter(|one| drawn.contains(one)).cloned().collect()
+}
+
+fn settings(nodes: usize, random: &mut Random) -> Settings {
+    let sizes = [(10, 10), (10, 10), (10, 10), (10, 10), (300, 10), (100, 1_000), (40, 50_000)];
+    let (initial_rows, row_bytes) = random.pick(&sizes);
+    Settings {
+        tick_ms: random.pick(&[2, 5, 5, 5]),
+        max_latency_ms: random.pick(&[1, 1, 10, 40]),
+        disk_latency_ms: random.pick(&[0, 1, 3, 10]),
+        checkpoint_bytes: random.pick(&[4 << 10, 64 << 10, 64 << 20]),
+        replace_after_s: random.pick(&[6, 600, 600]),
+        start_together: random.chance(50),
+        create_at_start: random.chance(30),
+        think_ms: random.pick(&[20, 50, 50, 100, 100, 1_500]) * nodes as u64,
+        initial_rows,
+        row_bytes,
+    }
+}
+
+pub(super) fn table(number: usize, random: &mut Random) -> TableSpec {
+    let mut placement = placement(random);
+    if random.chance(60) {
+        return TableSpec { name: format!("t{number}"), placement };
+    }
+    // Only a partitioned or eventual database has a choice of storage.
+    if placement.partitions.is_none() && !placement.is_eventual {
+        placement.storage = Storage::Disc;
+    }
+    TableSpec { name: format!("db{number}"), placement }
+}
+
+fn placement(random: &mut Random) -> Placement {
+    let storage = random.pick(&[Storage::Ram, Storage::Disc]);
+    let plain = Placement { copies: copies(random), storage, partitions: None, is_eventual: false };
+    let partitioned = Placement {
+        copies: Copies::Count(random.pick(&[1, 2, 2, 3, 3])),
+        partitions: Some(random.pick(&[1, 2, 3, 6])),
+        ..plain
+    };
+    match random.below(20) {
+        0..2 => Placement {
+            copies: Copies::Local(random.index(POSITIONS)),
+            storage: random.pick(&[Storage::Ram, Storage::Disc, Storage::Disc, Storage::DiscOnly]),
+            ..plain
+        },
+        2..12 => plain,
+        12..16 => partitioned,
+        16..19 => Placement { copies: Copies::All, storage: Storage::Ram, is_eventual: true, ..plain },
+        _ => Placement { storage: Storage::Ram, is_eventual: true, ..partitioned },
+    }
+}
+
+/// The first few positions are preferred, so that tables often share a group.
+fn copies(random: &mut Random) -> Copies {
+    match random.below(10) {
+        0..4 => Copies::All,
+        4..7 => Copies::Count(random.pick(&[1, 2, 2, 3, 3])),
+        _ => Copies::Named((0..random.pick(&[1, 2, 2, 3, 4])).map(|_| random.index(4)).collect()),
+    }
+}
+
+/// Draws an operation of one of the [`Operation::KINDS`]. Returns `None` if it applies to none of the tables.
+pub(super) fn operation(kind: &str, tables: &[TableSpec], random: &mut Random) -> Option<Operation> {
+    let (first, second) = (random.index(POSITIONS), random.index(POSITIONS));
+    let on_tables = [
+        TableOperation::Recreate(placement(random)),
+        TableOperation::Place(copies(random)),
+        TableOperation::Partition { partitions: random.pick(&[1, 2, 4, 6]), copies: random.pick(&[1, 2, 3]) },
+        TableOperation::AddCopy(first),
+        TableOperation::DropCopy(first),
+        TableOperation::MoveCopy(first, second),
+        TableOperation::Transform,
+        TableOperation::ChangeStorage(random.pick(&[
+            Storage::Ram,
+            Storage::Disc,
+            Storage::Disc,
+            Storage::DiscOnly,
+        ])),
+        TableOperation::Clear,
+        TableOperation::Restore { recreate: random.chance(30) },
+    ];
+    if let Some(operation) = on_tables.into_iter().find(|operation| operation.kind() == kind) {
+        let suitable: Vec<_> = tables.iter().filter(|table| operation.suits(table)).collect();
+        return (!suitable.is_empty())
+            .then(|| Operation::Table(random.pick(&suitable).name.clone(), operation));
+    }
+    let on_nodes = [
+        NodeOperation::Join,
+        NodeOperation::Leave,
+        NodeOperation::Forget(first),
+        NodeOperation::Replace(first),
+        NodeOperation::Recover,
+        NodeOperation::RollingRestart,
+        NodeOperation::StopIfAllowed(first),
+    ];
+    on_nodes.into_iter().find(|operation| operation.kind() == kind).map(Operation::Nodes)
+}
+
+/// Draws a fault of one of the [`Fault::KINDS`].
+pub(super) fn fault(kind: &str, random: &mut Random) -> Fault {
+    let all = [
+        Fault::Kill,
+        Fault::PowerLoss { is_torn: random.chance(50) },
+        Fault::Terminate,
+        Fault::Pause,
+        Fault::Suspend,
+        Fault::Cut,
+        Fault::OneWayCut { is_inbound: random.chance(50) },
+        Fault::BridgeCut(random.index(POSITIONS)),
+        Fault::DropConnections,
+        Fault::SlowLinks {
+            delay_ms: random.pick(&[0, 30, 200]),
+            bytes_per_s: random.pick(&[100_000, 10_000_000]),
+        },
+        Fault::FullDisk,
+        Fault::SlowDisk { latency_ms: random.pick(&[50, 300, 2_000]) },
+        Fault::ClockJump { by_ms: random.pick(&[-3_600_000, -5_000, 5_000, 30_000, 3_600_000]) },
+        Fault::WipedDisk,
+    ];
+    all.into_iter().find(|fault| fault.kind() == kind).expect("every kind of fault is listed here")
+}
+
+/// The durations lie on both sides of the election timeout, the failure detector's timeout and the quorum wait.
+pub(super) fn duration_ms(fault: &Fault, random: &mut Random) -> u64 {
+    match fault {
+        Fault::SlowLinks { .. } | Fault::SlowDisk { .. } => random.pick(&[3_000, 10_000, 40_000]),
+        _ => {
+            random.pick(&[50, 400, 1_500, 2_500, 4_000, 4_000, 7_000, 7_000, 12_000, 22_000])
+                + random.below(500)
+        }
+    }
+}
+
+/// Most operations have only a few steps, so early ones are more likely.
+fn step(random: &mut Random) -> u64 {
+    let limit = random.pick(&[8, 20, 20, 60]);
+    random.below(limit)
+}
+
+fn target(random: &mut Random) -> Target {
+    match random.below(20) {
+        0..5 => Target::Coordinator,
+        5..8 => Target::Leader,
+        8..16 => Target::Nodes(vec![random.index(POSITIONS)]),
+        16..19 => Target::Nodes(vec![random.index(POSITIONS), random.index(POSITIONS)]),
+        _ => Target::Nodes((0..12).collect()),
+    }
+}

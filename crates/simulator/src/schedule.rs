@@ -1,0 +1,155 @@
+//! Starts the operations and faults of a scenario at their times, and records which of them overlap.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::cluster::{Cluster, POLL};
+use crate::invariants::termination;
+use crate::machine;
+use crate::operations::Operation;
+use crate::scenario::{PlannedFault, PlannedOperation, Target, Trigger};
+use crate::timeline::{self, note};
+
+/// How long an operation still counts as in progress after its reply, because nodes clean up afterwards.
+const TAIL: Duration = Duration::from_millis(500);
+/// How many times an operation that needs a calm cluster checks for one.
+const CALM_CHECKS: usize = 150;
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Progress {
+    #[default]
+    Waiting,
+    /// The operation began at this step.
+    Running(u64),
+    Ended,
+}
+
+struct Schedule {
+    cluster: Rc<Cluster>,
+    operations: Vec<Cell<Progress>>,
+    /// The kinds of the faults in progress.
+    faults: RefCell<Vec<&'static str>>,
+    /// Held during an operation on nodes.
+    nodes_turn: Mutex<()>,
+}
+
+/// Returns when all operations and faults have ended.
+pub(crate) async fn run(cluster: &Rc<Cluster>) {
+    let scenario = &cluster.scenario;
+    let operations = vec![Cell::default(); scenario.operations.len()];
+    let (faults, nodes_turn) = Default::default();
+    let schedule = Rc::new(Schedule { cluster: cluster.clone(), operations, faults, nodes_turn });
+    let mut tasks = JoinSet::new();
+    for (index, planned) in scenario.operations.iter().enumerate() {
+        tasks.spawn_local(schedule.clone().operate(index, planned.clone()));
+    }
+    for planned in &scenario.faults {
+        tasks.spawn_local(schedule.clone().disturb(planned.clone()));
+    }
+    tasks.join_all().await;
+}
+
+impl Schedule {
+    async fn operate(
+        self: Rc<Self>,
+        index: usize,
+        PlannedOperation { at_ms, via, operation }: PlannedOperation,
+    ) {
+        let cluster = &self.cluster;
+        sleep(Duration::from_millis(at_ms)).await;
+        let table = cluster
+            .tables
+            .iter()
+            .find(|table| matches!(&operation, Operation::Table(name, _) if *name == table.name));
+        let turn = table.map_or(&self.nodes_turn, |table| &table.turn).lock().await;
+        for _ in (0..CALM_CHECKS).take_while(|_| operation.needs_calm() && !cluster.calm.is_calm()) {
+            sleep(POLL).await;
+        }
+        let (via, what) = (cluster.member(via), format!("operation {index}"));
+        note("operator", format_args!("{what} begins: {operation:?}"));
+        cluster.coordinator.set(via);
+        self.operations[index].set(Progress::Running(cluster.steps.get()));
+        self.record_overlaps();
+        let is_disturbed = || !self.faults.borrow().is_empty();
+        let done = termination::check(cluster, &what, is_disturbed, operation.run(cluster, via)).await;
+        timeline::with_report(|report| report.count(operation.kind(), done.is_ok()));
+        note(
+            "operator",
+            format_args!(
+                "{what} ends: {}",
+                done.map_or_else(|cause| cause.to_string(), |()| "OK".to_owned())
+            ),
+        );
+        drop(turn);
+        sleep(TAIL).await;
+        self.operations[index].set(Progress::Ended);
+    }
+
+    async fn disturb(self: Rc<Self>, PlannedFault { trigger, target, fault, for_ms }: PlannedFault) {
+        let cluster = &self.cluster;
+        if !self.is_reached(trigger).await {
+            return;
+        }
+        let mut nodes = match target {
+            Target::Coordinator => vec![cluster.coordinator.get()],
+            Target::Leader => vec![cluster.leader.get()],
+            Target::Nodes(positions) => {
+                positions.into_iter().map(|position| cluster.member(position)).collect()
+            }
+        };
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes.retain(|node| cluster.is_member(*node));
+        if nodes.is_empty() {
+            return;
+        }
+        let fault = fault.limited(cluster);
+        let what = format!(
+            "{fault:?} of {}",
+            nodes.iter().copied().map(machine::name).collect::<Vec<_>>().join(", ")
+        );
+        note("FAULT", format_args!("{what} begins"));
+        timeline::with_report(|report| report.faults.insert(fault.kind().to_owned()));
+        self.faults.borrow_mut().push(fault.kind());
+        self.record_overlaps();
+        let work = fault.inject(cluster, &nodes, Duration::from_millis(for_ms));
+        termination::check(cluster, &what, || self.faults.borrow().len() > 1, work).await;
+        let position = self.faults.borrow().iter().position(|kind| *kind == fault.kind());
+        self.faults.borrow_mut().swap_remove(position.expect("it was added above"));
+        note("FAULT", format_args!("{what} ends"));
+    }
+
+    /// Waits for a trigger. Returns `false` if it will never occur.
+    async fn is_reached(&self, trigger: Trigger) -> bool {
+        let (operation, step) = match trigger {
+            Trigger::At(at_ms) => {
+                sleep(Duration::from_millis(at_ms)).await;
+                return true;
+            }
+            Trigger::Step { operation, step } => (operation, step),
+        };
+        loop {
+            match self.operations.get(operation).map(Cell::get) {
+                Some(Progress::Running(first)) if self.cluster.steps.get() >= first + step => return true,
+                Some(Progress::Ended) | None => return false,
+                Some(_) => sleep(Duration::from_millis(self.cluster.scenario.settings.tick_ms)).await,
+            }
+        }
+    }
+
+    fn record_overlaps(&self) {
+        for (planned, progress) in self.cluster.scenario.operations.iter().zip(&self.operations) {
+            for fault in
+                self.faults.borrow().iter().filter(|_| matches!(progress.get(), Progress::Running(_)))
+            {
+                let overlap = (planned.operation.kind().to_owned(), (*fault).to_owned());
+                timeline::with_report(|report| report.overlaps.insert(overlap));
+            }
+        }
+    }
+}

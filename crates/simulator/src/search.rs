@@ -1,0 +1,84 @@
+//! Runs many scenarios, each in a process of its own.
+
+mod reduce;
+mod summary;
+
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use parking_lot::Mutex;
+
+pub use summary::Summary;
+
+use crate::invariants::Invariant;
+use crate::report::{Report, Violation};
+use crate::scenario::{Scenario, Sweep, Target};
+
+/// Starts the simulator's binary for each run.
+#[derive(Clone, Debug)]
+pub struct Runner {
+    /// The path of the binary.
+    pub binary: PathBuf,
+    /// The number of runs at the same time.
+    pub jobs: usize,
+    /// Whether timelines include the nodes' debug lines.
+    pub is_verbose: bool,
+}
+
+impl Runner {
+    /// Runs one scenario. A process that ends without a report counts as a crash.
+    #[must_use]
+    pub fn run(&self, scenario: &Scenario) -> Report {
+        self.try_run(scenario).unwrap_or_else(|cause| {
+            let violation =
+                Violation { invariant: Invariant::NoCrashes, table: None, message: cause.to_string() };
+            Report { violation: Some(violation), ..Report::default() }
+        })
+    }
+
+    fn try_run(&self, scenario: &Scenario) -> io::Result<Report> {
+        let mut command = Command::new(&self.binary);
+        command.args(self.is_verbose.then_some("--verbose")).arg("worker");
+        let mut worker = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        worker.stdin.take().expect("it is piped").write_all(&serde_json::to_vec(scenario)?)?;
+        let output = worker.wait_with_output()?;
+        let unfinished = |_| io::Error::other(format!("the run ended without a report: {}", output.status));
+        serde_json::from_slice(&output.stdout).map_err(unfinished)
+    }
+
+    /// Runs scenarios in parallel, and passes each with its report to `finished`.
+    pub fn run_all(
+        &self,
+        scenarios: impl Iterator<Item = Scenario> + Send,
+        finished: impl FnMut(Scenario, Report) + Send,
+    ) {
+        let (scenarios, finished) = (Mutex::new(scenarios.fuse()), Mutex::new(finished));
+        let next = || scenarios.lock().next();
+        std::thread::scope(|scope| {
+            for _ in 0..self.jobs {
+                scope.spawn(|| {
+                    while let Some(scenario) = next() {
+                        let report = self.run(&scenario);
+                        finished.lock()(scenario, report);
+                    }
+                });
+            }
+        });
+    }
+
+    /// Injects the fault of a sweep at every step of its operation, on every node.
+    pub fn sweep(&self, sweep: &Sweep, mut finished: impl FnMut(Scenario, Report) + Send) {
+        for step in 0.. {
+            let mut is_reached = false;
+            let points = (0..sweep.base.nodes).map(|node| sweep.point(step, Target::Nodes(vec![node])));
+            self.run_all(points, |scenario, report| {
+                is_reached |= !report.faults.is_empty();
+                finished(scenario, report);
+            });
+            if !is_reached {
+                return;
+            }
+        }
+    }
+}

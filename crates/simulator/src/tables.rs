@@ -1,0 +1,216 @@
+//! The model of a table: where it may be stored, and when its contents were or may have been reset.
+//!
+//! A *reset* is a drop, a clear, a restore, or a loss that the documentation allows. Each reset starts a new
+//! *era*, and clients put the era into their keys. Most invariants can therefore ignore resets.
+
+use std::cell::{Cell, RefCell};
+
+use crate::calm::Calm;
+use crate::node::Exit;
+use crate::scenario::{Copies, Placement, Storage, TableSpec};
+use crate::timeline::{self, Moment, note};
+
+/// How long an eventual write may exist on only one node of a calm cluster.
+pub(crate) const REPLICATED_WITHIN_MS: u64 = 1_000;
+
+pub(crate) struct Table {
+    pub(crate) name: String,
+    /// The placements that the table may have. There are several after a change with an unknown outcome.
+    pub(crate) placements: RefCell<Vec<Placement>>,
+    /// False if the table may not exist, or may have lost a replica that it cannot do without.
+    pub(crate) is_in_service: Cell<bool>,
+    /// Whether the table is being dropped or created.
+    pub(crate) is_replaced: Cell<bool>,
+    /// Whether the table has ever had partitions or been eventual, and so had no single order of commits.
+    pub(crate) was_unordered: Cell<bool>,
+    /// Held during an operation on the table.
+    pub(crate) turn: tokio::sync::Mutex<()>,
+    pub(crate) resets: RefCell<Vec<Reset>>,
+    pub(crate) eras: RefCell<Vec<Era>>,
+}
+
+/// A reset that took effect at some time between two moments.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Reset {
+    pub(crate) start: Moment,
+    /// `NEVER` while the reset may still take effect.
+    pub(crate) end: Moment,
+    pub(crate) effect: Effect,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Effect {
+    /// All rows were removed.
+    Removed,
+    /// Writes that ended after this moment may have been undone.
+    Lost(Moment),
+    /// The rows were replaced with those of a backup that was taken between these moments.
+    Restored(Moment, Moment),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Era {
+    /// Calls that end after this moment prove nothing.
+    pub(crate) until: Moment,
+    pub(crate) is_eventual: bool,
+}
+
+impl Table {
+    pub(crate) fn new(spec: &TableSpec, members: &[usize]) -> Self {
+        let placement = spec.placement.resolve(members);
+        Self {
+            name: spec.name.clone(),
+            is_in_service: Cell::new(true),
+            is_replaced: Cell::new(false),
+            was_unordered: Cell::new(placement.is_eventual || placement.partitions.is_some()),
+            turn: tokio::sync::Mutex::default(),
+            resets: RefCell::default(),
+            eras: RefCell::new(vec![Era { until: Moment::NEVER, is_eventual: placement.is_eventual }]),
+            placements: RefCell::new(vec![placement]),
+        }
+    }
+
+    /// The number of the database, unless this is a table of records.
+    pub(crate) fn database(&self) -> Option<&str> {
+        self.name.strip_prefix("db")
+    }
+
+    /// The most recently requested placement.
+    pub(crate) fn placement(&self) -> Placement {
+        self.placements.borrow().last().expect("there is always one").clone()
+    }
+
+    /// The table, if a program can create it before its node knows the other nodes.
+    pub(crate) fn created_at_start(&self) -> Option<TableSpec> {
+        let placement = self.placement();
+        (self.database().is_none() && placement.copies == Copies::All)
+            .then(|| TableSpec { name: self.name.clone(), placement })
+    }
+
+    /// Adds a placement that the table is about to get.
+    pub(crate) fn expect_placement(&self, placement: Placement) {
+        self.was_unordered.update(|was| was || placement.is_eventual || placement.partitions.is_some());
+        self.placements.borrow_mut().push(placement);
+    }
+
+    /// The only machine through which the table is certain to be usable, if it may be local.
+    pub(crate) fn home(&self) -> Option<usize> {
+        let home = |of: &Placement| if let Copies::Local(home) = of.copies { Some(home) } else { None };
+        self.placements.borrow().iter().find_map(home)
+    }
+
+    /// Whether clients of a machine can use the table.
+    pub(crate) fn is_served_by(&self, machine: usize) -> bool {
+        self.is_in_service.get() && !self.is_replaced.get() && self.home().is_none_or(|home| home == machine)
+    }
+
+    /// The number of the current era.
+    pub(crate) fn era(&self) -> usize {
+        self.eras.borrow().len() - 1
+    }
+
+    pub(crate) fn is_eventual(&self) -> bool {
+        self.placement().is_eventual
+    }
+
+    /// Records a reset, and starts a new era.
+    pub(crate) fn reset(&self, start: Moment, end: Moment, effect: Effect) {
+        let (mut resets, mut eras) = (self.resets.borrow_mut(), self.eras.borrow_mut());
+        resets.push(Reset { start, end, effect });
+        eras.iter_mut().for_each(|era| era.until = era.until.min(start));
+        let is_pending = resets.iter().any(|reset| reset.end == Moment::NEVER);
+        let until = if is_pending { Moment::default() } else { Moment::NEVER };
+        note(
+            "model",
+            format_args!("{}: {effect:?} from {start} to {end}; era {} begins", self.name, eras.len()),
+        );
+        eras.push(Era { until, is_eventual: self.is_eventual() });
+    }
+
+    /// Records that any earlier write may be lost, and so may any later one until [`settle`](Self::settle).
+    pub(crate) fn distrust(&self, start: Moment) {
+        self.reset(start, Moment::NEVER, Effect::Lost(Moment::default()));
+    }
+
+    /// Records that no pending reset can take effect any more.
+    pub(crate) fn settle(&self) {
+        let (now, mut resets) = (timeline::now(), self.resets.borrow_mut());
+        let pending = resets.iter_mut().filter(|reset| reset.end == Moment::NEVER);
+        let count = pending.map(|reset| reset.end = now).count();
+        drop(resets);
+        if count > 0 {
+            self.reset(now, now, Effect::Lost(now));
+        }
+    }
+
+    /// The fewest replicas that the table may have in RAM, if one of them may be on `machine`.
+    fn replicas_in_ram(&self, machine: usize, members: usize) -> Option<usize> {
+        let placements = self.placements.borrow();
+        let in_ram = placements.iter().filter(|of| of.storage == Storage::Ram && of.may_use(machine));
+        in_ram.map(|placement| placement.replicas(members)).min()
+    }
+
+    /// Records what a RAM table may lose when a process ends. See `docs/guarantees.md`.
+    pub(crate) fn note_lost_memory(&self, machine: usize, exit: &Exit, calm: &Calm, members: usize) {
+        let Some(replicas) = self.replicas_in_ram(machine, members) else { return };
+        let (now, is_graceful) = (timeline::now(), *exit == Exit::Stopped);
+        let is_partitioned = self.placements.borrow().iter().all(|of| of.partitions.is_some());
+        let since = match (self.is_eventual(), replicas) {
+            (true, 2..) if calm.is_calm() && is_graceful => return,
+            (true, 2..) if calm.is_calm() => Moment::at(now.ms.saturating_sub(REPLICATED_WITHIN_MS)),
+            (false, 3..) if calm.is_connected() => return,
+            (false, 2) if calm.is_calm() => return,
+            (false, 1) if calm.is_calm() && is_graceful && is_partitioned && members > 1 => return,
+            _ => Moment::default(),
+        };
+        self.reset(now, now, Effect::Lost(since));
+    }
+
+    /// Records that a machine is about to be unreachable for longer than `--replace-after`, after which
+    /// partitions in RAM may be recreated empty.
+    pub(crate) fn note_long_absence(&self, members: usize) {
+        let is_exposed = |of: &Placement| {
+            of.storage == Storage::Ram
+                && of.partitions.is_some()
+                && (of.is_eventual || of.replicas(members) == 1)
+        };
+        if self.placements.borrow().iter().any(is_exposed) {
+            self.distrust(timeline::now());
+        }
+    }
+
+    /// Records that a node has left gracefully, and that `members` remain.
+    pub(crate) fn note_departure(&self, machine: usize, members: usize) {
+        if self.home() == Some(machine) {
+            self.abandon(timeline::now());
+        }
+        for placement in self.placements.borrow_mut().iter_mut() {
+            match &mut placement.copies {
+                Copies::Named(machines) => machines.retain(|named| *named != machine),
+                Copies::Count(count) => *count = members.min(*count),
+                Copies::Local(_) | Copies::All => {}
+            }
+        }
+    }
+
+    /// Records that a machine is lost with its disk, and that `members` remain.
+    pub(crate) fn note_lost_disk(&self, machine: usize, members: usize) {
+        let is_last = |of: &Placement| of.may_use(machine) && of.replicas(members + 1) <= 1;
+        if self.placements.borrow().iter().any(is_last) {
+            self.abandon(timeline::now());
+        }
+        self.note_departure(machine, members + 1);
+        // Nothing reports when the lost replica has been replaced.
+        for placement in self.placements.borrow_mut().iter_mut() {
+            if let Copies::Count(count @ 2..) = &mut placement.copies {
+                *count -= 1;
+            }
+        }
+    }
+
+    /// Expects nothing more of the table until it has been dropped and created again.
+    pub(crate) fn abandon(&self, since: Moment) {
+        self.is_in_service.set(false);
+        self.distrust(since);
+    }
+}

@@ -1,0 +1,166 @@
+//! What clients do. Each table has one client on each node, which picks a workload for every call.
+
+mod lists;
+mod rows;
+pub(crate) mod subscriptions;
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use mnemon_sim::Random;
+use serde::{Deserialize, Serialize};
+
+use crate::client::{Client, Failure, NOT_CONNECTED};
+use crate::cluster::Cluster;
+use crate::history::{Action, Call, Outcome};
+use crate::tables::Table;
+use crate::timeline::{self, Moment};
+
+pub(crate) use rows::ATTRIBUTES;
+
+/// A kind of client call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Workload {
+    /// Writes rows under new keys.
+    Rows,
+    /// Reads and overwrites a few keys.
+    Registers,
+    /// Reads and increments a few counters.
+    Counters,
+    /// Appends to and reads several lists between `MULTI` and `EXEC`.
+    Transactions,
+    /// Does the same in a script.
+    Scripts,
+    /// Pushes to a list, and pops from it with `BLPOP`.
+    BlockingPops,
+    /// Writes rows with a TTL, and checks whether they exist.
+    Expiry,
+    /// Subscribes to the changes of a table.
+    Subscriptions,
+}
+
+impl Workload {
+    pub(crate) const ALL: &[Self] = &[
+        Self::Rows,
+        Self::Registers,
+        Self::Counters,
+        Self::Transactions,
+        Self::Scripts,
+        Self::BlockingPops,
+        Self::Expiry,
+        Self::Subscriptions,
+    ];
+
+    /// Whether a [`TableClient`] can run this on the table.
+    fn suits(self, table: &Table) -> bool {
+        match self {
+            Self::Rows | Self::Registers | Self::Counters | Self::Expiry => true,
+            Self::Transactions | Self::Scripts | Self::BlockingPops => {
+                table.database().is_some() && !table.is_eventual()
+            }
+            Self::Subscriptions => false,
+        }
+    }
+}
+
+/// A client of one table through one node. It records its calls in the history.
+pub(crate) struct TableClient {
+    client: Client,
+    cluster: Rc<Cluster>,
+    table: usize,
+    random: Random,
+}
+
+/// A call that has begun.
+struct Pending {
+    era: usize,
+    key: String,
+    start: Moment,
+}
+
+impl TableClient {
+    pub(crate) fn new(cluster: &Rc<Cluster>, table: usize, node: usize) -> Self {
+        let client = Client::new(cluster, node, cluster.tables[table].database());
+        let random = Random::from_state(cluster.scenario.seed ^ (cluster.history.new_value() << 32));
+        Self { client, cluster: cluster.clone(), table, random }
+    }
+
+    fn table(&self) -> &Table {
+        &self.cluster.tables[self.table]
+    }
+
+    /// Makes calls until `is_over` is set.
+    pub(crate) async fn run(mut self, is_over: Rc<Cell<bool>>) {
+        let cluster = self.cluster.clone();
+        while !is_over.get() {
+            let think_ms = self.random.within(1..=2 * cluster.scenario.settings.think_ms);
+            tokio::time::sleep(Duration::from_millis(think_ms)).await;
+            let (table, node) = (self.table(), self.client.node);
+            // Every node has a local database of each number until the database is replicated.
+            if !cluster.is_running(node) || (table.database().is_some() && !table.is_served_by(node)) {
+                continue;
+            }
+            let suitable: Vec<_> = cluster.scenario.workloads.iter().filter(|one| one.suits(table)).collect();
+            if !suitable.is_empty() {
+                let workload = *self.random.pick(&suitable);
+                let has_succeeded = self.call(workload).await.is_ok();
+                timeline::with_report(|report| report.count(&format!("{workload:?}"), has_succeeded));
+            }
+        }
+    }
+
+    async fn call(&mut self, workload: Workload) -> Result<(), Failure> {
+        let (is_write, number) = (self.random.chance(50), self.random.below(rows::KEYS));
+        match workload {
+            Workload::Rows => self.insert(1).await.map(drop),
+            Workload::Registers if is_write => self.write_register(number).await,
+            Workload::Registers => self.read_register(number).await.map(drop),
+            Workload::Counters if is_write => self.increment(number).await,
+            Workload::Counters => self.read_counter(number).await.map(drop),
+            Workload::Transactions => self.random_transaction(false).await,
+            Workload::Scripts => self.random_transaction(true).await,
+            Workload::BlockingPops if is_write => self.push().await,
+            Workload::BlockingPops => self.pop().await,
+            Workload::Expiry if is_write => self.write_expiring().await,
+            Workload::Expiry => self.check_expiring().await,
+            Workload::Subscriptions => Ok(()),
+        }
+    }
+
+    /// Reads everything that the workloads have written in the current era. Returns the values of the
+    /// registers and counters.
+    pub(crate) async fn read_all(&mut self) -> Result<Vec<Option<u64>>, Failure> {
+        let mut values = Vec::new();
+        for number in 0..rows::KEYS {
+            values.push(self.read_register(number).await?);
+            values.push(Some(self.read_counter(number).await?));
+        }
+        if Workload::Transactions.suits(self.table()) {
+            self.read_all_lists().await?;
+        }
+        Ok(values)
+    }
+
+    /// Begins a call on the key with this name in the current era.
+    fn begin(&self, name: &str) -> Pending {
+        let era = self.table().era();
+        Pending { era, key: format!("e{era}:{name}"), start: timeline::now() }
+    }
+
+    /// Records a call. `action` is given its result, or the default value if it has failed.
+    fn record<T: Clone + Default>(
+        &self,
+        Pending { era, key, start }: Pending,
+        result: Result<T, Failure>,
+        action: impl FnOnce(T) -> Action,
+    ) -> Result<T, Failure> {
+        if !result.as_ref().is_err_and(|failure| failure.code == NOT_CONNECTED) {
+            let outcome = result.as_ref().map_or_else(Failure::outcome, |_| Outcome::Done);
+            let (table, node) = (self.table().name.clone(), self.client.node);
+            let (action, end) = (action(result.clone().unwrap_or_default()), timeline::now());
+            self.cluster.history.record(Call { table, era, node, key, start, end, action, outcome });
+        }
+        result
+    }
+}

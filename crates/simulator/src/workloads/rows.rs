@@ -1,0 +1,122 @@
+//! The workloads on single keys. They use strings in a database, and records in other tables.
+
+use std::collections::BTreeSet;
+
+use mnemon_resp::protocol::Reply;
+use serde_json::{Value, json};
+
+use super::{Pending, TableClient};
+use crate::client::{Failure, text};
+use crate::history::Action;
+use crate::timeline;
+
+/// The attributes of every table of records.
+pub(crate) const ATTRIBUTES: &str = "id:string,n:int,padding";
+/// The number of registers, and of counters.
+pub(super) const KEYS: u64 = 2;
+
+/// The records in a reply.
+fn records(reply: &Reply) -> impl Iterator<Item = Value> {
+    let records = if let Reply::Array(records) = reply { records.as_slice() } else { &[] };
+    records.iter().filter_map(text).map(|json| serde_json::from_str(&json).expect("a record is JSON"))
+}
+
+impl TableClient {
+    async fn set(&mut self, key: &str, value: u64, bytes: usize, ttl_ms: Option<u64>) -> Result<(), Failure> {
+        let (table, padding) = (self.table(), "x".repeat(bytes));
+        let (command, option) = match table.database() {
+            Some(_) if bytes > 0 => (format!("SET {key} {padding}"), "PX"),
+            Some(_) => (format!("SET {key} {value}"), "PX"),
+            None => (
+                format!("T.WRITE {} {}", table.name, json!({"id": key, "n": value, "padding": padding})),
+                "TTL",
+            ),
+        };
+        let ttl = ttl_ms.map(|ms| format!(" {option} {ms}")).unwrap_or_default();
+        self.client.call(&(command + &ttl)).await.map(drop)
+    }
+
+    /// Reads the number under a key. A row without a number reads as 0.
+    pub(crate) async fn get(&mut self, key: &str) -> Result<Option<u64>, Failure> {
+        if self.table().database().is_some() {
+            let reply = self.client.call(&format!("GET {key}")).await?;
+            return Ok(text(&reply).map(|text| text.parse().unwrap_or_default()));
+        }
+        let reply = self.client.call(&format!("T.READ {} {key}", self.table().name)).await?;
+        Ok(records(&reply).next().map(|record| record["n"].as_u64().unwrap_or_default()))
+    }
+
+    /// Writes a row of about this size under a new key, and returns the key.
+    pub(crate) async fn insert(&mut self, bytes: usize) -> Result<String, Failure> {
+        let call = self.begin(&format!("row{}", self.cluster.history.new_value()));
+        let key = call.key.clone();
+        let result = self.set(&key, 0, bytes, None).await;
+        self.record(call, result, |()| Action::Insert).map(|()| key)
+    }
+
+    /// The keys of all rows that [`insert`](Self::insert) has written and that still exist.
+    pub(crate) async fn inserted_keys(&mut self) -> Result<BTreeSet<String>, Failure> {
+        let keys: Vec<String> = if self.table().database().is_some() {
+            let Reply::Array(keys) = self.client.call("KEYS *").await? else { return Ok(BTreeSet::new()) };
+            keys.iter().filter_map(text).collect()
+        } else {
+            let reply = self.client.call(&format!("T.MATCH {} {{}}", self.table().name)).await?;
+            records(&reply).filter_map(|record| Some(record["id"].as_str()?.to_owned())).collect()
+        };
+        Ok(keys.into_iter().filter(|key| key.contains(":row")).collect())
+    }
+
+    pub(super) async fn write_register(&mut self, number: u64) -> Result<(), Failure> {
+        let (call, value) = (self.begin(&format!("register{number}")), self.cluster.history.new_value());
+        let result = self.set(&call.key, value, 0, None).await;
+        self.record(call, result, |()| Action::Write(value))
+    }
+
+    pub(super) async fn read_register(&mut self, number: u64) -> Result<Option<u64>, Failure> {
+        let call = self.begin(&format!("register{number}"));
+        let result = self.get(&call.key).await;
+        self.record(call, result, Action::Read)
+    }
+
+    pub(super) async fn increment(&mut self, number: u64) -> Result<(), Failure> {
+        let call = self.begin(&format!("counter{number}"));
+        let command = match self.table().database() {
+            Some(_) => format!("INCR {}", call.key),
+            None => format!("T.COUNTER {} {} n 1", self.table().name, call.key),
+        };
+        let value = |reply| text(&reply).and_then(|text| text.parse().ok()).expect("a counter is a number");
+        let result = self.client.call(&command).await.map(value);
+        self.record(call, result, Action::Increment).map(drop)
+    }
+
+    pub(super) async fn read_counter(&mut self, number: u64) -> Result<u64, Failure> {
+        let call = self.begin(&format!("counter{number}"));
+        let result = self.get(&call.key).await.map(Option::unwrap_or_default);
+        self.record(call, result, Action::Count)
+    }
+
+    pub(super) async fn write_expiring(&mut self) -> Result<(), Failure> {
+        let call = self.begin(&format!("expiring{}", self.cluster.history.new_value()));
+        let ttl_ms = self.random.pick(&[500, 3_000, 20_000]);
+        let result = self.set(&call.key, 0, 0, Some(ttl_ms)).await;
+        self.record(call, result, |()| Action::Expire(ttl_ms))
+    }
+
+    /// Checks one of the rows with a TTL that were written most recently.
+    pub(super) async fn check_expiring(&mut self) -> Result<(), Failure> {
+        let (age, table) = (self.random.index(30), self.table());
+        let call = {
+            let calls = self.cluster.history.calls();
+            let written = calls.iter().rev().filter(|call| matches!(call.action, Action::Expire(_)));
+            let written = written.filter(|call| call.table == table.name).take(age + 1).last();
+            written.map(|written| Pending {
+                era: written.era,
+                key: written.key.clone(),
+                start: timeline::now(),
+            })
+        };
+        let Some(call) = call else { return Ok(()) };
+        let result = self.get(&call.key).await.map(|value| value.is_some());
+        self.record(call, result, Action::Exists).map(drop)
+    }
+}
