@@ -19,6 +19,8 @@
 //! changed. No data is used before its checksum is verified, and no memory is allocated on the basis of an
 //! unverified length. This crate implements no protocol and starts no schedule by itself; the node does.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
+
 mod backup_directory;
 mod catalog_backups;
 mod create;

@@ -68,6 +68,8 @@
 //! # }
 //! ```
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
+
 mod acceptor;
 mod calls;
 mod connection;

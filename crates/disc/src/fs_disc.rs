@@ -3,6 +3,8 @@
 //! This is the only module with platform-specific code for preallocating space. The directory is synced after
 //! every change to a file name.
 
+#![expect(clippy::disallowed_methods, reason = "this is the real file system behind `volume`")]
+
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;

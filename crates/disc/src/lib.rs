@@ -5,6 +5,8 @@
 //! machines over [`Disc`], a trait for one directory of files. [`FsDisc`] is the real implementation, and
 //! [`testing::FaultyDisc`] simulates a power failure at any point that a test chooses.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
+
 pub mod checkpoint;
 mod directory;
 mod directory_report;

@@ -64,6 +64,7 @@ pub fn set(simulated: Option<Rc<dyn Volume>>) {
 
 struct FileSystem;
 
+#[expect(clippy::disallowed_methods, reason = "other code makes these calls through this type")]
 impl Volume for FileSystem {
     fn open(&self, directory: &Path) -> Result<Arc<dyn Disc>, DiscError> {
         Ok(Arc::new(FsDisc::open(directory)?))

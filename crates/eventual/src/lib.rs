@@ -13,6 +13,8 @@
 //! Invariant: a tombstone is purged only when all nodes have it and all earlier writes, so deleted data never
 //! reappears.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
+
 mod change;
 mod conflicts;
 mod eventual_replica;

@@ -1,5 +1,7 @@
 //! Atomic file replacement.
 
+#![expect(clippy::disallowed_methods, reason = "a simulated node gives this module no directory")]
+
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;

@@ -3,6 +3,8 @@
 //! Invariants: a truncated entry does not corrupt any other entry. After a failed write, the missing entries
 //! are written together with the next one.
 
+#![expect(clippy::disallowed_methods, reason = "a simulated node gives this module no directory")]
+
 use std::fs::{File, OpenOptions, Permissions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};

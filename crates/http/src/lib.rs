@@ -29,6 +29,8 @@
 //! The crate accesses the node and its counters through [`MonitoredNode`]. It makes changes only through that
 //! trait and [`mnemon_backup`], and writes the files of the audit log, the alarms and the metrics history.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
+
 mod acceptor;
 mod access;
 mod activity;

@@ -13,6 +13,8 @@
 //! # tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(demo()).unwrap();
 //! ```
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
+
 #![cfg_attr(
     not(feature = "http"),
     allow(dead_code, reason = "some things are noted for health checks and metrics alone")

@@ -45,7 +45,7 @@ impl Cluster {
                          its protoc, and build with `--features cluster-on-apple-silicon`";
             return Err(NodeError::Cluster(cause.to_owned()));
         }
-        if data.join(DIRECTORY).exists() {
+        if mnemon_disc::volume::current().exists(&data.join(DIRECTORY)) {
             return Err(NodeError::Cluster(FOREIGN_DIRECTORY.to_owned()));
         }
         disc.catalog().groups_are_here();

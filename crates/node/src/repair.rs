@@ -4,6 +4,8 @@
 //! Invariants: a dry run changes nothing, and damaged files are preserved. The new directory takes effect
 //! only when it is complete, so an interrupted repair can be rerun.
 
+#![expect(clippy::disallowed_methods, reason = "repairs run outside of a node")]
+
 mod exchange;
 
 use std::fmt;

@@ -67,7 +67,7 @@ impl Condvar {
         mut condition: impl FnMut(&mut T) -> bool,
         timeout: Duration,
     ) {
-        let started = std::time::Instant::now();
+        let started = tokio::time::Instant::now();
         while condition(guard) && self.wait_for(guard, timeout.saturating_sub(started.elapsed())) {}
     }
 }

@@ -2,11 +2,9 @@
 //!
 //! Each item behaves like its counterpart in `std`, `tokio` or `parking_lot`, unless the calling thread has
 //! entered a [`Simulation`]. Code that runs in a cluster node must use these items, so that the simulator
-//! controls every source of waiting and concurrency. `clippy.toml` forbids the direct calls.
+//! controls every source of waiting and concurrency. `clippy-in-nodes.toml` forbids the direct calls.
 //!
 //! Files are covered by `mnemon_disc::volume`.
-
-#![expect(clippy::disallowed_methods, reason = "this crate wraps the calls that other crates must not make")]
 
 mod boot_clock;
 pub mod channel;

@@ -9,6 +9,8 @@
 //! snapshot truncates the log, and a member that lags too far receives another member's snapshot. A commit is
 //! acknowledged once a quorum has synced it. [`Links`] provides the transport.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
+
 mod acknowledgements;
 mod clock;
 mod directory;

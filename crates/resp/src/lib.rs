@@ -13,6 +13,8 @@
 //! commit. Only the connection writes to the socket. No input can make the server panic, recurse, or allocate
 //! based on an announced length. Rows, schemas and transactions are implemented by the lower-level crates.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
+
 mod answer;
 mod bounds;
 mod broker;

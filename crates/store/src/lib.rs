@@ -31,6 +31,8 @@
 //! # Ok::<(), mnemon_store::StoreError>(())
 //! ```
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
+
 mod apply;
 pub mod bits;
 mod checkpoint;

@@ -1,4 +1,6 @@
 //! Schema, catalog, operations, queries, transactions, subscriptions.
+
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
 mod backup_handler;
 mod batch;
 mod boxed;

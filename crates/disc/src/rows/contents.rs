@@ -7,6 +7,8 @@
 //! (u64) and its name with a u16 length prefix. The trailer follows: `SFA!`, 1, 0, the XXH3-128 of the table,
 //! and the table's offset and length (u64).
 
+#![expect(clippy::disallowed_methods, reason = "the simulator replaces the LSM trees")]
+
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;

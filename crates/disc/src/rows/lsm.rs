@@ -5,6 +5,8 @@
 //! writes and syncs one sorted run and then a new list of runs. Readers see the newest list. Files left by a
 //! failed write are removed immediately, so that retries do not use up more space on a full disk.
 
+#![expect(clippy::disallowed_methods, reason = "the simulator replaces the LSM trees")]
+
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::fs;

@@ -5,6 +5,8 @@
 //! blocks are skipped too. The list of runs is required, because it identifies the current runs and their
 //! order.
 
+#![expect(clippy::disallowed_methods, reason = "repairs run outside of a node")]
+
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::fs::File;

@@ -1,5 +1,7 @@
 //! Tests of complete in-process nodes: their listeners and the status that they report.
 
+#![allow(clippy::disallowed_methods, reason = "these tests do not run in the simulator")]
+
 mod backups;
 mod clock;
 mod damage;

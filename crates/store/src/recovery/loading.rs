@@ -193,6 +193,7 @@ impl Loading {
             failure: Mutex::new(None),
         };
         let threads = mnemon_platform::thread::parallelism();
+        #[expect(clippy::disallowed_methods, reason = "in a simulation, no other thread is started")]
         thread::scope(|scope| {
             let others: Vec<_> = (1..threads).map(|_| scope.spawn(|| work.run())).collect();
             work.run();

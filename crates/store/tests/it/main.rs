@@ -1,6 +1,8 @@
 //! Tests the store against a simple model, through a replica that encodes every commit and applies it three
 //! times.
 
+#![allow(clippy::disallowed_methods, reason = "these tests do not run in the simulator")]
+
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod clock;
