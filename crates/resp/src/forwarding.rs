@@ -78,8 +78,9 @@ impl Session {
     /// Forwards a command on remote tables. Returns `None` if it should run locally.
     #[cold]
     pub(crate) fn forward(&mut self, command: &Command, args: Args<'_>) -> Option<Execution> {
-        if matches!(command.name, "t.backup" | "t.conflicts") {
-            // `T.BACKUP`'s first argument is a backup name, and `T.CONFLICTS` reports on this node.
+        if matches!(command.name, "t.backup" | "t.conflicts" | "t.drop") {
+            // `T.BACKUP`'s first argument is a backup name, `T.CONFLICTS` reports on this node, and `T.DROP`
+            // needs only the main group.
             return None;
         }
         let catalog = self.host().catalog.clone();
@@ -90,10 +91,6 @@ impl Session {
             .map(|(group, table)| (table, group))
             .collect();
         let (first, group) = touched.iter().find_map(|(table, group)| Some((table, (*group)?)))?;
-        if command.name == "t.drop" && (catalog.is_lost(first) || database_number(first).is_some()) {
-            // Either no node has the rows, or it is a database, which cannot be dropped.
-            return None;
-        }
         let refuse = |error: TableError| Some(Execution::Done(error_reply::of_table(&error)));
         let is_lasting = command.family == Family::Transactions || command.name == "t.subscribe";
         if self.is_on_partition() {

@@ -9,7 +9,7 @@ use mnemon_store::group::EVENTUAL_GROUP;
 use mnemon_store::{SchemaChange, TableId};
 
 use super::placeholders::{PARTITIONS, Placeholder};
-use super::{Catalog, is_partition};
+use super::{Catalog, database_number, is_partition};
 use crate::error::TableError;
 use crate::table::Table;
 
@@ -40,6 +40,15 @@ impl Catalog {
             table.mark_dropped();
             self.show(|tables| tables.remove(&name));
             self.feed.close(table.id());
+        }
+    }
+
+    /// Whether this node drops only a table's name, because it has no replica. A database can be dropped only
+    /// if it is lost.
+    pub(super) fn drops_only_name(&self, name: &str) -> bool {
+        match database_number(name) {
+            Some(_) => self.is_lost(name),
+            None => self.remote_group(name).is_some_and(|group| group != PARTITIONS),
         }
     }
 

@@ -119,6 +119,10 @@ impl Catalog {
     /// unchanged.
     pub async fn drop_table(&self, name: &str) -> Result<(), TableError> {
         check_whole(name)?;
+        if self.remote_group(name).is_some() {
+            // Another node may have moved it just before.
+            self.main_group(name)?.read().await?;
+        }
         if self.partitioned_table(name).is_some() {
             return self.drop_partitioned(name).await;
         }
@@ -131,7 +135,7 @@ impl Catalog {
 
     async fn drop_unpartitioned(&self, name: &str) -> Result<(), TableError> {
         let _changing = self.changing.lock().await;
-        if self.is_lost(name) {
+        if self.drops_only_name(name) {
             return self.drop_name(name).await;
         }
         let table = self.shapeable(name)?;
