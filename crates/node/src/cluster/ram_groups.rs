@@ -23,6 +23,8 @@ use crate::disc::random_uuid;
 
 /// How long the leader waits for a new member to be added before it proposes that again.
 const ADD_WITHIN: Duration = Duration::from_millis(200);
+/// The pause between attempts to recreate the tables of a lost group.
+const RETRY_EVERY: Duration = Duration::from_millis(200);
 
 /// Proposes a change. An outdated one is not an error: the caller's next step sees the current registry.
 async fn propose(main: &RaftReplica, group: u32, change: RegistryChange) -> Result<bool, String> {
@@ -152,16 +154,27 @@ impl GroupController {
             directory.join(Membership { cluster, member }, &members, &store)
         };
         prepared.map_err(|cause| cause.to_string())?;
-        let replica: Arc<dyn Group> = self.open(group, directory, (store, clock), true).await?;
+        let replica = self.open(group, directory, (store, clock), true).await?;
         if is_founder && (is_founded || registry.generation > 1) {
             tracing::warn!(group, "all replicas of a group of RAM tables were lost, so the tables are empty");
-            if let Err(cause) = self.catalog.make_tables_again(group, &replica).await {
-                // No other replica has joined yet. The next round founds the group again.
-                if let Some(copy) = self.copies.get(group) {
-                    self.end(&copy).await?;
-                }
+            return self.recreate_tables(group, replica).await;
+        }
+        Ok(())
+    }
+
+    /// Retries until all tables exist or the replica has closed. The replica must be kept after a failure, because the tables that already exist
+    /// may have acknowledged writes. Waiting delays no other step, since they all need the main group too.
+    async fn recreate_tables(&self, group: u32, replica: Arc<RaftReplica>) -> Result<(), String> {
+        let (tables_group, mut reported): (Arc<dyn Group>, _) = (replica.clone(), None);
+        while let Err(cause) = self.catalog.make_tables_again(group, &tables_group).await {
+            if replica.closed().is_some() {
                 return Err(cause.to_string());
             }
+            if reported.as_ref() != Some(&cause) {
+                tracing::warn!(group, %cause, "the tables of a RAM group cannot be recreated yet");
+                reported = Some(cause);
+            }
+            tokio::time::sleep(RETRY_EVERY).await;
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use mnemon_store::group::{EVENTUAL_GROUP, GROUPS_MAX};
-use mnemon_store::{Group, SchemaChange, Store, TableId};
+use mnemon_store::{Group, SchemaChange, Store, StoreError, TableId};
 use serde::{Deserialize, Serialize};
 
 use super::eventual_partitions::{EventualPartition, PartitionReplica, group_of_placeholder};
@@ -69,6 +69,14 @@ impl<S: Serialize> Located<S> {
     pub(super) fn to_bytes(&self) -> Result<Vec<u8>, TableError> {
         serde_json::to_vec(self).map_err(|cause| TableError::BadSchema(cause.to_string()))
     }
+}
+
+/// Finds an open or reserved table by the name in its definition.
+fn table_named(store: &Store, name: &str) -> Option<TableId> {
+    store.copies().iter().find_map(|copy| {
+        let schema = serde_json::from_slice::<Schema>(&copy.definition()).ok()?;
+        (schema.name() == name).then(|| copy.id())
+    })
 }
 
 impl Catalog {
@@ -215,12 +223,14 @@ impl Catalog {
         defined.map_err(|refused| table.explain(refused))
     }
 
-    /// Recreates the tables of a RAM group, empty, after all its replicas have stopped.
+    /// Recreates the tables of a RAM group, empty, after all its replicas have stopped. Each table accepts writes
+    /// as soon as it exists. After a failure, another call creates the remaining tables.
     ///
     /// # Errors
     /// `NoQuorum`, `OutcomeUnknown`.
     pub async fn make_tables_again(&self, number: u32, group: &Arc<dyn Group>) -> Result<(), TableError> {
-        for name in self.tables_of_group(number) {
+        let exists = |name: &str| self.places.lock().opened.contains_key(&(number, name.to_owned()));
+        for name in self.tables_of_group(number).into_iter().filter(|name| !exists(name)) {
             let (main, is_needed) = (self.main_group(&name)?, self.abort_moves(&name).await?);
             let placeholder = self.places.lock().placeholders.get(&name).copied();
             let Some(Placeholder { id, .. }) = placeholder.filter(|of| is_needed && of.group == number)
@@ -229,7 +239,12 @@ impl Catalog {
             };
             let located = serde_json::from_slice::<Located<Schema>>(&main.store().copy(id)?.definition());
             let Located { schema, .. } = located.map_err(|cause| TableError::BadSchema(cause.to_string()))?;
-            let table = group.reserve_table(new_table(&name, &schema)?).await?;
+            let table = match group.reserve_table(new_table(&name, &schema)?).await {
+                Err(StoreError::Exists(_)) if exists(&name) => continue,
+                // An earlier call failed after it had reserved the table.
+                Err(cause @ StoreError::Exists(_)) => table_named(group.store(), &name).ok_or(cause)?,
+                reserved => reserved?,
+            };
             let version = schema.version() + 1;
             group.change_schema(&SchemaChange::Version { table, version, sealed: false }).await?;
         }
