@@ -360,19 +360,19 @@ impl GroupController {
         now: &Status,
         placed: &Placed,
     ) -> Result<(), String> {
+        let is_excluded = |member: &Member| placed.excluded.contains(&member.number);
         let is_settled = |node: &u128| {
             let member = now.members.iter().find(|member| member.node == *node);
-            member.is_some_and(|member| now.is_settled(member.number))
+            member.is_some_and(|member| !is_excluded(member) && now.is_settled(member.number))
         };
-        let is_excluded = |member: &&Member| placed.excluded.contains(&member.number);
-        let is_unwanted = |member: &&Member| is_excluded(member) || !placed.nodes.contains(&member.node);
-        let Some(other) = now.members.iter().find(is_unwanted) else { return Ok(()) };
-        let is_member =
+        let are_all_settled = !placed.nodes.is_empty() && placed.nodes.iter().all(is_settled);
+        let is_in_cluster =
             |node: u128| node == self.peers.own().0 || self.peers.members.number_of(NodeId(node)).is_some();
-        let may_be_needed = !is_excluded(&other) && is_member(other.node);
-        if may_be_needed && (placed.nodes.is_empty() || !placed.nodes.iter().all(is_settled)) {
-            return Ok(());
-        }
+        let is_removable = |member: &&Member| {
+            is_excluded(member)
+                || !placed.nodes.contains(&member.node) && (are_all_settled || !is_in_cluster(member.node))
+        };
+        let Some(other) = now.members.iter().find(is_removable) else { return Ok(()) };
         if other.number == copy.member.membership().member {
             super::hand_over(copy).await;
             return Ok(());
