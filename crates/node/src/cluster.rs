@@ -19,6 +19,7 @@ mod groups;
 mod joining;
 mod leaving;
 mod local_databases;
+mod lost_groups;
 mod membership;
 mod moving;
 mod names;

@@ -115,7 +115,10 @@ impl Groups {
             }
             GroupChange::Place { group, nodes, copies } => {
                 let in_ram = self.placed.get(&group).ok_or(StoreError::NoGroup(group))?.in_ram;
-                if self.group_of(&nodes, copies, in_ram).is_some_and(|other| other != group) {
+                // Any number of groups can be lost, and so have no nodes.
+                if !nodes.is_empty()
+                    && self.group_of(&nodes, copies, in_ram).is_some_and(|other| other != group)
+                {
                     return Err(StoreError::Exists("a group of these nodes".to_owned()));
                 }
                 let placed = self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?;

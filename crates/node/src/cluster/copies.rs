@@ -21,6 +21,8 @@ pub(crate) struct Copies {
     copies: RwLock<BTreeMap<u32, GroupCopy>>,
     /// The disk groups whose replica could not be opened at the last attempt.
     pub(super) unreadable: RwLock<BTreeSet<u32>>,
+    /// The disk groups whose directory is empty because this node has not joined them yet.
+    pub(super) joining: RwLock<BTreeSet<u32>>,
     is_closed: AtomicBool,
 }
 
@@ -32,6 +34,7 @@ impl Copies {
             place,
             copies: RwLock::default(),
             unreadable: RwLock::default(),
+            joining: RwLock::default(),
             is_closed: AtomicBool::new(false),
         }
     }
@@ -43,6 +46,11 @@ impl Copies {
     /// Whether this node stores data for a group, even if the replica is not open.
     pub(super) fn has_directory(&self, group: u32) -> bool {
         volume::current().exists(&self.directory(group))
+    }
+
+    /// Whether this node may have rows of a disk group, even if the replica is not open.
+    pub(super) fn has_replica(&self, group: u32) -> bool {
+        self.has_directory(group) && !self.joining.read().contains(&group)
     }
 
     pub(super) fn get(&self, group: u32) -> Option<GroupCopy> {

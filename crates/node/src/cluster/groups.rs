@@ -190,7 +190,14 @@ impl GroupController {
             let own = known.into_iter().find(|member| member.node == self.peers.own().0);
             let own = own.ok_or("this node is not a member of the cluster yet")?;
             if placed.is_founded {
-                self.join(&mut directory, &store, group, placed, own).await?;
+                self.copies.joining.write().insert(group);
+                if let Err(cause) = self.join(&mut directory, &store, group, placed, own).await {
+                    return if self.abandon_if_lost(main, group, placed).await? {
+                        Ok(())
+                    } else {
+                        Err(cause)
+                    };
+                }
             } else if placed.nodes.first() == Some(&own.node) {
                 let first = Member { number: 1, ..own };
                 let cluster = main.membership().cluster;
@@ -199,6 +206,7 @@ impl GroupController {
                 return Err("the group's first node has not founded it yet".to_owned());
             }
         }
+        self.copies.joining.write().remove(&group);
         self.open(group, directory, (store, clock), false).await.inspect_err(note_unreadable)?;
         self.copies.unreadable.write().remove(&group);
         Ok(())

@@ -88,6 +88,8 @@ pub(super) enum Request {
     Partition(PartitionRequest),
     /// The sender is about to stop, so data that would be lost with it must move.
     Stopping,
+    /// Report whether the receiver stores a replica of a disk group, open or not.
+    HasReplica { group: u32 },
 }
 
 impl Request {
@@ -220,6 +222,8 @@ impl Handler for Service {
                     peers.stopping.add(from.node);
                     Reply::Taken
                 }
+                Some(Request::HasReplica { group }) if copies.has_replica(group) => Reply::Member,
+                Some(Request::HasReplica { .. }) => Reply::NoCopy,
                 Some(Request::ClientPort) => Reply::ClientPort(peers.client_ports.own.get().copied()),
                 Some(Request::Eventual(message)) => eventual::answer(&peers, from.node, message).await,
                 Some(Request::Partition(request)) => request.answer(&peers).await,
