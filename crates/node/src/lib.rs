@@ -14,7 +14,6 @@
 //! ```
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests do not run in the simulator"))]
-
 #![cfg_attr(
     not(feature = "http"),
     allow(dead_code, reason = "some things are noted for health checks and metrics alone")

@@ -44,7 +44,7 @@ impl Faults {
         self.active.update(|active| active - 1);
     }
 
-    fn is_over(&self) -> bool {
+    pub(crate) fn is_over(&self) -> bool {
         !self.is_recovering.get() && timeline::now().ms >= self.recovered_ms.get()
     }
 }

@@ -6,12 +6,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use mnemon_http::api::Nodes;
+use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use crate::calm::Calm;
 use crate::client::http;
 use crate::history::History;
-use crate::invariants::Invariant;
+use crate::invariants::{Invariant, readiness};
 use crate::machine::disk::Disk;
 use crate::machine::network::{CLUSTER_PORT, Network};
 use crate::machine::{self, Machine};
@@ -22,6 +23,8 @@ use crate::timeline::{self, note};
 
 /// How often the state of the nodes is polled.
 pub(crate) const POLL: Duration = Duration::from_millis(100);
+/// The longest pause of a client during a burst.
+const BURST_PAUSE: Duration = Duration::from_millis(30);
 /// How long the service manager waits before it restarts a node that has failed.
 const RESTART_AFTER_MS: u64 = 1_000;
 
@@ -40,6 +43,9 @@ pub(crate) struct Cluster {
     /// The number of ticks in which some node has synced a file.
     pub(crate) steps: Cell<u64>,
     syncs: Cell<u64>,
+    /// Until when the clients hardly pause.
+    burst_until_ms: Cell<u64>,
+    burst: Notify,
 }
 
 /// A machine, and what the operator knows about its node.
@@ -100,8 +106,21 @@ impl Cluster {
         let nodes = (0..machines).map(node).collect();
         let founders: Vec<usize> = (0..scenario.nodes).collect();
         let tables = scenario.tables.iter().map(|spec| Table::new(spec, &founders)).collect();
-        let (history, calm, leader, coordinator, steps, syncs) = Default::default();
-        Self { scenario, network, nodes, tables, history, calm, leader, coordinator, steps, syncs }
+        let (history, calm, leader, coordinator, steps, syncs, burst_until_ms, burst) = Default::default();
+        Self {
+            scenario,
+            network,
+            nodes,
+            tables,
+            history,
+            calm,
+            leader,
+            coordinator,
+            steps,
+            syncs,
+            burst_until_ms,
+            burst,
+        }
     }
 
     /// The machines whose nodes belong to the cluster or are joining it, whether or not they are running.
@@ -131,6 +150,22 @@ impl Cluster {
         self.members().into_iter().all(|node| self.is_ready(node))
     }
 
+    /// Starts a burst of client calls.
+    pub(crate) fn stir(&self) {
+        if self.scenario.settings.burst_ms > 0 {
+            self.burst_until_ms.set(timeline::now().ms + self.scenario.settings.burst_ms);
+            self.burst.notify_waiters();
+        }
+    }
+
+    /// Pauses a client for about this long, or much less during a burst.
+    pub(crate) async fn think(&self, mut time: Duration) {
+        if timeline::now().ms < self.burst_until_ms.get() {
+            time = time.min(BURST_PAUSE);
+        }
+        let _ = tokio::time::timeout(time, self.burst.notified()).await;
+    }
+
     /// Runs all processes for one tick.
     pub(crate) fn run(&self, tick: Duration) {
         let now_ms = timeline::now().ms;
@@ -156,8 +191,8 @@ impl Cluster {
         let (seeds, expect) = node.seeds.borrow().clone();
         let join = seeds.into_iter().map(|seed| format!("{}:{CLUSTER_PORT}", machine::name(seed))).collect();
         let is_founding = self.history.is_empty();
-        let create = self.tables.iter().filter(|_| is_founding).find_map(Table::created_at_start);
-        let create = create.filter(|_| self.scenario.settings.create_at_start);
+        let creates = is_founding && self.scenario.settings.create_at_start;
+        let create = self.tables.iter().filter(|_| creates).filter_map(Table::created_at_start).collect();
         let (address, settings) = (self.network.cluster_address(index), self.scenario.settings);
         node.started_ms.set(timeline::now().ms);
         node.machine.start(Launch { name, address, join, expect, settings, create });
@@ -235,6 +270,7 @@ impl Cluster {
         }
         node.is_ready.set(false);
         self.calm.note_exit();
+        self.stir();
     }
 
     /// Tracks a node's readiness and leadership, as a monitoring system would.
@@ -258,7 +294,9 @@ impl Cluster {
             {
                 note(&machine::name(index), "ready");
                 node.is_ready.set(true);
-                node.has_joined.set(true);
+                if node.has_joined.replace(true) {
+                    readiness::check(&self, index).await;
+                }
             }
             sleep(POLL).await;
         }

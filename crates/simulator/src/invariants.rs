@@ -12,6 +12,7 @@ mod linearizability;
 pub(crate) mod no_crashes;
 mod queues;
 pub(crate) mod quorum_check;
+pub(crate) mod readiness;
 mod serializability;
 pub(crate) mod termination;
 
@@ -48,6 +49,8 @@ pub enum Invariant {
     Termination,
     /// Stopping a node that `mnemon check quorum` allows to fail does not interrupt the service.
     QuorumCheck,
+    /// A restarted node is not ready before it has its replicas.
+    Readiness,
     /// A table that is out of service has an alarm.
     Alarms,
     /// No job, lock or replica is left behind.

@@ -24,8 +24,8 @@ pub(crate) struct Launch {
     /// The number of nodes that found the cluster together.
     pub(crate) expect: Option<usize>,
     pub(crate) settings: Settings,
-    /// A table on all nodes that the program creates as soon as its node has started.
-    pub(crate) create: Option<TableSpec>,
+    /// Tables on all nodes that the program creates as soon as its node has started.
+    pub(crate) create: Vec<TableSpec>,
 }
 
 /// Why a node's process ended.
@@ -48,7 +48,7 @@ pub(crate) async fn main(launch: Launch, clocks: Arc<Clocks>, terminated: onesho
         Ok(node) => node,
         Err(cause) => return Exit::Failed(cause.to_string()),
     };
-    if let Some(table) = create {
+    for table in create {
         tokio::spawn(create_table(node.catalog().clone(), table));
     }
     let exit = tokio::select! {
@@ -97,7 +97,7 @@ async fn create_table(catalog: Arc<Catalog>, TableSpec { name, placement }: Tabl
         };
         match catalog.create(schema.build().expect("the schema is valid")).await {
             Ok(_) | Err(TableError::TableExists(_)) => return,
-            Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
+            Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
         }
     }
 }

@@ -208,17 +208,20 @@ pub(crate) async fn command(
 ) -> Done {
     let mut client = Client::new(cluster, via, database);
     client.patience = PATIENCE;
-    noted(via, command, client.call(command)).await.map(drop)
+    noted(cluster, via, command, client.call(command)).await.map(drop)
 }
 
 async fn noted<T>(
+    cluster: &Cluster,
     via: usize,
     request: &str,
     reply: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
     let node = machine::name(via);
     note("operator", format_args!("{node}> {request}"));
+    cluster.stir();
     let reply = reply.await;
+    cluster.stir();
     let shown = reply.as_ref().map_or_else(ToString::to_string, |_| "OK".to_owned());
     note("operator", format_args!("{node}> {request}: {shown}"));
     reply

@@ -52,10 +52,13 @@ pub struct Settings {
     pub replace_after_s: u64,
     /// Whether the nodes found the cluster together, instead of joining the first.
     pub start_together: bool,
-    /// Whether every node creates a table while it starts, as an embedding program does.
+    /// Whether every node creates tables while it starts, as an embedding program does.
     pub create_at_start: bool,
     /// The mean pause between the calls of one client.
     pub think_ms: u64,
+    /// How long the clients hardly pause after something has happened. Most races need a call in flight.
+    #[serde(default)]
+    pub burst_ms: u64,
     /// The number of rows with which each table starts.
     pub initial_rows: usize,
     /// The size of each of these rows.

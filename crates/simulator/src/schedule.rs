@@ -122,13 +122,17 @@ impl Schedule {
         let position = self.faults.borrow().iter().position(|kind| *kind == fault.kind());
         self.faults.borrow_mut().swap_remove(position.expect("it was added above"));
         note("FAULT", format_args!("{what} ends"));
+        cluster.stir();
     }
 
     /// Waits for a trigger. Returns `false` if it will never occur.
     async fn is_reached(&self, trigger: Trigger) -> bool {
         let (operation, step) = match trigger {
             Trigger::At(at_ms) => {
-                sleep(Duration::from_millis(at_ms)).await;
+                let lead_ms = at_ms.min(self.cluster.scenario.settings.burst_ms / 2);
+                sleep(Duration::from_millis(at_ms - lead_ms)).await;
+                self.cluster.stir();
+                sleep(Duration::from_millis(lead_ms)).await;
                 return true;
             }
             Trigger::Step { operation, step } => (operation, step),

@@ -95,7 +95,7 @@ impl TableClient {
         let cluster = self.cluster.clone();
         while !is_over.get() {
             let think_ms = self.random.within(1..=2 * cluster.scenario.settings.think_ms);
-            tokio::time::sleep(Duration::from_millis(think_ms)).await;
+            cluster.think(Duration::from_millis(think_ms)).await;
             let (table, node) = (self.table(), self.client.node);
             // Every node has a local database of each number until the database is replicated.
             if !cluster.is_running(node) || (table.database().is_some() && !table.is_served_by(node)) {

@@ -1,7 +1,6 @@
 //! Integration tests of the public backup API.
 
 #![allow(clippy::disallowed_methods, reason = "these tests do not run in the simulator")]
-
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod damage;

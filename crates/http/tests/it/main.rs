@@ -1,7 +1,6 @@
 //! The HTTP server over a stand-in of a node with real tables.
 
 #![allow(clippy::disallowed_methods, reason = "these tests do not run in the simulator")]
-
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod exports;

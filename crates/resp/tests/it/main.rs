@@ -1,7 +1,6 @@
 //! Tests of the crate from outside: the protocol alone, sessions without a socket, the server over real sockets.
 
 #![allow(clippy::disallowed_methods, reason = "these tests do not run in the simulator")]
-
 #![allow(
     clippy::unwrap_used,
     clippy::print_stdout,

@@ -57,5 +57,5 @@ async fn job(cluster: &Cluster, via: usize, path: &str, body: &Value) -> Done {
             None => Ok(()),
         }
     };
-    noted(via, &format!("POST {path} {body}"), work).await
+    noted(cluster, via, &format!("POST {path} {body}"), work).await
 }

@@ -17,7 +17,7 @@ use crate::timeline;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 async fn post(cluster: &Cluster, via: usize, path: &str, body: &Value) -> Done {
-    noted(via, &format!("POST {path}"), http::post(cluster, via, path, body)).await.map(drop)
+    noted(cluster, via, &format!("POST {path}"), http::post(cluster, via, path, body)).await.map(drop)
 }
 
 /// Waits until a node is ready, or is no longer a member.

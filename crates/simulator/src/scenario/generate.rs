@@ -29,19 +29,17 @@ impl Scenario {
         let nodes = random.pick(&[1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 6, 7]);
         let nodes = if random.chance(2) { 12 } else { nodes };
         let mut scenario = Self::without_events(seed, nodes, random);
-        let span_ms = random.pick(&[3_000, 10_000, 25_000]);
-        let kinds = some_of(Operation::KINDS, 4, random);
+        let span_ms = random.pick(&[2_000, 8_000, 20_000]);
+        let kinds = some_of(Operation::KINDS, 5, random);
         for _ in 0..random.within(0..=7) {
-            let kind = random.pick(&kinds);
-            let Some(operation) = operation(kind, &scenario.tables, random) else { continue };
-            let (at_ms, via) = (random.below(span_ms), random.index(POSITIONS));
-            scenario.operations.push(PlannedOperation { at_ms, via, operation });
+            let (kind, at_ms) = (random.pick(&kinds), random.below(span_ms));
+            scenario.plan(kind, at_ms, random);
         }
         scenario.operations.sort_by_key(|planned| planned.at_ms);
-        let kinds = some_of(Fault::KINDS, 3, random);
-        for _ in 0..random.pick(&[0, 1, 1, 2, 2, 3, 4, 6, 8]) {
+        let kinds = some_of(Fault::KINDS, 4, random);
+        for _ in 0..random.pick(&[1, 2, 2, 3, 3, 4, 6, 8]) {
             let trigger = match scenario.operations.len() {
-                count @ 1.. if random.chance(60) => {
+                count @ 1.. if random.chance(70) => {
                     Trigger::Step { operation: random.index(count), step: step(random) }
                 }
                 _ => Trigger::At(random.below(span_ms)),
@@ -53,9 +51,31 @@ impl Scenario {
         scenario
     }
 
+    /// Adds an operation of one of the [`Operation::KINDS`]. An operation on tables is applied to several at
+    /// nearly the same time, so that one fault meets it in different placements and steps.
+    pub(super) fn plan(&mut self, kind: &str, at_ms: u64, random: &mut Random) {
+        let subsets = self.tables.chunks(1).filter(|_| random.chance(60)).map(<[_]>::to_vec);
+        for tables in subsets.collect::<Vec<_>>() {
+            let Some(operation) = operation(kind, &tables, random) else { continue };
+            let is_on_nodes = matches!(operation, Operation::Nodes(_));
+            let (at_ms, via) = (at_ms + random.below(100), random.index(POSITIONS));
+            self.operations.push(PlannedOperation { at_ms, via, operation });
+            if is_on_nodes {
+                break;
+            }
+        }
+    }
+
     /// Draws the settings, tables and workloads.
     pub(super) fn without_events(seed: u64, nodes: usize, random: &mut Random) -> Self {
-        let tables = (1..=random.pick(&[1, 2, 2, 3, 4])).map(|number| table(number, random)).collect();
+        let mut tables = Vec::new();
+        for _ in 0..random.within(1..=5) {
+            let table = table(tables.len() + 1, random);
+            // A twin shares the table's group, so that a move of either has to copy the rows.
+            let twin = TableSpec { name: format!("t{}", tables.len() + 2), ..table.clone() };
+            tables.push(table);
+            tables.extend(random.chance(30).then_some(twin));
+        }
         let mut workloads = some_of(Workload::ALL, 6, random);
         if !workloads.contains(&Workload::Rows) {
             workloads.push(Workload::Rows);
@@ -72,23 +92,24 @@ fn some_of<T: Clone + PartialEq>(all: &[T], most: u64, random: &mut Random) -> V
 }
 
 fn settings(nodes: usize, random: &mut Random) -> Settings {
-    let sizes = [(10, 10), (10, 10), (10, 10), (10, 10), (300, 10), (100, 1_000), (40, 50_000)];
+    let sizes = [(10, 10), (10, 10), (10, 10), (10, 10), (10, 10), (200, 10), (50, 1_000), (20, 50_000)];
     let (initial_rows, row_bytes) = random.pick(&sizes);
     Settings {
-        tick_ms: random.pick(&[2, 5, 5, 5]),
+        tick_ms: random.pick(&[2, 5, 5, 5, 5, 5, 5, 5]),
         max_latency_ms: random.pick(&[1, 1, 10, 40]),
         disk_latency_ms: random.pick(&[0, 1, 3, 10]),
         checkpoint_bytes: random.pick(&[4 << 10, 64 << 10, 64 << 20]),
         replace_after_s: random.pick(&[6, 600, 600]),
         start_together: random.chance(50),
         create_at_start: random.chance(30),
-        think_ms: random.pick(&[20, 50, 50, 100, 100, 1_500]) * nodes as u64,
+        think_ms: random.pick(&[60, 150, 150, 300, 1_500]) * nodes as u64,
+        burst_ms: random.pick(&[0, 200, 400, 400]),
         initial_rows,
         row_bytes,
     }
 }
 
-pub(super) fn table(number: usize, random: &mut Random) -> TableSpec {
+fn table(number: usize, random: &mut Random) -> TableSpec {
     let mut placement = placement(random);
     if random.chance(60) {
         return TableSpec { name: format!("t{number}"), placement };
@@ -131,10 +152,11 @@ fn copies(random: &mut Random) -> Copies {
 }
 
 /// Draws an operation of one of the [`Operation::KINDS`]. Returns `None` if it applies to none of the tables.
-pub(super) fn operation(kind: &str, tables: &[TableSpec], random: &mut Random) -> Option<Operation> {
+fn operation(kind: &str, tables: &[TableSpec], random: &mut Random) -> Option<Operation> {
     let (first, second) = (random.index(POSITIONS), random.index(POSITIONS));
+    let same = tables.first().map(|table| table.placement.clone()).filter(|_| random.chance(50));
     let on_tables = [
-        TableOperation::Recreate(placement(random)),
+        TableOperation::Recreate(same.unwrap_or_else(|| placement(random))),
         TableOperation::Place(copies(random)),
         TableOperation::Partition { partitions: random.pick(&[1, 2, 4, 6]), copies: random.pick(&[1, 2, 3]) },
         TableOperation::AddCopy(first),

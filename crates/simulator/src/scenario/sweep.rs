@@ -1,8 +1,8 @@
-//! Sweeps: one operation, and one fault that is injected at each of its steps on each node in turn.
+//! Sweeps: one kind of operation, and one fault that is injected at each of its steps on each node in turn.
 
 use mnemon_sim::Random;
 
-use super::{PlannedFault, PlannedOperation, Scenario, Target, Trigger, generate};
+use super::{PlannedFault, Scenario, Target, Trigger, generate};
 use crate::faults::Fault;
 
 /// A family of scenarios that differ only in when and where the fault strikes.
@@ -23,16 +23,12 @@ impl Sweep {
     pub fn draw(seed: u64, operation: &str, fault: &str) -> Self {
         let random = &mut Random::from_state(!seed);
         let nodes = random.pick(&[3, 3, 3, 4, 5]);
-        let mut base = Scenario::without_events(seed, nodes, random);
-        let operation = (0..1_000).find_map(|_| {
-            let table = generate::table(1, random);
-            // A twin shares the table's group, so that a move has to copy the rows.
-            let twin = super::TableSpec { name: table.name.replace('1', "2"), ..table.clone() };
-            base.tables = if random.chance(50) { vec![table, twin] } else { vec![table] };
-            generate::operation(operation, &base.tables, random)
+        let base = (0..1_000).find_map(|_| {
+            let mut base = Scenario::without_events(seed, nodes, random);
+            base.plan(operation, 1_000, random);
+            (!base.operations.is_empty()).then_some(base)
         });
-        let operation = operation.expect("every kind of operation suits some table");
-        base.operations.push(PlannedOperation { at_ms: 1_000, via: random.index(nodes), operation });
+        let base = base.expect("every kind of operation suits some table");
         let fault = generate::fault(fault, random);
         Self { for_ms: generate::duration_ms(&fault, random), base, fault }
     }

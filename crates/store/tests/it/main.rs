@@ -2,7 +2,6 @@
 //! times.
 
 #![allow(clippy::disallowed_methods, reason = "these tests do not run in the simulator")]
-
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod clock;

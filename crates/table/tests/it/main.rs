@@ -1,7 +1,6 @@
 //! Tests tables against a simple model, and checks the histories of concurrent transactions.
 
 #![allow(clippy::disallowed_methods, reason = "these tests do not run in the simulator")]
-
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod agreeing;
