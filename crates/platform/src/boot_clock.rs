@@ -1,6 +1,7 @@
 //! A monotonic clock that runs while the machine is suspended. `Instant` stops then on Linux and macOS.
 
-use std::time::Duration;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 
@@ -19,4 +20,15 @@ pub fn since_boot() -> Duration {
         Some(simulation) => simulation.since_boot(),
         None => Duration::try_from(clock_gettime(CLOCK)).expect("the time since boot is not negative"),
     }
+}
+
+/// [`since_boot`] as an `Instant`. Compare it only with other results of this function, because it gains on
+/// `Instant::now` with every suspend.
+#[must_use]
+pub fn boot_instant() -> Instant {
+    static BOOTED: LazyLock<Instant> = LazyLock::new(|| {
+        let now = Instant::now();
+        now.checked_sub(since_boot()).unwrap_or(now)
+    });
+    *BOOTED + since_boot()
 }

@@ -17,7 +17,7 @@ mod runtime;
 pub mod simulation;
 pub mod thread;
 
-pub use boot_clock::since_boot;
+pub use boot_clock::{boot_instant, since_boot};
 pub use condvar::Condvar;
 pub use lock::lock_blocking;
 pub use runtime::{ThreadRuntime, block_on, spawn_blocking, spawn_blocking_on};

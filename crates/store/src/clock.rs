@@ -36,9 +36,10 @@ impl Clock for SystemClock {
             .map_or(0, |elapsed| u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX))
     }
 
-    #[allow(clippy::disallowed_methods, reason = "the one place that reads the operating system's clock")]
+    /// Unlike `Instant::now`, this counts the time during which the machine was suspended. Otherwise a resumed
+    /// node would lag for 10 s, and so would the groups that it leads.
     fn monotonic(&self) -> Option<Instant> {
-        Some(Instant::now())
+        Some(mnemon_platform::boot_instant())
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 
-use mnemon_store::Clock;
+use mnemon_store::{Clock, SystemClock};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -50,6 +50,6 @@ impl Clock for Clocks {
     }
 
     fn monotonic(&self) -> Option<std::time::Instant> {
-        Some(Instant::now().into_std())
+        SystemClock.monotonic()
     }
 }
