@@ -90,8 +90,8 @@ pub enum BackupError {
         /// The tables that were restored.
         done: Vec<String>,
         /// Whether the table is partially restored. It then rejects writes until it is restored again, which
-        /// a node with a data directory does automatically at its next start. Otherwise the table is
-        /// unchanged.
+        /// a node with a data directory does automatically for a local table at its next start. Otherwise the
+        /// table is unchanged.
         sealed: bool,
     },
     /// A line of an import is invalid.
@@ -113,7 +113,7 @@ fn in_table(table: &Option<String>) -> String {
 
 fn state(sealed: &bool) -> &'static str {
     if *sealed {
-        "the table rejects writes until it is restored again; a node with a data directory does that at its next start"
+        "the table rejects writes until it is restored again; for a local table, a node with a data directory does that at its next start"
     } else {
         "the table is unchanged"
     }

@@ -257,6 +257,7 @@ fn each_alarm_has_a_section_under_the_name_that_the_console_shows() {
     let read = |path: &str| std::fs::read_to_string(crate::tidy::workspace().join(path)).expect(path);
     let page = read("docs/alarms.md").to_lowercase();
     for (source, before) in [
+        ("crates/http/src/alarms/conditions.rs", "name: \""),
         ("crates/http/src/alarms/limits.rs", "\n    (\""),
         ("crates/http/src/alarms/measured.rs", "name: \""),
         ("crates/node/src/cluster/conditions.rs", "name: \""),

@@ -3,11 +3,25 @@
 use crate::api::{Alarm, Severity};
 use crate::monitored_node::{Check, MonitoredNode, Weight};
 
-/// All current conditions: cluster problems and failing health checks.
+/// All current conditions: cluster problems, failing health checks and write-locked tables.
 pub(super) fn conditions(node: &dyn MonitoredNode) -> Vec<Alarm> {
     let mut alarms = node.alarms();
     alarms.extend(node.checks().into_iter().filter_map(failed));
+    alarms.extend(node.catalog().write_locked_tables().into_iter().map(write_locked));
     alarms
+}
+
+fn write_locked(table: String) -> Alarm {
+    Alarm {
+        name: "write_locked".to_owned(),
+        text: format!("{table} rejects writes because a transform, a move or a restore has not finished"),
+        subject: table,
+        cure:
+            "If a change or a restore is still running, wait for it; `mnemon ctl changes` shows the progress \
+         of changes. If a restore has failed, restore the table again."
+                .to_owned(),
+        ..Alarm::default()
+    }
 }
 
 fn failed(check: Check) -> Option<Alarm> {
@@ -27,6 +41,8 @@ pub(super) fn hold_ms(name: &str) -> Option<u64> {
         "stopping" => None,
         // Nodes pass through these while they start, or join one after another.
         "loading" | "cluster" | "two_nodes" => Some(10_000),
+        // Every transform, move and restore locks its table for a while.
+        "write_locked" => Some(12_000),
         // Short bursts of load are normal.
         "cpu" | "evictions" => Some(60_000),
         "slow_syncs" | "replication" => Some(20_000),

@@ -14,6 +14,9 @@ use crate::timeline::{self, Moment};
 
 /// The time between the backup and the restore, in which clients write rows that the restore must remove.
 const PAUSE: Duration = Duration::from_millis(300);
+/// How often the operator repeats an interrupted restore, and the pause before each attempt.
+const REPEATS: usize = 5;
+const REPEAT_AFTER: Duration = Duration::from_secs(2);
 
 pub(super) async fn back_up_and_restore(
     cluster: &Rc<Cluster>,
@@ -35,9 +38,26 @@ pub(super) async fn back_up_and_restore(
     tokio::time::sleep(PAUSE).await;
     let (start, mode) = (timeline::now(), if recreate { "recreate" } else { "clear" });
     let path = format!("/api/v1/backups/{name}/restore");
-    let done = job(cluster, via, &path, &json!({"plan": {"default": mode}})).await;
+    let plan = json!({"plan": {"default": mode}});
+    let done = job(cluster, via, &path, &plan).await;
     note_reset(cluster, table, start, &done, effect).await;
+    if done.as_ref().is_err_and(|failure| failure.code == "INCOMPLETE") {
+        repeat_restore(cluster, via, &path, &plan).await;
+    }
     done
+}
+
+/// Repeats an interrupted restore once no fault is active, because the table rejects writes until then.
+async fn repeat_restore(cluster: &Cluster, via: usize, path: &str, plan: &Value) {
+    for _ in 0..REPEATS {
+        tokio::time::sleep(REPEAT_AFTER).await;
+        while cluster.calm.is_fault_active() {
+            tokio::time::sleep(REPEAT_AFTER).await;
+        }
+        if job(cluster, via, path, plan).await.is_ok() {
+            return;
+        }
+    }
 }
 
 /// Starts a background job and waits until it has ended.

@@ -93,6 +93,22 @@ impl Catalog {
         sums
     }
 
+    /// Returns the names of the tables and partitions on this node that reject writes because a transform, a
+    /// move or a restore has not finished. O(tables).
+    #[must_use]
+    pub fn write_locked_tables(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        self.each_table(|table| {
+            if table.is_write_locked() && table.copy().is_open() {
+                names.push(table.name());
+            }
+        });
+        // The local handle of a database that is stored elsewhere stays locked.
+        names.retain(|name| self.remote_group(name).is_none());
+        names.sort_unstable();
+        names
+    }
+
     /// Visits each table in arbitrary order. With thousands of tables, sorting would dominate the cost.
     fn each_table(&self, mut look: impl FnMut(&Table)) {
         self.databases().for_each(|(_, table)| look(table));
