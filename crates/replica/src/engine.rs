@@ -7,6 +7,7 @@ mod busy_poll;
 mod driver;
 mod fencing;
 mod full_disc;
+mod installing;
 mod membership;
 mod peer_activity;
 mod proposing;
@@ -48,6 +49,7 @@ use announcing::Announcement;
 pub(crate) use driver::Driver;
 use driver::{Runner, is_short};
 use fencing::Fence;
+use installing::Installing;
 use peer_activity::PeerActivity;
 use quiescence::Quiescence;
 use thrifty::Delayed;
@@ -147,7 +149,10 @@ pub(crate) struct Engine {
     /// Jobs to run on other threads; see [`Self::done`].
     pub(crate) jobs: Vec<Job>,
     writing: SnapshotState,
-    arrived: Option<Unpublished>,
+    /// The earliest tick for writing or publishing a local snapshot after a failure.
+    next_snapshot: u64,
+    /// Set while another member's snapshot waits for disk space.
+    installing: Option<Box<Installing>>,
     /// Set when the leader has just applied entries, which may unblock queued proposals.
     has_committed: bool,
     announcement: Announcement,
@@ -210,7 +215,8 @@ impl Engine {
             timed_term: 0,
             jobs: Vec::new(),
             writing: SnapshotState::None,
-            arrived: None,
+            next_snapshot: 0,
+            installing: None,
             has_committed: false,
             announcement: Announcement::default(),
             delayed: Delayed::default(),
@@ -234,6 +240,10 @@ impl Engine {
     }
 
     pub(crate) fn take(&mut self, input: Input) -> Result<(), GroupError> {
+        if let Some(installing) = &mut self.installing {
+            installing.defer(input);
+            return Ok(());
+        }
         if !matches!(input, Input::Frame(_) | Input::Parted(..) | Input::Resume) {
             self.stir();
         }
@@ -298,6 +308,9 @@ impl Engine {
     }
 
     pub(crate) fn tick(&mut self) -> Result<(), GroupError> {
+        if self.installing.is_some() {
+            return self.tick_installing();
+        }
         if !self.fence.is_closed {
             self.member.tick();
         }
@@ -324,9 +337,7 @@ impl Engine {
         for question in self.reads.ask_again(now_ms) {
             self.member.ask(question);
         }
-        if let Some(since_ms) = now_ms.checked_sub(self.around.timing.patience_ms()) {
-            self.fail_before(since_ms);
-        }
+        self.fail_overdue();
         self.look_for_leader();
         self.offer_sleep();
         Ok(())
@@ -337,6 +348,9 @@ impl Engine {
     /// # Errors
     /// An error that is fatal for this replica.
     pub(crate) fn work(&mut self) -> Result<(), GroupError> {
+        if self.installing.is_some() {
+            return Ok(());
+        }
         self.work_on(Runner::Thread)?;
         self.make_snapshot()
     }
@@ -425,13 +439,9 @@ impl Engine {
         }
     }
 
+    /// If the work has a snapshot, it must have been installed.
     fn carry_out(&mut self, work: Work) -> Result<(), GroupError> {
         let Work { snapshot, record, messages, committed, reads } = work;
-        if let Some(mark) = &snapshot {
-            self.install(mark, record.hard)?;
-            self.member.persisted(record.number, record.hard.term);
-            self.member.applied(mark.index);
-        }
         self.journal.append(&record)?;
         if snapshot.is_some() || !record.entries.is_empty() {
             *self.around.shared.last.lock() = self.member.log().last_entry();

@@ -32,3 +32,11 @@ pub enum GroupError {
     #[error("cannot start the Raft group: {0}")]
     Raft(#[from] raft::Error),
 }
+
+impl GroupError {
+    /// Whether a write failed because the disk is full. It can be repeated once there is space.
+    #[must_use]
+    pub fn is_disc_full(&self) -> bool {
+        matches!(self, Self::Disc(cause) if cause.is_full())
+    }
+}

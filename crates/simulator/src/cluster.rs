@@ -219,8 +219,10 @@ impl Cluster {
         let (node, name) = (&self.nodes[index], machine::name(index));
         note(&name, format_args!("process ended: {exit:?}"));
         node.machine.kill();
-        let has_failed = matches!(exit, Exit::Failed(_));
-        let is_disk_full = node.machine.disk.state.full.load(Relaxed) > 0;
+        let has_failed = matches!(exit, Exit::NotStarted(_) | Exit::Failed(_));
+        // A node needs space to create its data directory. Once started, it must wait for space.
+        let is_disk_full =
+            matches!(exit, Exit::NotStarted(_)) && node.machine.disk.state.full.load(Relaxed) > 0;
         if *exit == Exit::Left || (has_failed && node.may_leave.get() && !is_disk_full) {
             node.is_member.set(false);
             self.tables.iter().for_each(|table| table.note_departure(index, self.members().len()));

@@ -35,7 +35,9 @@ pub(crate) enum Exit {
     Stopped,
     /// It left the cluster.
     Left,
-    /// It failed to start, or stopped with an error.
+    /// It failed before it opened its listeners.
+    NotStarted(String),
+    /// It stopped with an error.
     Failed(String),
     /// The simulator killed it.
     Killed,
@@ -46,7 +48,7 @@ pub(crate) async fn main(launch: Launch, clocks: Arc<Clocks>, terminated: onesho
     let create = launch.create.clone();
     let node = match start(launch, clocks).await {
         Ok(node) => node,
-        Err(cause) => return Exit::Failed(cause.to_string()),
+        Err(cause) => return Exit::NotStarted(cause.to_string()),
     };
     if let Some(table) = create {
         tokio::spawn(create_table(node.catalog().clone(), table));

@@ -10,7 +10,7 @@ use mnemon_replica::{
 };
 use mnemon_store::{Replica as _, Store};
 use mnemon_table::schema::Placement;
-use mnemon_table::{Catalog, DATABASES};
+use mnemon_table::{Catalog, DATABASES, TableError};
 use tokio::sync::watch;
 
 use super::discovering::resolved;
@@ -26,7 +26,7 @@ use crate::disc::{Disc, random_uuid};
 
 /// Timeout for a join request.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(15);
-/// Delay between rounds of join requests.
+/// Delay between attempts to enter the cluster.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
 /// The state needed to enter the cluster.
@@ -85,7 +85,7 @@ impl Entering {
         self.peers.links().serve(service);
         match directory.membership() {
             Some(_) => {}
-            None if self.join.is_empty() => self.found(&mut directory, &store)?,
+            None if self.join.is_empty() => self.found(&mut directory, &store).await?,
             None => self.join(&mut directory, &store).await?,
         }
         self.serve(directory, store, clock).await
@@ -96,11 +96,34 @@ impl Entering {
         Member { number, node: self.peers.own().0, name, address }
     }
 
-    fn found(&self, directory: &mut GroupDirectory, store: &Store) -> Result<(), String> {
+    /// Repeats a write for as long as it fails because the disk is full.
+    async fn write_when_possible(
+        &self,
+        mut write: impl FnMut() -> Result<(), GroupError>,
+    ) -> Result<(), String> {
+        loop {
+            match write() {
+                Err(cause) if cause.is_disc_full() => self.wait_to_retry(cause.to_string()).await,
+                written => return written.map_err(text),
+            }
+        }
+    }
+
+    /// Reports why this node has not entered the cluster yet, and waits before the next attempt.
+    async fn wait_to_retry(&self, causes: String) {
+        let state = State::Entering(causes.clone());
+        if !causes.is_empty() && *self.tell.borrow() != state {
+            tracing::warn!(causes, "waiting to join the cluster");
+            announce(&self.tell, state);
+        }
+        tokio::time::sleep(ASK_EVERY).await;
+    }
+
+    async fn found(&self, directory: &mut GroupDirectory, store: &Store) -> Result<(), String> {
         let cluster = u128::from_be_bytes(random_uuid());
-        let own = self.own(1);
+        let members = [self.own(1)];
         self.peers.has_cluster.store(true, Ordering::SeqCst);
-        directory.found((cluster, 0), 1, &[own], store).map_err(text)?;
+        self.write_when_possible(|| directory.found((cluster, 0), 1, &members, store)).await?;
         tracing::info!("this node has founded a cluster");
         Ok(())
     }
@@ -110,13 +133,12 @@ impl Entering {
         // From now on, block local writes that the cluster's databases would shadow.
         let kept = self.catalog.await_databases();
         let request = encode(&Request::Join { node: self.own(0), kept });
-        let mut told = String::new();
         loop {
             let mut causes = Vec::new();
             let addresses = resolved(&self.peers, &self.join).await;
             if let Some(expected) = self.expect {
                 match is_founder(&self.peers, &self.join, expected).await {
-                    Ok(()) => return self.found(directory, store),
+                    Ok(()) => return self.found(directory, store).await,
                     Err(cause) => causes.push(cause),
                 }
             }
@@ -131,7 +153,7 @@ impl Entering {
                         Some(Reply::Joined { cluster, number, members }) => {
                             let membership = Membership { cluster, member: number };
                             self.peers.has_cluster.store(true, Ordering::SeqCst);
-                            directory.join(membership, &members, store).map_err(text)?;
+                            self.write_when_possible(|| directory.join(membership, &members, store)).await?;
                             tracing::info!(
                                 node = self.name,
                                 group = MAIN,
@@ -154,13 +176,7 @@ impl Entering {
                     Err(cause) => causes.push(cause.to_string()),
                 }
             }
-            let causes = causes.join("; ");
-            if causes != told {
-                tracing::warn!(causes, "waiting to join the cluster");
-                announce(&self.tell, State::Entering(causes.clone()));
-                told = causes;
-            }
-            tokio::time::sleep(ASK_EVERY).await;
+            self.wait_to_retry(causes.join("; ")).await;
         }
     }
 
@@ -218,8 +234,16 @@ impl Entering {
             return Ok(());
         }
         for number in 0..DATABASES {
-            let placed = self.catalog.place_table(&format!("db{number}"), self.copies.clone()).await;
-            placed.map_err(|cause| format!("cannot replicate db{number} to all nodes: {cause}"))?;
+            let name = format!("db{number}");
+            while let Err(cause) = self.catalog.place_table(&name, self.copies.clone()).await {
+                // A full disk causes both kinds of error. Placing a database twice is harmless.
+                let is_transient = cause.is_retryable() || matches!(cause, TableError::OutcomeUnknown(_));
+                let cause = format!("cannot replicate {name} to all nodes: {cause}");
+                if !is_transient || member.closed().is_some() {
+                    return Err(cause);
+                }
+                self.wait_to_retry(cause).await;
+            }
         }
         Ok(())
     }

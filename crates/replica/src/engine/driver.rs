@@ -71,8 +71,7 @@ enum Progress {
 }
 
 pub(super) fn is_short(work: &Work) -> bool {
-    work.snapshot.is_none()
-        && work.committed.iter().map(|entry| entry.data.len()).sum::<usize>() <= SHORT_BYTES
+    work.committed.iter().map(|entry| entry.data.len()).sum::<usize>() <= SHORT_BYTES
 }
 
 /// Catches panics of the Raft library, so that a violated invariant closes only this replica.
@@ -239,7 +238,7 @@ impl Driver {
         let Some(mut state) = self.state.try_lock() else { return Progress::LeftToThread };
         let State::Running(engine) = &mut *state else { return Progress::Ended };
         // A member that wakes up needs the thread to resume its ticks.
-        if engine.is_asleep() || engine.postponed.is_some() {
+        if engine.is_asleep() || engine.postponed.is_some() || engine.installing.is_some() {
             return Progress::LeftToThread;
         }
         let turn = guarded(|| {

@@ -205,7 +205,6 @@ impl Engine {
             && self.reads.is_idle()
             && self.waiting.is_empty()
             && self.jobs.is_empty()
-            && self.arrived.is_none()
             && matches!(self.writing, super::SnapshotState::None)
             && !self.member.log().is_snapshot_wanted()
             && !self.journal.is_syncing()

@@ -1,18 +1,20 @@
-//! Decides when a replica writes a snapshot, and installs snapshots received from other members.
+//! Decides when a replica writes a snapshot, and loads snapshots into the store.
+
+use std::fmt::Display;
 
 use super::membership::AWAY_AFTER;
 use super::{Engine, EngineContext, SnapshotState};
 use crate::directory::{SnapshotMeta, place};
 use crate::error::GroupError;
-use crate::log::SnapshotMark;
-use crate::snapshots::{Arrived, Done, Job, Writing};
-use crate::wire::HardStateRecord;
+use crate::snapshots::{Done, Job, Writing};
 
 /// A RAM group always retains a sixteenth of `snapshot_bytes`, which the next leader may need for a lagging
 /// member.
 const SHORT_LOG_SHARE: u64 = 16;
 /// Maximum log bytes that a RAM group retains for a member that is catching up.
 const LONGEST_LOG: u64 = 1 << 30;
+/// Ticks between attempts to write or publish a snapshot.
+const RETRY_TICKS: u64 = 20;
 
 impl Engine {
     /// Handles the result of a job.
@@ -32,34 +34,49 @@ impl Engine {
                         self.writing = SnapshotState::Written(from, snapshot);
                     }
                     (Ok(_), _) => {}
-                    (Err(cause), _) => {
-                        tracing::warn!(group = self.group(), %cause, "cannot write a snapshot of the replicated tables; the log is kept");
-                    }
+                    (Err(cause), _) => self.delay_snapshot(&cause),
                 }
             }
         }
     }
 
+    fn delay_snapshot(&mut self, cause: &dyn Display) {
+        self.next_snapshot = self.ticks + RETRY_TICKS;
+        tracing::warn!(group = self.group(), %cause, "cannot write a snapshot of the replicated tables; the log is kept");
+    }
+
+    /// Publishes a finished snapshot. On a full disk, it is kept for the next attempt.
+    fn publish_snapshot(&mut self) -> Result<(), GroupError> {
+        let SnapshotState::Written(from, snapshot) = &self.writing else { return Ok(()) };
+        if !self.journal.is_durable(*from) || self.ticks < self.next_snapshot {
+            return Ok(());
+        }
+        match self.journal.publish(snapshot, *from) {
+            Err(cause) if cause.is_disc_full() => {
+                self.delay_snapshot(&cause);
+                return Ok(());
+            }
+            published => published?,
+        }
+        self.around.shared.note_published();
+        self.base = snapshot.snapshot.clone();
+        self.writing = SnapshotState::None;
+        let unneeded = self.member.known_by_present();
+        self.member.log_mut().set_snapshot(self.base.mark(), unneeded);
+        Ok(())
+    }
+
     /// Publishes a finished snapshot, and starts one when the log has grown or a member needs it.
     pub(super) fn make_snapshot(&mut self) -> Result<(), GroupError> {
-        if let SnapshotState::Written(from, _) = &self.writing
-            && self.journal.is_durable(*from)
-            && let SnapshotState::Written(from, snapshot) =
-                std::mem::replace(&mut self.writing, SnapshotState::None)
-        {
-            self.journal.publish(&snapshot, from)?;
-            self.around.shared.note_published();
-            let unneeded = self.member.known_by_present();
-            self.member.log_mut().set_snapshot(snapshot.snapshot.mark(), unneeded);
-            self.base = snapshot.snapshot;
-        }
+        self.publish_snapshot()?;
         let index = self.around.shared.applied();
         let is_wanted = self.member.log().is_snapshot_wanted();
         if self.journal.is_in_ram() && !is_wanted {
             self.shorten_log(index);
         }
         let is_due = is_wanted || self.journal.written() >= self.around.timing.snapshot_bytes;
-        if !is_due || !matches!(self.writing, SnapshotState::None) || index <= self.base.index {
+        let may_start = matches!(self.writing, SnapshotState::None) && self.ticks >= self.next_snapshot;
+        if !is_due || !may_start || index <= self.base.index {
             return Ok(());
         }
         let Ok(term) = raft::Storage::term(self.member.log(), index) else { return Ok(()) };
@@ -100,52 +117,12 @@ impl Engine {
     }
 
     /// Frees the disk space of a snapshot that a RAM group wrote for a joining member.
-    fn remove_snapshot(&mut self) {
+    pub(super) fn remove_snapshot(&mut self) {
         self.base.index = 0;
         self.member.log_mut().forget_snapshot();
         if let Err(cause) = self.journal.remove_snapshot(&self.base) {
             tracing::warn!(%cause, "cannot delete a snapshot of RAM tables from disk");
         }
-    }
-
-    /// Passes a completely received snapshot to the Raft library.
-    pub(super) fn take_snapshot(&mut self, arrived: Arrived) -> Result<(), GroupError> {
-        if arrived.published != self.around.shared.published() || arrived.message.to != self.base.own {
-            // Either publishing another snapshot deleted its files, and it will be resent, or it was
-            // addressed to this node's previous member ID.
-            return Ok(());
-        }
-        if self.fence.blocks(arrived.message.from) {
-            return Ok(());
-        }
-        self.arrived = Some(arrived.snapshot);
-        self.member.step(*arrived.message);
-        while let Some(work) = self.member.work() {
-            self.carry_out(work)?;
-        }
-        // If it is still set, the library ignored it.
-        self.arrived = None;
-        Ok(())
-    }
-
-    /// Installs a snapshot received from another member.
-    pub(super) fn install(&mut self, mark: &SnapshotMark, hard: HardStateRecord) -> Result<(), GroupError> {
-        let arrived = self.arrived.take().filter(|arrived| arrived.snapshot.index == mark.index);
-        let mut arrived =
-            arrived.ok_or_else(|| GroupError::Damaged("a snapshot arrived without its tables".to_owned()))?;
-        (arrived.snapshot.own, arrived.snapshot.hard) = (self.base.own, hard);
-        arrived.snapshot.voters = mark.voters.clone();
-        // A local snapshot in progress belongs to the replaced log.
-        self.writing = SnapshotState::None;
-        self.journal.begin_again(&mut arrived)?;
-        self.around.shared.note_published();
-        self.base = arrived.snapshot;
-        self.load()?;
-        if self.journal.is_in_ram() {
-            self.remove_snapshot();
-        }
-        tracing::info!(group = self.group(), index = mark.index, "installed a snapshot from another node");
-        Ok(())
     }
 
     /// Loads the directory's snapshot into the store.

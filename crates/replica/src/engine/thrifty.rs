@@ -53,6 +53,11 @@ impl Engine {
 
     /// The time at which the next delayed frame or commit announcement is due.
     pub(super) fn next_send_ms(&self) -> Option<u64> {
-        self.delayed.due_ms.into_iter().chain(self.announcement.due_ms).min()
+        self.delayed
+            .due_ms
+            .into_iter()
+            .chain(self.announcement.due_ms)
+            .min()
+            .filter(|_| self.installing.is_none())
     }
 }

@@ -5,8 +5,9 @@ use std::sync::atomic::Ordering;
 use super::Engine;
 
 impl Engine {
-    /// Fails the requests that have been waiting since before `time_ms`.
-    pub(super) fn fail_before(&mut self, time_ms: u64) {
+    /// Fails the requests that have waited too long.
+    pub(super) fn fail_overdue(&mut self) {
+        let Some(time_ms) = self.now_ms().checked_sub(self.around.timing.patience_ms()) else { return };
         let shared = self.around.shared.clone();
         if self.reads.are_older_than(time_ms) || shared.proposals.lock().are_older_than(time_ms) {
             let missing = self.missing();
@@ -28,7 +29,8 @@ impl Engine {
                 Some(format!("{name} (for {} s)", unreachable_ms / 1000))
             })
             .collect();
-        if let Some(cause) = self.journal.lacks_room() {
+        let installing = self.installing.as_ref().and_then(|installing| installing.lacks_room.clone());
+        if let Some(cause) = installing.or_else(|| self.journal.lacks_room()) {
             return format!("the disk is full: {cause}; free space on it");
         }
         if voters.is_empty() {

@@ -1,0 +1,101 @@
+//! Installs a snapshot received from another member.
+//!
+//! The Raft library cannot take back a snapshot that it has accepted, and must not continue until the snapshot
+//! is durable. If the disk is full, the member therefore stalls: it sends and applies nothing, its requests time
+//! out, and it retries until there is space. To the other members, it looks like a paused process.
+
+use super::driver::Runner;
+use super::{Engine, FULL_DISC_TICKS, Input, SnapshotState};
+use crate::directory::Unpublished;
+use crate::error::GroupError;
+use crate::member::Work;
+use crate::snapshots::Arrived;
+
+/// A snapshot that the Raft library has accepted, but that is not published yet.
+pub(super) struct Installing {
+    snapshot: Unpublished,
+    work: Work,
+    /// The inputs to handle after the installation.
+    deferred: Vec<Input>,
+    /// Why the last attempt failed.
+    pub(super) lacks_room: Option<String>,
+}
+
+impl Installing {
+    /// Keeps an input for later, unless it may be lost like a message.
+    pub(super) fn defer(&mut self, input: Input) {
+        match input {
+            Input::Frame(_) | Input::Arrived(_) | Input::Look | Input::Resume => {}
+            _ => self.deferred.push(input),
+        }
+    }
+}
+
+impl Engine {
+    /// Passes a completely received snapshot to the Raft library, and installs it if the library accepts it.
+    pub(super) fn take_snapshot(&mut self, arrived: Arrived) -> Result<(), GroupError> {
+        let Arrived { mut snapshot, message, published } = arrived;
+        if published != self.around.shared.published() || message.to != self.base.own {
+            // Either publishing another snapshot deleted its files, and it will be resent, or it was
+            // addressed to this node's previous member ID.
+            return Ok(());
+        }
+        if self.fence.blocks(message.from) {
+            return Ok(());
+        }
+        // These entries precede the snapshot.
+        self.apply_committed(Runner::Thread)?;
+        self.member.step(*message);
+        self.end_lease_of_follower();
+        let Some(work) = self.member.work() else { return Ok(()) };
+        let Some(mark) = &work.snapshot else { return self.carry_out(work) };
+        let meta = &mut snapshot.snapshot;
+        if meta.index != mark.index {
+            return Err(GroupError::Damaged("a snapshot arrived without its tables".to_owned()));
+        }
+        (meta.own, meta.hard, meta.voters) = (self.base.own, work.record.hard, mark.voters.clone());
+        // A local snapshot in progress belongs to the replaced log.
+        self.writing = SnapshotState::None;
+        self.install(Box::new(Installing { snapshot, work, deferred: Vec::new(), lacks_room: None }))
+    }
+
+    /// The tick of a stalled member.
+    pub(super) fn tick_installing(&mut self) -> Result<(), GroupError> {
+        self.ticks += 1;
+        // Only recorded reads can time out. Their requests are sent after the installation.
+        let readers = if self.reads.has_begun() { self.around.shared.take_readers() } else { Vec::new() };
+        if !readers.is_empty() {
+            self.reads.ask(readers, self.now_ms());
+        }
+        self.fail_overdue();
+        let is_due = self.ticks.is_multiple_of(FULL_DISC_TICKS);
+        self.installing.take_if(|_| is_due).map_or(Ok(()), |installing| self.install(installing))
+    }
+
+    /// Publishes and loads the snapshot, or stalls the member if the disk is full.
+    fn install(&mut self, mut installing: Box<Installing>) -> Result<(), GroupError> {
+        let (group, index) = (self.group(), installing.snapshot.snapshot.index);
+        match self.journal.begin_again(&mut installing.snapshot) {
+            Err(cause) if cause.is_disc_full() => {
+                if installing.lacks_room.replace(cause.to_string()).is_none() {
+                    tracing::warn!(group, %cause, "cannot install a snapshot from another node; waiting for disk space");
+                }
+                self.installing = Some(installing);
+                return Ok(());
+            }
+            published => published?,
+        }
+        let Installing { snapshot, work, deferred, .. } = *installing;
+        self.around.shared.note_published();
+        self.base = snapshot.snapshot;
+        self.load()?;
+        if self.journal.is_in_ram() {
+            self.remove_snapshot();
+        }
+        tracing::info!(group, index, "installed a snapshot from another node");
+        self.member.persisted(work.record.number, work.record.hard.term);
+        self.member.applied(index);
+        self.carry_out(work)?;
+        deferred.into_iter().try_for_each(|input| self.take(input))
+    }
+}
