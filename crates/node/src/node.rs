@@ -75,37 +75,50 @@ impl Node {
         let default = settings.default_storage.is_on_disc().then_some(settings.default_durability);
         let bytes = DiscBytes { checkpoint: settings.checkpoint_bytes, cache: settings.disc_cache_bytes };
         let (catalog, disc) = open_tables(data.clone(), settings.clock, default, bytes).await?;
-        let directory = data.as_deref();
-        let backups = NodeBackups::open(catalog.clone(), &name, &settings.backups, directory, disc.clone());
-        let mut backups = backups.await?;
-        let mut cluster = match data.as_ref().zip(disc.as_ref()) {
-            Some((data, disc)) => {
-                Cluster::start(settings.cluster, &name, data, settings.checkpoint_bytes, disc).await?
+        let last_handle = disc.clone();
+        let assemble = async move {
+            let directory = data.as_deref();
+            let backups =
+                NodeBackups::open(catalog.clone(), &name, &settings.backups, directory, disc.clone());
+            let mut backups = backups.await?;
+            let mut cluster = match data.as_ref().zip(disc.as_ref()) {
+                Some((data, disc)) => {
+                    Cluster::start(settings.cluster, &name, data, settings.checkpoint_bytes, disc).await?
+                }
+                None => None,
+            };
+            let system = System::new()?;
+            let processes = processes_of(&name, &system, cluster.as_mut());
+            let base = Base {
+                name,
+                data,
+                catalog,
+                disc,
+                backups: backups.backups().clone(),
+                backup_every: settings.backups.every(),
+                system,
+                processes,
+            };
+            let (tables, heartbeats) = maintenance::child(&base.catalog, settings.maintenance_interval);
+            let servers = Servers::open(settings.servers, &base, cluster.as_mut(), heartbeats).await?;
+            let (operators, others) = servers.children();
+            // Stopped in reverse.
+            let parts =
+                operators.into_iter().chain(base.disc.as_ref().map(disc_processes::child)).chain([tables]);
+            let tree = Tree::start(&base.system, parts.chain(others).collect()).await?;
+            servers.watch(&tree);
+            backups.start_schedule(&settings.backups, base.disc.clone());
+            Ok::<_, NodeError>(Self { base, servers, tree, backups, cluster })
+        };
+        let node = match assemble.await {
+            Ok(node) => node,
+            Err(cause) => {
+                // Dropping the last handle waits for the log's threads.
+                drop(mnemon_platform::spawn_blocking(move || drop(last_handle)).await);
+                return Err(cause);
             }
-            None => None,
         };
-        let system = System::new()?;
-        let processes = processes_of(&name, &system, cluster.as_mut());
-        let base = Base {
-            name,
-            data,
-            catalog,
-            disc,
-            backups: backups.backups().clone(),
-            backup_every: settings.backups.every(),
-            system,
-            processes,
-        };
-        let (tables, heartbeats) = maintenance::child(&base.catalog, settings.maintenance_interval);
-        let servers = Servers::open(settings.servers, &base, cluster.as_mut(), heartbeats).await?;
-        let (operators, others) = servers.children();
-        // Stopped in reverse.
-        let parts =
-            operators.into_iter().chain(base.disc.as_ref().map(disc_processes::child)).chain([tables]);
-        let tree = Tree::start(&base.system, parts.chain(others).collect()).await?;
-        servers.watch(&tree);
-        backups.start_schedule(&settings.backups, base.disc.clone());
-        let node = Self { base, servers, tree, backups, cluster };
+        drop(last_handle);
         node.servers.log_start(node.name());
         if !settings.load_in_background
             && let Err(cause) = node.loaded().await
