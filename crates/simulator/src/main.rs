@@ -65,6 +65,11 @@ enum Command {
         /// A seed, or a file with a scenario.
         scenario: String,
     },
+    /// Prints the scenario of a seed as JSON, for editing.
+    Print {
+        /// The seed.
+        seed: u64,
+    },
     /// Shrinks a failing scenario, prints its timeline and saves it.
     Reduce {
         /// A seed, or a file with a scenario.
@@ -124,6 +129,10 @@ fn execute(Arguments { command, jobs, verbose, no_reduce }: Arguments) -> Result
             let scenario = load(&scenario)?;
             return Ok(show(&scenario, &runner.run(&scenario)));
         }
+        Command::Print { seed } => {
+            println!("{}", serde_json::to_string_pretty(&Scenario::from_seed(seed))?);
+            return Ok(true);
+        }
         Command::Reduce { scenario } => {
             let scenario = load(&scenario)?;
             let report = runner.run(&scenario);
@@ -177,7 +186,7 @@ fn reduce(runner: &Runner, scenario: Scenario, report: Report) -> Result<bool> {
     let file: PathBuf = runner.binary.with_file_name(format!("scenario-{}.json", scenario.seed));
     println!("reducing the scenario of seed {}", scenario.seed);
     let (scenario, report) = runner.reduce(scenario, report);
-    std::fs::write(&file, serde_json::to_string(&scenario)? + "\n")?;
+    std::fs::write(&file, serde_json::to_string_pretty(&scenario)? + "\n")?;
     show(&scenario, &report);
     println!("replay it with: just sim-replay {}", file.display());
     Ok(false)

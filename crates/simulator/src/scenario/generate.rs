@@ -103,7 +103,7 @@ fn settings(nodes: usize, random: &mut Random) -> Settings {
         start_together: random.chance(50),
         create_at_start: random.chance(30),
         think_ms: random.pick(&[60, 150, 150, 300, 1_500]) * nodes as u64,
-        burst_ms: random.pick(&[0, 200, 400, 400]),
+        burst_ms: random.pick(&[0, 200, 400, 400, 1_000]),
         initial_rows,
         row_bytes,
     }
@@ -226,7 +226,7 @@ pub(super) fn duration_ms(fault: &Fault, random: &mut Random) -> u64 {
 
 /// Most operations have only a few steps, so early ones are more likely.
 fn step(random: &mut Random) -> u64 {
-    let limit = random.pick(&[8, 20, 20, 60]);
+    let limit = random.pick(&[10, 30, 30, 60]);
     random.below(limit)
 }
 
