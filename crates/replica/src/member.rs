@@ -326,7 +326,12 @@ impl Member {
             return None;
         }
         let mut ready = self.node.ready();
-        let (now, later) = (ready.take_messages(), ready.take_persisted_messages());
+        let (mut now, mut later) = (ready.take_messages(), ready.take_persisted_messages());
+        // A former leader would relay read and transfer requests in another member's name, which the new
+        // leader rejects. The member repeats its request.
+        for messages in [&mut now, &mut later] {
+            messages.retain(|message| message.from == self.node.raft.id);
+        }
         let (entries, committed) = (ready.take_entries(), ready.take_committed_entries());
         let number = ready.number();
         let reads = ready.take_read_states().into_iter().map(|read| (read.index, read.request_ctx)).collect();

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tracing::field::Field;
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
+use crate::invariants::no_crashes;
 use crate::machine;
 use crate::report::{Report, Violation};
 
@@ -131,7 +132,8 @@ impl Subscriber for NodeLogs {
             };
         });
         let node = STATE.lock().node;
-        note(&node.map(machine::name).unwrap_or_default(), line);
+        note(&node.map(machine::name).unwrap_or_default(), &line);
+        no_crashes::check_log(&line);
     }
 
     fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {

@@ -1,4 +1,5 @@
-//! No task panics, and no node stops making progress. `cluster.rs` reports nodes that exit with an error.
+//! No task panics, and no node stops making progress or sends an invalid message. `cluster.rs` reports nodes that
+//! exit with an error.
 
 use std::backtrace::Backtrace;
 use std::time::Duration;
@@ -27,4 +28,11 @@ pub(crate) fn watch() {
             }
         }
     });
+}
+
+/// The simulated network corrupts nothing, so an invalid message is a fault of its sender.
+pub(crate) fn check_log(line: &str) {
+    if line.starts_with("WARN dropped an invalid message") {
+        Invariant::NoCrashes.violated(None, line.to_owned());
+    }
 }
