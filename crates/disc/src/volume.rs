@@ -37,7 +37,7 @@ pub trait Volume {
     /// `NotFound` or any other operating system error.
     fn read(&self, file: &Path) -> io::Result<Box<dyn Read + Send>>;
 
-    /// Whether a directory exists.
+    /// Whether a directory may exist. An I/O error does not prove that it is absent.
     fn exists(&self, directory: &Path) -> bool;
 
     /// Removes a directory and everything in it.
@@ -83,7 +83,7 @@ impl Volume for FileSystem {
     }
 
     fn exists(&self, directory: &Path) -> bool {
-        directory.exists()
+        directory.try_exists().unwrap_or(true)
     }
 
     fn remove(&self, directory: &Path) -> io::Result<()> {

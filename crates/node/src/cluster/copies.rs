@@ -1,8 +1,9 @@
 //! This node's replicas of the Raft groups, by group number.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use mnemon_cluster::NodeId;
 use mnemon_disc::volume;
@@ -23,6 +24,8 @@ pub(crate) struct Copies {
     pub(super) unreadable: RwLock<BTreeSet<u32>>,
     /// The disk groups whose directory is empty because this node has not joined them yet.
     pub(super) joining: RwLock<BTreeSet<u32>>,
+    /// Incremented before a group's directory is deleted. It starts at a random value, so a restart changes it too.
+    pub(super) deletions: AtomicU64,
     is_closed: AtomicBool,
 }
 
@@ -35,6 +38,7 @@ impl Copies {
             copies: RwLock::default(),
             unreadable: RwLock::default(),
             joining: RwLock::default(),
+            deletions: AtomicU64::new(RandomState::new().hash_one(())),
             is_closed: AtomicBool::new(false),
         }
     }
@@ -48,9 +52,11 @@ impl Copies {
         volume::current().exists(&self.directory(group))
     }
 
-    /// Whether this node may have rows of a disk group, even if the replica is not open.
-    pub(super) fn has_replica(&self, group: u32) -> bool {
-        self.has_directory(group) && !self.joining.read().contains(&group)
+    /// Returns `None` if this node may have rows of a disk group, even if the replica is not open. If two calls
+    /// return the same number, it had no rows at any time between them.
+    pub(super) fn absence(&self, group: u32) -> Option<u64> {
+        let has_replica = self.has_directory(group) && !self.joining.read().contains(&group);
+        (!has_replica).then(|| self.deletions.load(Ordering::SeqCst))
     }
 
     pub(super) fn get(&self, group: u32) -> Option<GroupCopy> {

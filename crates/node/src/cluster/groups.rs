@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mnemon_cluster::NodeId;
@@ -257,6 +258,7 @@ impl GroupController {
 
     pub(super) async fn remove_directory(&self, group: u32) -> Result<(), String> {
         let path = self.copies.directory(group);
+        self.copies.deletions.fetch_add(1, Ordering::SeqCst);
         let removed = mnemon_platform::spawn_blocking(move || volume::current().remove(&path)).await;
         removed.map_err(|stopped| stopped.to_string())?.map_err(|cause| cause.to_string())
     }

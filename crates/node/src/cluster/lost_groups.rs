@@ -6,7 +6,7 @@
 //! Invariant: a founded disk group without a replica never gets one again, so the decision is still correct if it is applied late.
 
 use mnemon_cluster::NodeId;
-use mnemon_replica::{Placed, RaftReplica};
+use mnemon_replica::{Member, Placed, RaftReplica};
 use mnemon_store::Replica as _;
 
 use super::groups::GroupController;
@@ -22,22 +22,15 @@ impl GroupController {
         group: u32,
         placed: &Placed,
     ) -> Result<bool, String> {
-        let (members, request) = (self.copies.members(), encode(&Request::HasReplica { group }));
-        let others =
-            members.iter().map(|member| NodeId(member.node)).filter(|node| *node != self.peers.own());
-        if !others.clone().all(|node| self.peers.can_reach(node)) {
+        // The replies of one round are from different times, so moving rows could evade them. If a second round gets the same replies, no member
+        // had a replica when the main group was read.
+        let members = main.status().borrow().members.clone();
+        let Some(first_round) = self.absences(group, &members).await else { return Ok(false) };
+        main.read().await.map_err(|cause| cause.to_string())?;
+        if main.groups().borrow().get(&group) != Some(placed) || main.status().borrow().members != members {
             return Ok(false);
         }
-        for node in others {
-            let asked = self.peers.links().call(node, request.clone(), ANSWER_WITHIN).await;
-            if !matches!(asked.ok().as_deref().and_then(decode), Some(Reply::NoCopy)) {
-                return Ok(false);
-            }
-        }
-        // The replies are from different times. While this node is assigned and has no replica, another replica is deleted only after an
-        // exclusion, so the rows cannot have evaded the requests unless the placement or the members have changed.
-        main.read().await.map_err(|cause| cause.to_string())?;
-        if main.groups().borrow().get(&group) != Some(placed) || self.copies.members() != members {
+        if self.absences(group, &members).await != Some(first_round) {
             return Ok(false);
         }
         main.place_group(group, Vec::new(), placed.copies).await.map_err(|cause| cause.to_string())?;
@@ -48,5 +41,21 @@ impl GroupController {
             "all replicas of these tables are lost; drop the tables or restore them from a backup"
         );
         Ok(true)
+    }
+
+    /// The [absence](super::copies::Copies::absence) that each other member reports, or `None` if one may have a replica.
+    async fn absences(&self, group: u32, members: &[Member]) -> Option<Vec<u64>> {
+        let others =
+            members.iter().map(|member| NodeId(member.node)).filter(|node| *node != self.peers.own());
+        if !others.clone().all(|node| self.peers.can_reach(node)) {
+            return None;
+        }
+        let (request, mut absences) = (encode(&Request::HasReplica { group }), Vec::new());
+        for node in others {
+            let reply = self.peers.links().call(node, request.clone(), ANSWER_WITHIN).await.ok()?;
+            let Reply::Absent(absence) = decode(&reply)? else { return None };
+            absences.push(absence);
+        }
+        Some(absences)
     }
 }

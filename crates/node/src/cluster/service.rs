@@ -145,6 +145,8 @@ pub(super) enum Reply {
     ClientPort(Option<u16>),
     /// The reply to a probe.
     Replica(ReplicaState),
+    /// The node has no rows of the disk group. The number changes whenever it deletes a replica or restarts.
+    Absent(u64),
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
@@ -222,8 +224,9 @@ impl Handler for Service {
                     peers.stopping.add(from.node);
                     Reply::Taken
                 }
-                Some(Request::HasReplica { group }) if copies.has_replica(group) => Reply::Member,
-                Some(Request::HasReplica { .. }) => Reply::NoCopy,
+                Some(Request::HasReplica { group }) => {
+                    copies.absence(group).map_or(Reply::Member, Reply::Absent)
+                }
                 Some(Request::ClientPort) => Reply::ClientPort(peers.client_ports.own.get().copied()),
                 Some(Request::Eventual(message)) => eventual::answer(&peers, from.node, message).await,
                 Some(Request::Partition(request)) => request.answer(&peers).await,
