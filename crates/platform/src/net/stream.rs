@@ -80,6 +80,10 @@ impl TcpStream {
     /// # Errors
     /// `WouldBlock`, or any network error.
     pub fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if let Some(socket) = self.socket() {
+            // Unlike `poll_write`, this works when the task has used up its cooperative budget.
+            return socket.try_write(bytes);
+        }
         match Pin::new(self).poll_write(&mut Context::from_waker(Waker::noop()), bytes) {
             Poll::Ready(written) => written,
             Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
