@@ -3,7 +3,6 @@
 //! Invariants: a file named by a client is inside the backup directory. An operation continues if its caller is dropped. A
 //! stopping node waits for operations that change tables and cancels the rest.
 
-use std::future::Future;
 use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

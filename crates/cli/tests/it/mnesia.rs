@@ -287,7 +287,8 @@ fn a_million_records_arrive_whole() {
         println!("skipped: there is no Erlang");
         return;
     };
-    let began = SystemClock.monotonic().expect("the system has such a clock");
+    let now = || SystemClock.monotonic().expect("the system has such a clock");
+    let began = now();
     let mut command = binary();
     command.args(import(&file, &["--skip-unsupported", "--connect", &node.http()]));
     let running = Running::spawn(&mut command);
@@ -296,11 +297,11 @@ fn a_million_records_arrive_whole() {
     while let Some(bytes) = highest_bytes(&status) {
         most_bytes = bytes.max(most_bytes);
         running.hears_nothing_for(20);
-        assert!(began.elapsed().as_secs() < 300, "it takes too long");
+        assert!((now() - began).as_secs() < 300, "it takes too long");
     }
     let (status, log) = running.end();
     assert_eq!(status.code(), Some(0), "{log}");
-    let took = began.elapsed();
+    let took = now() - began;
     let length = file.metadata().expect("it is there").len();
     println!("{length} bytes in {took:?}, {most_bytes} bytes of memory at most");
     assert!(most_bytes < MEMORY_BYTES && most_bytes < length, "{most_bytes} bytes of memory for {length}");

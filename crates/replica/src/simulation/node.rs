@@ -86,7 +86,7 @@ impl Running {
     }
 
     pub(super) fn work(&mut self) {
-        while let Ok(input) = self.inbox.try_recv() {
+        for input in self.inbox.try_iter() {
             self.engine.take(input).unwrap();
         }
         self.engine.work().unwrap();
