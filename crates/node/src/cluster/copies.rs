@@ -13,6 +13,8 @@ use super::group_links::{GroupCopy, MAIN};
 
 /// The subdirectory of the cluster directory that holds the groups.
 const DIRECTORY: &str = "groups";
+/// The subdirectory of the cluster directory whose existence records that this node has requested its removal.
+const LEAVING: &str = "leaving";
 
 /// This node's replicas of all groups, including the main group.
 pub(crate) struct Copies {
@@ -41,6 +43,11 @@ impl Copies {
 
     pub(super) fn directory(&self, group: u32) -> PathBuf {
         self.place.join(group.to_string())
+    }
+
+    /// The marker of a requested removal, which may be committed even after the leave has failed or the node has restarted.
+    pub(super) fn leave_marker(&self) -> PathBuf {
+        self.place.with_file_name(LEAVING)
     }
 
     /// Whether this node stores data for a group, even if the replica is not open.

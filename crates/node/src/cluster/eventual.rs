@@ -54,7 +54,7 @@ pub(super) struct EventualReplicas {
     /// The time and the other members are known.
     is_started: AtomicBool,
     is_stopping: AtomicBool,
-    /// A leave has reached the point of asking for this node's removal, which may be committed even if the leave has failed.
+    /// A leave has reached the point of asking for this node's removal, which may be committed even if the leave has failed. It may have been in an earlier run.
     has_requested_removal: AtomicBool,
     everywhere: Arc<EventualReplica>,
     /// By group.
@@ -75,7 +75,13 @@ fn new_replica(
 
 impl EventualReplicas {
     /// Creates the replica for unpartitioned tables and registers it with the catalog.
-    pub(super) fn new(catalog: &Catalog, member: u64, name: String, clock: Arc<GroupClock>) -> Self {
+    pub(super) fn new(
+        catalog: &Catalog,
+        member: u64,
+        name: String,
+        clock: Arc<GroupClock>,
+        has_requested_removal: bool,
+    ) -> Self {
         let everywhere = new_replica(catalog, (member, &name), &clock);
         catalog.add_eventual(everywhere.clone());
         Self {
@@ -84,7 +90,7 @@ impl EventualReplicas {
             clock,
             is_started: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
-            has_requested_removal: AtomicBool::new(false),
+            has_requested_removal: AtomicBool::new(has_requested_removal),
             everywhere,
             partitions: Mutex::default(),
             refused: Mutex::default(),
@@ -165,13 +171,12 @@ impl GroupController {
         let until = Instant::now() + TELL_ALL_WITHIN;
         while lags_everywhere() || partitions.iter().any(lags_in) {
             if Instant::now() >= until {
-                return tracing::warn!(
-                    "not all nodes have confirmed this node's last writes to eventual tables"
-                );
+                tracing::warn!("not all nodes have confirmed this node's last writes to eventual tables");
+                break;
             }
             sleep(PAUSE / 20).await;
         }
-        if !everywhere.lagging().is_empty() {
+        if !everywhere.lagging().is_empty() || !replicas.is_started.load(Ordering::SeqCst) {
             // After a failed leave, the members may have removed this node without its noticing.
             let members = self.copies.members();
             drop(timeout(TELL_ALL_WITHIN, hand_over_after_removal(&self.peers, &members)).await);

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mnemon_cluster::ClusterError;
+use mnemon_disc::volume;
 use mnemon_replica::{
     GroupClock, GroupDirectory, GroupError, Member, Membership, RaftReplica, Setup, Timing,
 };
@@ -209,6 +210,7 @@ impl Entering {
             member.membership().member,
             self.name.clone(),
             clock,
+            volume::current().exists(&self.controller.copies.leave_marker()),
         ));
         self.controller.copies.insert(GroupCopy { member: member.clone(), links });
         blocking(move || opening.start()).await?;

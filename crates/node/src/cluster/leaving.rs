@@ -43,6 +43,7 @@ fn not_ready(cause: NotReady) -> Failure {
             "MOVING",
             format!("eventual tables are still loading on {}; retry shortly", nodes.join(", ")),
         ),
+        NotReady::Unrecorded(cause) => refused("ERR", format!("this node is still a member: {cause}")),
         NotReady::Unconfirmed(nodes) => {
             let message = format!(
                 "this node is still a member: its writes to eventual tables are not confirmed by {}. Check that those nodes are up, then retry",

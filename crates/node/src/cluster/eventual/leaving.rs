@@ -2,12 +2,14 @@
 //!
 //! The node asks for its removal only while its writes are paused and the remaining nodes have confirmed them. If the leave fails, writes
 //! resume. A removal that was requested may still be committed later; the node then hands over the writes that it has accepted since.
+//! A marker on disk records the request, so that this also holds after a restart.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mnemon_cluster::NodeId;
+use mnemon_disc::volume;
 use mnemon_eventual::{EventualReplica, HandOver, WritePause};
 use mnemon_replica::Member;
 use tokio::task::JoinSet;
@@ -16,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::partitions::send_all;
 use super::{EventualReplicas, PAUSE, TELL_ALL_WITHIN};
 use crate::cluster::groups::GroupController;
+use crate::cluster::joining::blocking;
 use crate::cluster::peers::Peers;
 use crate::cluster::service::{Reply, Request, decode, encode};
 
@@ -32,6 +35,8 @@ pub(in crate::cluster) enum NotReady {
     Partitions(usize),
     /// These nodes have not confirmed this node's writes.
     Unconfirmed(Vec<String>),
+    /// The request cannot be recorded on disk, for this reason.
+    Unrecorded(String),
 }
 
 /// Proof that the remaining nodes have all writes of this node. Writes resume when it is dropped.
@@ -79,6 +84,12 @@ impl GroupController {
                 missing = self.lacking_rows(replicas).await;
             }
             if missing.is_empty() {
+                // Without eventual tables, a failed disk must not keep the node from leaving.
+                if let Err(cause) = self.record_leave().await
+                    && replica.is_used()
+                {
+                    return Err(NotReady::Unrecorded(cause));
+                }
                 replicas.has_requested_removal.store(true, Ordering::SeqCst);
                 return Ok(HandedOver { replica, _pause: pause });
             }
@@ -87,6 +98,11 @@ impl GroupController {
             }
             sleep(PAUSE / 20).await;
         }
+    }
+
+    async fn record_leave(&self) -> Result<(), String> {
+        let marker = self.copies.leave_marker();
+        blocking(move || Ok(volume::current().open(&marker).map(drop)?)).await
     }
 
     /// The other members that have eventual tables: those that can confirm writes now, and the rest.
