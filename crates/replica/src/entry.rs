@@ -71,13 +71,26 @@ pub(crate) enum Body<'a> {
     Zone(String),
     /// A conditional schema change.
     Guarded(GuardedChange),
+    /// Releases the proposer's reservation of `name`, if it was made after the entry `as_of`.
+    Withdraw {
+        name: String,
+        as_of: u64,
+    },
+    /// Like `Group`, but cancelled if a table was created after the entry `as_of`.
+    GroupAsOf {
+        change: GroupChange,
+        as_of: u64,
+    },
 }
 
 impl Body<'_> {
     /// Whether this undoes an earlier step. Such a proposal is accepted even when the disk is full, because
     /// its author does not retry.
     pub(crate) fn is_rollback(&self) -> bool {
-        matches!(self, Self::Guarded(GuardedChange::Unfence { .. } | GuardedChange::Release(_)))
+        matches!(
+            self,
+            Self::Guarded(GuardedChange::Unfence { .. } | GuardedChange::Release(_)) | Self::Withdraw { .. }
+        )
     }
 }
 

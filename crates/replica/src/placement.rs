@@ -306,11 +306,35 @@ impl RaftReplica {
         self.group_answer(GroupChange::Place { group, nodes, copies })
     }
 
+    /// Like [`place_group`](Self::place_group), for a caller that has checked the group's tables at the log index `as_of`.
+    ///
+    /// # Errors
+    /// As `place_group`; `Cancelled` if any table has been created or reserved since.
+    pub fn place_group_as_of(
+        &self,
+        group: u32,
+        nodes: Vec<u128>,
+        copies: Option<u16>,
+        as_of: u64,
+    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+        self.propose_for_group(&Body::GroupAsOf {
+            change: GroupChange::Place { group, nodes, copies },
+            as_of,
+        })
+    }
+
     fn group_answer(
         &self,
         change: GroupChange,
     ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
-        let proposed = self.propose(self.applied(), &Body::Group(change));
+        self.propose_for_group(&Body::Group(change))
+    }
+
+    fn propose_for_group(
+        &self,
+        body: &Body<'_>,
+    ) -> impl Future<Output = Result<u32, StoreError>> + Send + use<> {
+        let proposed = self.propose(self.applied(), body);
         async move {
             match proposed?.await {
                 Ok(Answer::Group(answer)) => answer,

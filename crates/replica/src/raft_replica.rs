@@ -48,6 +48,28 @@ pub(crate) struct Running {
     pub(crate) workers: Option<Workers>,
 }
 
+impl Shared {
+    /// Queues a proposal. The caller must wake the engine.
+    pub(crate) fn queue(
+        &self,
+        made_at: u64,
+        body: &Body<'_>,
+    ) -> Result<oneshot::Receiver<Answer>, StoreError> {
+        if self.is_full.load(Ordering::Relaxed)
+            && !body.is_rollback()
+            && let Some(cause) = self.full.lock().clone()
+        {
+            return Err(StoreError::DiscFull(cause));
+        }
+        let body = encode(body)?;
+        if body.len() > LONGEST_PROPOSAL {
+            return Err(StoreError::TooLarge { bytes: body.len(), limit: LONGEST_PROPOSAL });
+        }
+        let now_ms = self.store.monotonic_ms();
+        self.proposals.lock().add(made_at, body, now_ms).ok_or(StoreError::Closed)
+    }
+}
+
 impl RaftReplica {
     /// Handles a frame from another member. An invalid frame is dropped as if it were lost.
     pub fn receive(&self, from: u64, frame: &[u8]) {
@@ -266,18 +288,7 @@ impl RaftReplica {
         made_at: u64,
         body: &Body<'_>,
     ) -> Result<oneshot::Receiver<Answer>, StoreError> {
-        if self.shared.is_full.load(Ordering::Relaxed)
-            && !body.is_rollback()
-            && let Some(cause) = self.shared.full.lock().clone()
-        {
-            return Err(StoreError::DiscFull(cause));
-        }
-        let body = encode(body)?;
-        if body.len() > LONGEST_PROPOSAL {
-            return Err(StoreError::TooLarge { bytes: body.len(), limit: LONGEST_PROPOSAL });
-        }
-        let now_ms = self.shared.store.monotonic_ms();
-        let answer = self.shared.proposals.lock().add(made_at, body, now_ms).ok_or(StoreError::Closed)?;
+        let answer = self.shared.queue(made_at, body)?;
         self.tell(Input::Look);
         Ok(answer)
     }

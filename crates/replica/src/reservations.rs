@@ -5,15 +5,18 @@ use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
+use mnemon_platform::channel::Sender;
 use mnemon_store::{
     CommitResult, Fence, Group, GuardedChange, Holders, NewTable, Occupied, Replica, StoreError, TableId,
 };
 
 use crate::acknowledgements::copied;
+use crate::engine::Input;
 use crate::entry::Body;
 use crate::members::Member;
 use crate::proposals::Answer;
 use crate::raft_replica::{RaftReplica, ended};
+use crate::shared::Shared;
 
 /// Timeout for the other members' confirmations.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -21,6 +24,26 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// How long a member must be unreachable before the leader aborts its move.
 const ABORT_AFTER_MS: u64 = 2_000;
+
+/// Withdraws a request for a reservation when dropped. Without the reply, the caller has no table ID and cannot release the name itself.
+struct Withdrawal<'a> {
+    shared: &'a Shared,
+    inbox: &'a Sender<Input>,
+    /// `None` once the reply has arrived.
+    name: Option<String>,
+    /// The applied index before the request.
+    as_of: u64,
+}
+
+impl Drop for Withdrawal<'_> {
+    fn drop(&mut self) {
+        if let Some(name) = self.name.take() {
+            // This is ordered after the request. If the replica has closed, its next start releases the name.
+            drop(self.shared.queue(self.as_of, &Body::Withdraw { name, as_of: self.as_of }));
+            drop(self.inbox.send(Input::Look));
+        }
+    }
+}
 
 impl Group for RaftReplica {
     fn holders(&self) -> Holders {
@@ -34,16 +57,22 @@ impl Group for RaftReplica {
     }
 
     fn reserve_table(&self, table: NewTable) -> CommitResult<Result<TableId, StoreError>> {
-        match self.propose(self.applied(), &Body::Table(table)) {
-            Ok(answer) => CommitResult::Later(Box::pin(async move {
-                match answer.await {
-                    Ok(Answer::Table(answer)) => answer,
-                    Ok(Answer::Failed(cause)) => Err(cause),
-                    _ => Err(ended()),
+        let (shared, inbox) = (self.shared.clone(), self.inbox.clone());
+        CommitResult::Later(Box::pin(async move {
+            let _turn = shared.reserving.lock().await;
+            let (name, as_of) = (table.name.clone(), shared.applied());
+            let answer = shared.queue(as_of, &Body::Table(table))?;
+            drop(inbox.send(Input::Look));
+            let mut withdrawal = Withdrawal { shared: &shared, inbox: &inbox, name: Some(name), as_of };
+            match answer.await {
+                Ok(Answer::Table(answer)) => {
+                    withdrawal.name = None;
+                    answer
                 }
-            })),
-            Err(refused) => CommitResult::Ready(Err(refused)),
-        }
+                Ok(Answer::Failed(cause)) => Err(cause),
+                _ => Err(ended()),
+            }
+        }))
     }
 
     fn vacated(

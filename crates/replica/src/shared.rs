@@ -41,6 +41,8 @@ pub(crate) struct Shared {
     pub(crate) refused: AtomicU64,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) reserved: watch::Sender<BTreeMap<TableId, Reservation>>,
+    /// Held while this replica requests a reservation, so that a withdrawal cannot affect another request.
+    pub(crate) reserving: tokio::sync::Mutex<()>,
     pub(crate) write_locks: Mutex<Vec<WriteLock>>,
     pub(crate) groups: watch::Sender<BTreeMap<u32, Placed>>,
     /// An incrementally updated copy of the state machine's names.
@@ -68,6 +70,7 @@ impl Shared {
             refused: AtomicU64::new(0),
             status: watch::Sender::default(),
             reserved: watch::Sender::default(),
+            reserving: tokio::sync::Mutex::default(),
             write_locks: Mutex::default(),
             groups: watch::Sender::default(),
             names: watch::Sender::default(),

@@ -221,6 +221,9 @@ impl StateMachine {
                 })
             }
             Body::Table(table) => Answer::Table(self.reserve(to, index, table, proposal.proposer)),
+            Body::Withdraw { name, as_of } => {
+                Answer::Schema(self.withdraw(to, index, (&name, as_of), proposal.proposer))
+            }
             Body::Vacated { table, occupied } => {
                 if let Some(reservation) = self.reserved.get_mut(&table) {
                     reservation.answers.insert(proposal.proposer.member, occupied);
@@ -229,7 +232,12 @@ impl StateMachine {
             }
             // Addresses and zones were already handled by `apply`.
             Body::Nothing | Body::Address { .. } | Body::Zone(_) => Answer::Schema(Ok(())),
-            Body::Group(change) => Answer::Group(self.groups.change(change, &self.members)),
+            Body::GroupAsOf { as_of, .. } if self.guards.has_table_newer_than(as_of) => {
+                Answer::Group(Err(StoreError::Cancelled))
+            }
+            Body::Group(change) | Body::GroupAsOf { change, .. } => {
+                Answer::Group(self.groups.change(change, &self.members))
+            }
             Body::Name(change) => Answer::Name(self.claims.change(change, proposal.proposer, to.names)),
         })
     }

@@ -390,6 +390,10 @@ mod tests {
             Box::pin(async { Err(StoreError::Closed.into()) })
         }
 
+        fn has_placement(&self, _: u32, _: &Placement) -> bool {
+            false
+        }
+
         fn place(&self, _: u32, _: u32, _: &str, _: &Placement) -> Placing<()> {
             Box::pin(async { Err(StoreError::Closed.into()) })
         }

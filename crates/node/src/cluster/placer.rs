@@ -1,12 +1,12 @@
 //! Table placement for callers: chooses the nodes for a table and sends requests to them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use mnemon_cluster::{NodeId, Reachability};
 use mnemon_replica::{Member, Placed};
-use mnemon_store::{Replica as _, StoreError};
+use mnemon_store::{Group as _, Replica as _, StoreError};
 use mnemon_table::schema::{Placement, Schema};
 use mnemon_table::{GroupPlace, Placer, Placing, Table, TableError};
 use tokio::time::{Instant, sleep, timeout};
@@ -21,6 +21,8 @@ const SETTLE_WITHIN: Duration = Duration::from_secs(10);
 const CREATE_WITHIN: Duration = Duration::from_secs(30);
 /// Timeout for a forwarded command. A node failure is detected sooner.
 pub(super) const RUN_WITHIN: Duration = Duration::from_secs(600);
+/// How often the move of a group is proposed while tables are being created. After that, the table's rows are copied instead.
+const MOVE_ATTEMPTS: usize = 5;
 pub(super) const ASK_EVERY: Duration = Duration::from_millis(100);
 
 /// This node's view of the groups that are placed on specific nodes.
@@ -232,16 +234,40 @@ impl Placer for ClusterTables {
             let stays = |node: &u128| now.nodes.contains(node);
             let (mut kept, new): (Vec<u128>, Vec<u128>) = nodes.into_iter().partition(stays);
             kept.extend(new);
-            match main.member.place_group(group, kept.clone(), copies).await {
-                Ok(_) if kept.contains(&own) => match settled(controller, group, &kept).await {
-                    Ok(_) => Ok(true),
-                    Err(cause) => Err(cause.after_partial("the new placement was committed")),
-                },
-                Ok(_) => Ok(true),
-                Err(StoreError::Exists(_)) => Ok(false),
-                Err(cause) => Err(cause.into()),
+            for _ in 0..MOVE_ATTEMPTS {
+                // Another table would move with the group, and so lose the placement that was requested for it.
+                let as_of = main.member.position();
+                if controller.catalog.shares_group(&table, group)? {
+                    break;
+                }
+                match main.member.place_group_as_of(group, kept.clone(), copies, as_of).await {
+                    Ok(_) if kept.contains(&own) => {
+                        let settled = settled(controller, group, &kept).await;
+                        return settled
+                            .map(|_| true)
+                            .map_err(|cause| cause.after_partial("the new placement was committed"));
+                    }
+                    Ok(_) => return Ok(true),
+                    Err(StoreError::Cancelled) => {}
+                    Err(StoreError::Exists(_)) => break,
+                    Err(cause) => return Err(cause.into()),
+                }
             }
+            Ok(false)
         })
+    }
+
+    fn has_placement(&self, group: u32, placement: &Placement) -> bool {
+        let Some(placed) = self.placed().remove(&group) else { return false };
+        match placement {
+            Placement::Nodes(wanted) => {
+                let nodes = self.controller.copies.names_of(&placed.nodes);
+                placed.copies.is_none() && BTreeSet::from_iter(&nodes) == BTreeSet::from_iter(wanted)
+            }
+            Placement::Count(count) => placed.copies == Some(*count),
+            Placement::All => placed.copies == Some(ALL_NODES),
+            _ => false,
+        }
     }
 
     fn place(&self, to: u32, from: u32, table: &str, placement: &Placement) -> Placing<()> {

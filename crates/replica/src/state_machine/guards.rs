@@ -17,6 +17,10 @@ pub(crate) struct Guards {
 }
 
 impl Guards {
+    pub(super) fn has_table_newer_than(&self, index: u64) -> bool {
+        self.created_at.values().any(|created_at| *created_at > index)
+    }
+
     pub(super) fn forget(&mut self, table: TableId) {
         self.fences.remove(&table);
         self.created_at.remove(&table);
@@ -106,6 +110,21 @@ impl StateMachine {
             }
         };
         self.change_schema(to, index, &change, by)
+    }
+
+    /// Releases a reservation whose proposer never received the table's ID.
+    pub(super) fn withdraw(
+        &mut self,
+        to: &Effects<'_>,
+        index: u64,
+        (name, as_of): (&str, u64),
+        by: Proposer,
+    ) -> Result<(), StoreError> {
+        let is_newer = |table: &TableId| self.guards.created_at.get(table).is_some_and(|at| *at > as_of);
+        match self.names.get(name).copied().filter(is_newer) {
+            Some(table) => self.change_guarded(to, index, GuardedChange::Release(table), by),
+            None => Ok(()),
+        }
     }
 
     fn has_fence(&self, table: TableId, id: u64) -> bool {

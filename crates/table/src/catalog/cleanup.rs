@@ -48,6 +48,15 @@ impl Catalog {
         }
     }
 
+    /// Whether a table other than `table` is in a data group, or is being created in it or moved into it.
+    ///
+    /// # Errors
+    /// `Unsupported` outside a cluster; `BadSchema` if a placeholder cannot be read.
+    pub fn shares_group(&self, table: &str, group: u32) -> Result<bool, TableError> {
+        let claims = claims(self.main_group(table)?.store(), None)?;
+        Ok(claims.iter().any(|(of, name)| *of == group && name != table))
+    }
+
     /// The tables in this node's data groups whose placeholder is missing here or names another group.
     fn unreferenced_tables(&self) -> Vec<(u32, String, TableId)> {
         let Places { placeholders, opened, dropped, .. } = &mut *self.places.lock();

@@ -23,8 +23,11 @@ pub trait Placer: Send + Sync {
     fn create(&self, group: u32, schema: Schema) -> Placing<()>;
 
     /// Moves a single-table group to the nodes of another placement. Returns `false` if those nodes already
-    /// have a group.
+    /// have a group, or if another table is entering this one.
     fn move_group(&self, group: u32, table: &str, placement: &Placement) -> Placing<bool>;
+
+    /// Whether the group has this placement, according to this node's replica of the main group.
+    fn has_placement(&self, group: u32, placement: &Placement) -> bool;
 
     /// Asks a member of both groups to move the table from group `from` to group `to`.
     fn place(&self, to: u32, from: u32, table: &str, placement: &Placement) -> Placing<()>;

@@ -361,6 +361,12 @@ impl Catalog {
         placeholder: ReservedName,
     ) -> Result<BulkLoad<'c>, TableError> {
         let name = schema.name().to_owned();
+        // The placeholder keeps the group from moving with another table, but it may have moved since it was chosen.
+        if !self.placer(&name)?.has_placement(number, schema.placement()) {
+            let cause =
+                format!("the replica group chosen for table {name:?} has just moved to other nodes; retry");
+            return Err(StoreError::NoQuorum(cause).into());
+        }
         self.drop_orphans((number, &group), std::slice::from_ref(&name), Some(placeholder.id)).await?;
         let definition =
             Located { placeholder: Some(placeholder.id), ..Located::new(&schema, MAIN) }.to_bytes()?;
