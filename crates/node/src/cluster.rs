@@ -24,6 +24,7 @@ mod membership;
 mod moving;
 mod names;
 mod neighbours;
+mod outages;
 mod peers;
 mod placer;
 mod probe;
@@ -114,6 +115,7 @@ async fn keep_groups(controller: GroupController, mut member: watch::Receiver<Op
             controller.clone().replicate_eventual(main.clone()),
             clean_up(controller.catalog.clone()),
             controller.clone().track_missing_replicas(main.clone()),
+            controller.clone().watch_outages(main.clone()),
             controller.balance(main)
         );
     }
@@ -252,6 +254,7 @@ impl Cluster {
             replace_after: settings.replace_after.unwrap_or(REPLACE_AFTER),
             started: tokio::time::Instant::now(),
             missing: watch::Sender::default(),
+            outages: Arc::default(),
         };
         let tables = Arc::new(ClusterTables { controller: controller.clone() });
         let placer: Weak<dyn Placer> = Arc::downgrade(&tables) as Weak<dyn Placer>;

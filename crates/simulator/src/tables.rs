@@ -19,6 +19,8 @@ pub(crate) struct Table {
     pub(crate) placements: RefCell<Vec<Placement>>,
     /// False if the table may not exist, or may have lost a replica that it cannot do without.
     pub(crate) is_in_service: Cell<bool>,
+    /// The era in which the table has certainly lost its only replica.
+    lost_in_era: Cell<Option<usize>>,
     /// Whether the table is being dropped or created.
     pub(crate) is_replaced: Cell<bool>,
     /// Whether the table has ever had partitions or been eventual, and so had no single order of commits.
@@ -61,6 +63,7 @@ impl Table {
         Self {
             name: spec.name.clone(),
             is_in_service: Cell::new(true),
+            lost_in_era: Cell::new(None),
             is_replaced: Cell::new(false),
             was_unordered: Cell::new(placement.is_eventual || placement.partitions.is_some()),
             turn: tokio::sync::Mutex::default(),
@@ -196,8 +199,15 @@ impl Table {
     /// Records that a machine is lost with its disk, and that `members` remain.
     pub(crate) fn note_lost_disk(&self, machine: usize, members: usize) {
         let is_last = |of: &Placement| of.may_use(machine) && of.replicas(members + 1) <= 1;
+        let is_only_there = |of: &Placement| {
+            of.copies == Copies::Named(vec![machine])
+                && of.storage == Storage::Disc
+                && of.partitions.is_none()
+        };
+        let is_certain = self.is_in_service.get() && self.placements.borrow().iter().all(is_only_there);
         if self.placements.borrow().iter().any(is_last) {
             self.abandon(timeline::now());
+            self.lost_in_era.set(is_certain.then(|| self.era()));
         }
         self.note_departure(machine, members + 1);
         // Nothing reports when the lost replica has been replaced.
@@ -206,6 +216,11 @@ impl Table {
                 *count -= 1;
             }
         }
+    }
+
+    /// Whether the table certainly exists and has no replica.
+    pub(crate) fn is_lost(&self) -> bool {
+        self.lost_in_era.get() == Some(self.era()) && !self.is_replaced.get()
     }
 
     /// Expects nothing more of the table until it has been dropped and created again.

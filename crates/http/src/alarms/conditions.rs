@@ -41,6 +41,8 @@ pub(super) fn hold_ms(name: &str) -> Option<u64> {
         "stopping" => None,
         // Nodes pass through these while they start, or join one after another.
         "loading" | "cluster" | "two_nodes" => Some(10_000),
+        // Elections and restarts interrupt a table briefly.
+        "table_unavailable" => Some(10_000),
         // Every transform, move and restore locks its table for a while.
         "write_locked" => Some(12_000),
         // Short bursts of load are normal.

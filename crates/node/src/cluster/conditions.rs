@@ -27,6 +27,7 @@ impl ClusterStatus {
             since_s: Some(absence.since.elapsed().as_secs()),
             ..self.down(member)
         }));
+        alarms.extend(self.controller.outages.lock().iter().cloned());
         if members.len() == 2 {
             alarms.push(Alarm {
                 name: "two_nodes".to_owned(),

@@ -10,11 +10,13 @@ use std::time::Duration;
 
 use mnemon_cluster::NodeId;
 use mnemon_disc::volume;
+use mnemon_http::api::Alarm;
 use mnemon_replica::{
     GroupClock, GroupDirectory, Member, Membership, Placed, RaftReplica, Setup, Status, Timing,
 };
 use mnemon_store::{Group, Replica as _, Store};
 use mnemon_table::Catalog;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -51,6 +53,8 @@ pub(super) struct GroupController {
     /// When this node started.
     pub(super) started: Instant,
     pub(super) missing: MissingReplicas,
+    /// The alarms for tables that have no usable replica.
+    pub(super) outages: Arc<Mutex<Vec<Alarm>>>,
 }
 
 impl GroupController {

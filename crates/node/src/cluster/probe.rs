@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mnemon_cluster::NodeId;
-use mnemon_replica::{RaftReplica, ReplicaRegistry};
+use mnemon_replica::{Placed, RaftReplica, ReplicaRegistry};
 use serde::{Deserialize, Serialize};
 
 use super::groups::GroupController;
@@ -52,6 +52,25 @@ pub(super) enum ProbeError {
 }
 
 impl GroupController {
+    /// Whether a working replica on any reachable node sees a leader.
+    pub(super) async fn has_leader(&self, group: u32, placed: &Placed) -> bool {
+        if self.copies.get(group).is_some_and(|copy| ReplicaState::of(&copy.member).has_leader) {
+            return true;
+        }
+        // While the group moves, its leader may be on a node that the placement no longer names.
+        let mut nodes: Vec<NodeId> = self.peers.members.all().into_values().collect();
+        nodes.sort_by_key(|node| !placed.nodes.contains(&node.0));
+        for node in nodes {
+            match self.probe(node, group).await {
+                Ok(Some(state)) if state.has_leader => return true,
+                // A transfer of rows may fill the link.
+                Err(ProbeError::TimedOut) if placed.nodes.contains(&node.0) => return true,
+                _ => {}
+            }
+        }
+        false
+    }
+
     /// `None`: the node has no open replica of the group.
     pub(super) async fn probe(&self, node: NodeId, group: u32) -> Result<Option<ReplicaState>, ProbeError> {
         if !self.peers.can_reach(node) {

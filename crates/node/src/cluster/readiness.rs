@@ -16,7 +16,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::groups::GroupController;
-use super::probe::ProbeError;
 
 const CHECK_EVERY: Duration = Duration::from_millis(50);
 const PROBE_EVERY: Duration = Duration::from_secs(1);
@@ -111,20 +110,7 @@ impl GroupController {
     /// Whether the group has a leader that can send the rows, or is able to recover without help.
     async fn has_source(&self, group: u32, placed: &Placed) -> bool {
         let mut holders = placed.registry.replicas.values().map(|replica| NodeId(replica.node));
-        if placed.in_ram && holders.all(|node| self.peers.can_reach(node))
-            || self.copies.get(group).is_some_and(|copy| copy.member.leader().is_some())
-        {
-            return true;
-        }
-        // While the group moves, its leader may be on a node that the placement no longer names.
-        for node in self.peers.members.all().into_values() {
-            match self.probe(node, group).await {
-                Ok(Some(state)) if state.has_leader => return true,
-                // The transfer itself may fill the link.
-                Err(ProbeError::TimedOut) if placed.nodes.contains(&node.0) => return true,
-                _ => {}
-            }
-        }
-        false
+        placed.in_ram && holders.all(|node| self.peers.can_reach(node))
+            || self.has_leader(group, placed).await
     }
 }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use mnemon_http::api::Alarms;
+use mnemon_http::api::{Alarm, Alarms};
 
 use super::Invariant;
 use crate::client::http;
@@ -20,14 +20,25 @@ const STANDING: [&str; 2] = ["one_copy", "two_nodes"];
 pub(crate) async fn watch(cluster: Rc<Cluster>) {
     // The last time at which an alarm explained an outage.
     let mut explained_ms = 0;
+    // For each table, the last time at which no alarm was due for its loss.
+    let mut excused_ms = vec![timeline::now().ms; cluster.tables.len()];
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
+        for (table, excused_ms) in cluster.tables.iter().zip(&mut excused_ms) {
+            let names_it = |alarm: &Alarm| alarm.subject == table.name;
+            if !table.is_lost() || !cluster.calm.is_calm() || has_alarm(&cluster, names_it).await {
+                *excused_ms = timeline::now().ms;
+            } else if timeline::now().ms > *excused_ms + WITHIN_MS {
+                Invariant::Alarms
+                    .violated(Some(table), "its only replica is lost, but no alarm names it".to_owned());
+            }
+        }
         let Some((table, failed)) =
             (0..cluster.tables.len()).find_map(|table| Some((table, outage(&cluster, table, 0)?)))
         else {
             continue;
         };
-        if has_alarm(&cluster).await {
+        if has_alarm(&cluster, |alarm| !STANDING.contains(&alarm.name.as_str())).await {
             explained_ms = timeline::now().ms;
         } else if outage(&cluster, table, explained_ms).is_some() {
             let message = format!("no node has an alarm, but all writes have failed since {failed}");
@@ -56,14 +67,14 @@ fn outage(cluster: &Cluster, table: usize, since_ms: u64) -> Option<Call> {
     is_long.then(|| (*first).clone())
 }
 
-/// Whether some node has an alarm, or does not answer, which any monitoring system reports too.
-async fn has_alarm(cluster: &Cluster) -> bool {
+/// Whether some node has a matching alarm, or does not answer, which any monitoring system reports too.
+async fn has_alarm(cluster: &Cluster, matches: impl Fn(&Alarm) -> bool) -> bool {
     for node in cluster.members() {
         let asked = http::get::<Alarms>(cluster, node, "/api/v1/alarms");
         let Ok(Ok(Alarms { alarms })) = tokio::time::timeout(Duration::from_secs(1), asked).await else {
             return true;
         };
-        if alarms.iter().any(|alarm| !STANDING.contains(&alarm.name.as_str())) {
+        if alarms.iter().any(&matches) {
             return true;
         }
     }

@@ -1,0 +1,121 @@
+//! Finds the replicated tables that have no usable replica.
+//!
+//! The check tests the effect and not its causes: a strong group needs a leader, and an eventual partition needs a reachable node. It runs on
+//! the main group's leader, which is connected to all nodes, and on every node that sees no such leader.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mnemon_http::api::{Alarm, Severity};
+use mnemon_replica::{Placed, RaftReplica};
+use mnemon_table::is_partition;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::group_links::MAIN;
+use super::groups::GroupController;
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// Why a group cannot serve its tables.
+enum Outage {
+    /// No node is assigned to it any more.
+    Lost,
+    /// The replicas on these nodes are down, have failed or lack a quorum.
+    Unusable(Vec<String>),
+}
+
+impl Outage {
+    fn on(nodes: Vec<String>) -> Self {
+        if nodes.is_empty() { Self::Lost } else { Self::Unusable(nodes) }
+    }
+
+    /// `part` is the table itself, or one of its partitions.
+    fn alarm(&self, table: &str, part: &str) -> Alarm {
+        let what = if part == table { table.to_owned() } else { format!("partition {part} of {table}") };
+        let (text, cure) = match self {
+            Self::Lost => (
+                format!("{what} has lost all its replicas, so its reads and writes fail"),
+                "Restore the table from a backup, or drop it with T.DROP.",
+            ),
+            Self::Unusable(nodes) => (
+                format!(
+                    "{what} has no usable replica, so its reads and writes fail; it is placed on {}",
+                    nodes.join(", ")
+                ),
+                "Check that these nodes are running and connected, and check their logs. Remove permanently lost nodes with \
+                 `mnemon ctl forget`.",
+            ),
+        };
+        Alarm {
+            name: "table_unavailable".to_owned(),
+            subject: table.to_owned(),
+            severity: Severity::Critical,
+            text,
+            cure: cure.to_owned(),
+            ..Alarm::default()
+        }
+    }
+}
+
+impl GroupController {
+    /// Updates [`Self::outages`] until the node stops.
+    pub(super) async fn watch_outages(self, main: Arc<RaftReplica>) {
+        loop {
+            sleep(CHECK_EVERY).await;
+            let alarms = match main.leader() {
+                Some(leader) if leader != main.membership().member => Vec::new(),
+                _ => self.find_outages(&main).await,
+            };
+            *self.outages.lock() = alarms;
+        }
+    }
+
+    /// One alarm for each affected table.
+    async fn find_outages(&self, main: &RaftReplica) -> Vec<Alarm> {
+        let mut groups = self.failing_groups(main).await;
+        for group in self.catalog.eventual_partitions() {
+            if let Some(nodes) = self.nodes_of_eventual(group)
+                && !nodes.iter().any(|node| self.peers.can_reach(*node))
+            {
+                let nodes: Vec<u128> = nodes.iter().map(|node| node.0).collect();
+                groups.insert(group, Outage::on(self.copies.names_of(&nodes)));
+            }
+        }
+        let mut alarms = Vec::new();
+        for (group, outage) in &groups {
+            let tables = self.catalog.tables_of_group(*group).into_iter().filter(|name| !is_partition(name));
+            alarms.extend(tables.map(|table| outage.alarm(&table, &table)));
+        }
+        for (table, partitioned) in self.catalog.everything_partitioned() {
+            alarms.extend(partitioned.names().iter().find_map(|part| match self.catalog.group_of(part) {
+                Some(group) => Some(groups.get(&group)?.alarm(&table, part)),
+                None => Some(Outage::Lost.alarm(&table, part)),
+            }));
+        }
+        if main.leader().is_none() {
+            let outage = Outage::on(self.copies.members().into_iter().map(|member| member.name).collect());
+            let is_in_main =
+                |name: &String| self.catalog.table(name).is_ok_and(|table| table.id().group() == Some(MAIN));
+            let tables = self.catalog.shared_names().into_iter().filter(is_in_main);
+            alarms.extend(tables.map(|table| outage.alarm(&table, &table)));
+        }
+        alarms
+    }
+
+    /// The strong data groups that have tables and no leader.
+    async fn failing_groups(&self, main: &RaftReplica) -> BTreeMap<u32, Outage> {
+        let mut groups = main.groups().borrow().clone();
+        groups.retain(|group, _| !self.catalog.tables_of_group(*group).is_empty());
+        let check = |(group, placed): (u32, Placed)| {
+            let this = self.clone();
+            async move {
+                let is_usable = !placed.nodes.is_empty() && this.has_leader(group, &placed).await;
+                (!is_usable).then(|| (group, Outage::on(this.copies.names_of(&placed.nodes))))
+            }
+        };
+        let checks: JoinSet<_> = groups.into_iter().map(check).collect();
+        checks.join_all().await.into_iter().flatten().collect()
+    }
+}
