@@ -89,6 +89,11 @@ impl EventualReplica {
         }
         self.clock.see(now);
         self.take_in(items, None);
+        if !items.is_empty() {
+            // The sender may fail to reach the other replicas, so they must fetch these rows from here.
+            self.collect();
+            self.peers.announce_gap();
+        }
         // Another replica may have a tombstone for one of these rows that was purged here, or a write that
         // the hand-over skips because that replica confirmed it.
         self.peers.suspect_all();

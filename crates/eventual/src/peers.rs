@@ -85,11 +85,6 @@ impl Peer {
         self.suspicions += 1;
     }
 
-    /// Whether the peer has confirmed all writes before queue position `end`, without gaps.
-    fn has_news(&self, end: u64) -> bool {
-        self.next >= end && self.confirmed >= self.told
-    }
-
     /// Whether the peer may have rows that are missing here.
     fn is_incomplete(&self) -> bool {
         self.has_gap || self.has_survivor || self.suspicions > self.cleared
@@ -120,8 +115,10 @@ struct State {
     first: u64,
     /// All local writes up to this time have been queued.
     limit: HybridTimestamp,
-    /// The value of `limit` when writes were last dropped from the queue.
+    /// The value of `limit` when writes were last dropped from the queue, or bypassed it.
     lost: HybridTimestamp,
+    /// The value of `limit` when writes last bypassed the queue. No batch covers an earlier time.
+    gap: HybridTimestamp,
     /// This node has every node's writes up to this time.
     known: HybridTimestamp,
     peers: BTreeMap<u64, Peer>,
@@ -141,6 +138,16 @@ pub(crate) struct Peers {
 impl State {
     fn end(&self) -> u64 {
         self.first + self.news.len() as u64
+    }
+
+    /// Whether a peer has confirmed everything sent to it, and has fetched the writes that bypassed the queue.
+    fn has_confirmed(&self, peer: &Peer) -> bool {
+        peer.confirmed >= peer.told.max(self.gap)
+    }
+
+    /// Whether a peer has confirmed all writes before queue position `end`, without gaps.
+    fn has_news(&self, peer: &Peer, end: u64) -> bool {
+        peer.next >= end && self.has_confirmed(peer)
     }
 
     /// Drops the writes that all peers have, and any beyond the queue limit.
@@ -201,6 +208,12 @@ impl Peers {
         state.trim();
     }
 
+    /// Makes all peers detect a gap up to the last `limit`, so that they fetch rows that were never queued.
+    pub(crate) fn announce_gap(&self) {
+        let mut state = self.state.lock();
+        (state.gap, state.lost) = (state.limit, state.limit);
+    }
+
     /// The next batch of at most `most` writes for a peer, or `None` while one is in flight.
     pub(crate) fn stretch(&self, number: u64, most: usize) -> Option<Stretch> {
         let state = self.state.lock();
@@ -208,11 +221,11 @@ impl Peers {
         let first = peer.next.max(state.first);
         // If writes were dropped before they were sent, start the range after them so that the peer detects
         // the gap.
-        let from = if peer.next < state.first { state.lost } else { peer.told };
+        let from = if peer.next < state.first { state.lost } else { peer.told.max(state.gap) };
         let skipped = usize::try_from(first - state.first).ok()?;
         let news: Vec<LocalWrite> = state.news.iter().skip(skipped).take(most).cloned().collect();
         let is_all = skipped + news.len() >= state.news.len();
-        let (is_first, is_unconfirmed) = (peer.start == 0, peer.confirmed < peer.told);
+        let (is_first, is_unconfirmed) = (peer.start == 0, !state.has_confirmed(peer));
         Some(Stretch { first, news, from, until: state.limit, is_all, is_first, is_unconfirmed })
     }
 
@@ -399,7 +412,7 @@ impl Peers {
     /// The peers that lack some local writes.
     pub(crate) fn lagging(&self) -> Vec<u64> {
         let state = self.state.lock();
-        let lagging = state.peers.iter().filter(|(_, peer)| !peer.has_news(state.end()));
+        let lagging = state.peers.iter().filter(|(_, peer)| !state.has_news(peer, state.end()));
         lagging.map(|(number, _)| *number).collect()
     }
 
@@ -417,10 +430,10 @@ impl Peers {
         within: Option<Duration>,
     ) -> usize {
         let mut answers = self.answers.subscribe();
-        let has = |peer: &&Peer| peer.has_news(end);
+        let count = |state: &State| state.peers.values().filter(|peer| state.has_news(peer, end)).count();
         let are_told = |_: &u64| {
             let state = self.state.lock();
-            let told = state.peers.values().filter(has).count();
+            let told = count(&state);
             wanted.unwrap_or_else(|| state.peers.values().filter(|peer| peer.answers).count()) <= told
         };
         let waited = answers.wait_for(are_told);
@@ -429,7 +442,7 @@ impl Peers {
             Some(within) => drop(tokio::time::timeout(within, waited).await),
             None => drop(waited.await),
         }
-        self.state.lock().peers.values().filter(has).count()
+        count(&self.state.lock())
     }
 }
 

@@ -43,3 +43,22 @@ fn a_restarted_copy_reports_missing_rows_although_it_has_confirmed_all_writes() 
     cluster.settle();
     assert!(has_rows(&cluster));
 }
+
+#[test]
+fn a_hand_over_that_reaches_only_one_copy_spreads_to_the_others() {
+    let seed = Seed::of("a_hand_over_that_reaches_only_one_copy");
+    let mut cluster = Cluster::new(3, seed.random(0));
+    cluster.settle();
+    let removed = cluster.nodes.pop().unwrap();
+    (0..2).for_each(|place| cluster.introduce(place));
+    cluster.settle();
+    removed.run(STRINGS, &put_until("k", "1", Expiry::Never)).unwrap();
+    let (mut hand_over, reached) = (removed.engine.retire(&[]), &cluster.nodes[0].engine);
+    while let Some(message) = hand_over.next_message(&removed.engine) {
+        assert!(hand_over.take_answer(&reached.answer(number(2), &message)));
+    }
+    assert_eq!(reached.lagging(), [number(1)]);
+    cluster.settle();
+    assert_eq!(cluster.nodes[1].rows().len(), 1);
+    assert!(reached.lagging().is_empty());
+}

@@ -144,7 +144,7 @@ impl GroupController {
 }
 
 /// For a node that finds itself removed. If it had requested that, it sends its unconfirmed writes to the remaining `members`. At
-/// least one must accept them; any that fails gets them at its next comparison of all rows.
+/// least one must accept them; the others then fetch them from that one.
 pub(in crate::cluster) async fn hand_over_after_removal(peers: &Peers, members: &[Member]) {
     let Some(replicas) = peers.eventual.get() else { return };
     let replica = &replicas.everywhere;
