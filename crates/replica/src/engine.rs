@@ -8,6 +8,7 @@ mod driver;
 mod fencing;
 mod full_disc;
 mod installing;
+mod leader_time;
 mod membership;
 mod peer_activity;
 mod proposing;
@@ -50,6 +51,7 @@ pub(crate) use driver::Driver;
 use driver::{Runner, is_short};
 use fencing::Fence;
 use installing::Installing;
+use leader_time::LeaderTime;
 use peer_activity::PeerActivity;
 use quiescence::Quiescence;
 use thrifty::Delayed;
@@ -142,8 +144,7 @@ pub(crate) struct Engine {
     waiting: Vec<Proposal>,
     reads: Reads,
     leasing: Leasing,
-    /// Whether the store's time has been initialized from a leader, which may be this member.
-    has_time: bool,
+    leader_time: LeaderTime,
     /// The last term in which this member timestamped entries.
     timed_term: u64,
     /// Jobs to run on other threads; see [`Self::done`].
@@ -211,7 +212,7 @@ impl Engine {
             waiting: Vec::new(),
             reads: Reads::new(proposer),
             leasing: Leasing::new(election_ms),
-            has_time: false,
+            leader_time: LeaderTime::Unknown,
             timed_term: 0,
             jobs: Vec::new(),
             writing: SnapshotState::None,
@@ -291,12 +292,7 @@ impl Engine {
                 self.member.step(*message);
                 if is_word && from == self.member.leader().1 {
                     self.heard = self.ticks;
-                    if let Some(clock) = &self.around.clock {
-                        clock.follow(time_ms);
-                        if !std::mem::replace(&mut self.has_time, true) {
-                            self.around.shared.store.begin_time(time_ms);
-                        }
-                    }
+                    self.follow_time(time_ms);
                 }
             }
         }
@@ -451,8 +447,9 @@ impl Engine {
         self.plan_announcement(&committed);
         self.unapplied.extend(committed);
         for (index, question) in reads {
-            let asked_ms = self.reads.answered(&question, index);
-            if let Some(asked_ms) = asked_ms.filter(|_| self.member.is_leader()) {
+            let Some(asked_ms) = self.reads.answered(&question, index) else { continue };
+            self.leader_time.confirm();
+            if self.member.is_leader() {
                 self.leasing.answered(&self.around.shared.lease, self.member.leader().0, asked_ms);
             }
         }

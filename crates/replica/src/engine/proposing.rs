@@ -1,5 +1,6 @@
 //! Sends proposals and read requests to the leader, and batches proposals into log entries.
 
+use super::leader_time::LeaderTime;
 use super::{Engine, Sent};
 use crate::entry::{Entry, encode, in_parts};
 use crate::wire::encode_proposals;
@@ -69,7 +70,7 @@ impl Engine {
             // Resume from the previous leader's time. After that the time follows this node's clock; see
             // `GroupTime`.
             store.resume_time(self.machine.time_ms);
-            self.has_time = true;
+            self.leader_time = LeaderTime::Known;
         }
         let time_ms = store.now_ms();
         let do_others_wait = self

@@ -1,0 +1,48 @@
+//! Initializes a replica's time from its leader's.
+//!
+//! The first messages that a replica receives can be seconds old, because links queue messages for a node that
+//! is down. The store would take 10 s to correct the resulting lag, and would shorten every TTL meanwhile. A
+//! starting replica therefore adopts each later time immediately, until it has received the backlog.
+
+use super::Engine;
+
+/// The longest time for which a replica adopts later times immediately. The reply to a read ends it earlier.
+const CATCH_UP_MS: u64 = 10_000;
+
+/// How far the store's time has been initialized.
+#[derive(Clone, Copy)]
+pub(super) enum LeaderTime {
+    Unknown,
+    /// The time may stem from a delayed message.
+    CatchingUp {
+        until_ms: u64,
+    },
+    /// The store follows the group clock as it would follow a system clock.
+    Known,
+}
+
+impl LeaderTime {
+    /// Records the reply to a read, which arrives after the leader's backlog.
+    pub(super) fn confirm(&mut self) {
+        if matches!(self, Self::CatchingUp { .. }) {
+            *self = Self::Known;
+        }
+    }
+}
+
+impl Engine {
+    /// Processes the time in a message from the leader.
+    pub(super) fn follow_time(&mut self, time_ms: u64) {
+        let Some(clock) = &self.around.clock else { return };
+        clock.follow(time_ms);
+        let store = &self.around.shared.store;
+        match self.leader_time {
+            LeaderTime::Unknown => {
+                store.begin_time(time_ms);
+                self.leader_time = LeaderTime::CatchingUp { until_ms: self.now_ms() + CATCH_UP_MS };
+            }
+            LeaderTime::CatchingUp { until_ms } if self.now_ms() < until_ms => store.resume_time(time_ms),
+            LeaderTime::CatchingUp { .. } | LeaderTime::Known => self.leader_time = LeaderTime::Known,
+        }
+    }
+}
