@@ -145,8 +145,7 @@ impl StateMachine {
                 .get(&proposal.proposer.member)
                 .is_some_and(|last| last.0 < proposal.proposer.start)
             {
-                self.end_reservations(to, proposal.proposer.member)?;
-                self.claims.member_has_ended(proposal.proposer.member, to.names);
+                self.release_all(to, proposal.proposer.member)?;
             }
             if !self.is_next(proposal) {
                 // A duplicate, or an earlier proposal was lost and both will be resent.
@@ -171,11 +170,19 @@ impl StateMachine {
                 }
                 body => self.apply_proposal(to, index, (proposal, body), is_own)?,
             };
+            if self.was_removed(proposal.proposer.member) {
+                // A removed member can propose until it notices its removal. No later entry would release what it acquires.
+                self.release_all(to, proposal.proposer.member)?;
+            }
             if is_own {
                 to.own.lock().answer(proposal.number, answer);
             }
         }
         Ok(has_moved)
+    }
+
+    fn was_removed(&self, member: u64) -> bool {
+        member <= self.last_member && !self.members.contains_key(&member)
     }
 
     /// Whether the voters know the current membership.
@@ -351,8 +358,8 @@ impl StateMachine {
         }
     }
 
-    /// Drops the reservations and releases the write locks of a member that has restarted or was removed.
-    fn end_reservations(&mut self, to: &Effects<'_>, member: u64) -> Result<(), StoreError> {
+    /// Releases the reservations, write locks and global names of a member that has restarted or was removed.
+    fn release_all(&mut self, to: &Effects<'_>, member: u64) -> Result<(), StoreError> {
         let ended: Vec<TableId> = self
             .reserved
             .iter()
@@ -368,6 +375,7 @@ impl StateMachine {
             let version = to.store.copy(table)?.schema_version() + 1;
             self.change_schema(to, 0, &SchemaChange::Version { table, version, sealed: false }, by)?;
         }
+        self.claims.member_has_ended(member, to.names);
         Ok(())
     }
 
@@ -381,8 +389,7 @@ impl StateMachine {
         change: &MemberChange,
     ) -> Result<(), StoreError> {
         if let MemberChange::Add { replaces: Some(gone), .. } | MemberChange::Remove(gone) = change {
-            self.end_reservations(to, *gone)?;
-            self.claims.member_has_ended(*gone, to.names);
+            self.release_all(to, *gone)?;
             self.zones.remove(gone);
         }
         match change {

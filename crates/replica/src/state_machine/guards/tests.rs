@@ -94,6 +94,17 @@ fn a_deciding_fence_ends_with_the_mover() {
 }
 
 #[test]
+fn a_removed_member_cannot_keep_a_table_locked() {
+    let (mut group, table) = Group::with_table();
+    group.machine.last_member = OTHER.member;
+    let head = ProposalHead { proposer: OTHER, number: 1, made_at: 0 };
+    let seal = Body::Schema(SchemaChange::Version { table, version: 3, sealed: true });
+    let entry = DecodedEntry { time_ms: 1, proposals: vec![(head, seal)] };
+    group.machine.apply(&group.shared.effects(None), group.index + 1, entry).unwrap();
+    assert!(!group.is_locked(table));
+}
+
+#[test]
 fn other_operations_cannot_lift_or_take_a_fence() {
     let (mut group, table) = Group::with_table();
     group.guarded(MOVER, GuardedChange::Fence { table, fence: DEPENDENT }).unwrap();
