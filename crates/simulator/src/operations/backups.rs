@@ -42,7 +42,9 @@ pub(super) async fn back_up_and_restore(
     let done = job(cluster, via, &path, &plan).await;
     note_reset(cluster, table, start, &done, effect).await;
     if done.as_ref().is_err_and(|failure| failure.code == "INCOMPLETE") {
-        repeat_restore(cluster, via, &path, &plan).await;
+        // Either mode must be able to complete the restore.
+        let mode = if via.is_multiple_of(2) { "recreate" } else { mode };
+        repeat_restore(cluster, via, &path, &json!({"plan": {"default": mode}})).await;
     }
     done
 }

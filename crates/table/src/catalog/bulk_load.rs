@@ -90,6 +90,11 @@ impl Catalog {
         let is_shared =
             there.as_ref().map_or(*schema.placement() != Placement::Local, |there| there.is_shared());
         if is_shared && self.has_groups() {
+            if let Some(old) = there.as_ref().filter(|old| !old.is_remote() && old.is_write_locked()) {
+                // The lock of an abandoned in-place load would prevent the fence. This cannot lift another fence.
+                let unlocked = self.set_version(old, old.next_schema_version(), false).await;
+                unlocked.map_err(|refused| old.explain(refused).before_switch())?;
+            }
             return self.begin_shared(changing, there, None, schema).await;
         }
         let schema = schema.alter().placement(Placement::Local).build()?;
