@@ -26,6 +26,7 @@ pub fn since_boot() -> Duration {
 /// `Instant::now` with every suspend.
 #[must_use]
 pub fn boot_instant() -> Instant {
+    #[expect(clippy::disallowed_methods, reason = "it serves only as an origin")]
     static BOOTED: LazyLock<Instant> = LazyLock::new(|| {
         let now = Instant::now();
         now.checked_sub(since_boot()).unwrap_or(now)

@@ -38,17 +38,33 @@ impl Scenario {
         scenario.operations.sort_by_key(|planned| planned.at_ms);
         let kinds = some_of(Fault::KINDS, 4, random);
         for _ in 0..random.pick(&[1, 2, 2, 3, 3, 4, 6, 8]) {
-            let trigger = match scenario.operations.len() {
-                count @ 1.. if random.chance(70) => {
-                    Trigger::Step { operation: random.index(count), step: step(random) }
-                }
-                _ => Trigger::At(random.below(span_ms)),
-            };
             let fault = fault(random.pick(&kinds), random);
-            let for_ms = duration_ms(&fault, random);
-            scenario.faults.push(PlannedFault { trigger, target: target(random), fault, for_ms });
+            let (for_ms, (trigger, target)) = (duration_ms(&fault, random), scenario.aim(span_ms, random));
+            scenario.faults.push(PlannedFault { trigger, target, fault, for_ms });
         }
         scenario
+    }
+
+    /// Draws the start and the victims of another fault.
+    fn aim(&self, span_ms: u64, random: &mut Random) -> (Trigger, Target) {
+        let operation = (!self.operations.is_empty()).then(|| random.index(self.operations.len()));
+        let trigger = match (random.below(100), operation, self.faults.last()) {
+            // Shortly after the previous fault, and often on the same nodes.
+            (0..25, _, Some(previous)) => {
+                let trigger = match previous.trigger {
+                    Trigger::At(at_ms) => Trigger::At(at_ms + random.below(previous.for_ms + 1_000)),
+                    Trigger::Step { operation, step } => {
+                        Trigger::Step { operation, step: step + random.below(20) }
+                    }
+                };
+                return (trigger, if random.chance(50) { previous.target.clone() } else { target(random) });
+            }
+            // Just before an operation, which then runs in a degraded cluster.
+            (25..45, Some(operation), _) => Trigger::At(self.operations[operation].at_ms.saturating_sub(300)),
+            (0..85, Some(operation), _) => Trigger::Step { operation, step: step(random) },
+            _ => Trigger::At(random.below(span_ms)),
+        };
+        (trigger, target(random))
     }
 
     /// Adds an operation of one of the [`Operation::KINDS`]. An operation on tables is applied to several at
@@ -58,8 +74,13 @@ impl Scenario {
         for tables in subsets.collect::<Vec<_>>() {
             let Some(operation) = operation(kind, &tables, random) else { continue };
             let is_on_nodes = matches!(operation, Operation::Nodes(_));
-            let (at_ms, via) = (at_ms + random.below(100), random.index(POSITIONS));
-            self.operations.push(PlannedOperation { at_ms, via, operation });
+            let back = way_back(&operation, &tables[0]).filter(|_| random.chance(35));
+            let at_ms = at_ms + random.below(100);
+            for (at_ms, operation) in
+                [(at_ms, operation)].into_iter().chain(back.map(|back| (at_ms + 1, back)))
+            {
+                self.operations.push(PlannedOperation { at_ms, via: random.index(POSITIONS), operation });
+            }
             if is_on_nodes {
                 break;
             }
@@ -135,8 +156,8 @@ fn placement(random: &mut Random) -> Placement {
             storage: random.pick(&[Storage::Ram, Storage::Disc, Storage::Disc, Storage::DiscOnly]),
             ..plain
         },
-        2..12 => plain,
-        12..16 => partitioned,
+        2..11 => plain,
+        11..16 => partitioned,
         16..19 => Placement { copies: Copies::All, storage: Storage::Ram, is_eventual: true, ..plain },
         _ => Placement { storage: Storage::Ram, is_eventual: true, ..partitioned },
     }
@@ -189,6 +210,22 @@ fn operation(kind: &str, tables: &[TableSpec], random: &mut Random) -> Option<Op
     on_nodes.into_iter().find(|operation| operation.kind() == kind).map(Operation::Nodes)
 }
 
+/// The operation that returns a moved table to its first placement, where traces of it may remain.
+fn way_back(operation: &Operation, table: &TableSpec) -> Option<Operation> {
+    use TableOperation::{AddCopy, DropCopy, MoveCopy, Partition, Place};
+    let Operation::Table(name, Place(_) | Partition { .. } | AddCopy(_) | DropCopy(_) | MoveCopy(..)) =
+        operation
+    else {
+        return None;
+    };
+    let back = match (table.placement.partitions, table.placement.copies.clone()) {
+        (_, Copies::Local(_)) => return None,
+        (Some(partitions), Copies::Count(copies)) => Partition { partitions, copies },
+        (_, copies) => Place(copies),
+    };
+    Some(Operation::Table(name.clone(), back))
+}
+
 /// Draws a fault of one of the [`Fault::KINDS`].
 pub(super) fn fault(kind: &str, random: &mut Random) -> Fault {
     let all = [
@@ -203,10 +240,10 @@ pub(super) fn fault(kind: &str, random: &mut Random) -> Fault {
         Fault::DropConnections,
         Fault::SlowLinks {
             delay_ms: random.pick(&[0, 30, 200]),
-            bytes_per_s: random.pick(&[100_000, 10_000_000]),
+            bytes_per_s: random.pick(&[30_000, 100_000, 10_000_000]),
         },
         Fault::FullDisk,
-        Fault::SlowDisk { latency_ms: random.pick(&[50, 300, 2_000]) },
+        Fault::SlowDisk { latency_ms: random.pick(&[50, 300, 2_000, 2_000]) },
         Fault::ClockJump { by_ms: random.pick(&[-3_600_000, -5_000, 5_000, 30_000, 3_600_000]) },
         Fault::WipedDisk,
     ];
@@ -216,7 +253,7 @@ pub(super) fn fault(kind: &str, random: &mut Random) -> Fault {
 /// The durations lie on both sides of the election timeout, the failure detector's timeout and the quorum wait.
 pub(super) fn duration_ms(fault: &Fault, random: &mut Random) -> u64 {
     match fault {
-        Fault::SlowLinks { .. } | Fault::SlowDisk { .. } => random.pick(&[3_000, 10_000, 40_000]),
+        Fault::SlowLinks { .. } | Fault::SlowDisk { .. } => random.pick(&[3_000, 15_000, 30_000]),
         _ => {
             random.pick(&[50, 400, 1_500, 2_500, 4_000, 4_000, 7_000, 7_000, 12_000, 22_000])
                 + random.below(500)
