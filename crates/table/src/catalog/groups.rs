@@ -223,7 +223,7 @@ impl Catalog {
             Some(table) if **table.schema() == schema => {}
             Some(table) => table.set_schema(schema),
             None if self.is_of_all(store) && self.note_placeholder(id, &copy.definition()) => {}
-            None if is_named => self.take_in(store, copy, schema),
+            None if is_named && !self.is_leaving(&copy) => self.take_in(store, copy, schema),
             None => {}
         }
     }

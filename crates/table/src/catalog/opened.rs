@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use mnemon_store::TableId;
+use mnemon_store::{TableId, TableReplica};
 
 use super::Catalog;
 use super::placeholders::{MAIN, Places};
@@ -39,16 +39,19 @@ impl Catalog {
         let found = groups.iter().find_map(|group| Some((group, group.store().copy(id).ok()?)));
         let Some((replica, copy)) = found else { return false };
         let is_shown = |table: Arc<Table>| Arc::ptr_eq(table.shared_copy(), &copy) && !table.is_dropped();
-        let is_leaving = self.places.lock().leaving.get(&group).is_some_and(|tables| {
-            tables.iter().any(|table| Arc::ptr_eq(table.first_version().shared_copy(), &copy))
-        });
-        if is_leaving || self.handle_here(name).is_some_and(is_shown) {
+        if self.is_leaving(&copy) || self.handle_here(name).is_some_and(is_shown) {
             self.show(|_| None);
             return true;
         }
         let Ok(schema) = serde_json::from_slice(&copy.definition()) else { return false };
         self.take_in(replica.store(), copy, schema);
         true
+    }
+
+    /// Whether this replica is hidden because its group is about to be removed from this node.
+    pub(super) fn is_leaving(&self, copy: &Arc<TableReplica>) -> bool {
+        let places = self.places.lock();
+        places.leaving.values().flatten().any(|table| Arc::ptr_eq(table.first_version().shared_copy(), copy))
     }
 
     /// Records a table that has opened in a data group. Returns whether its placeholder refers to it.

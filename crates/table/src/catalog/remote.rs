@@ -1,7 +1,6 @@
 //! Handles of remote tables, which have no replica on this node, and their redirection when a replica is
 //! added or removed.
 
-use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use mnemon_store::{Group, Replica, TableReplica};
@@ -142,25 +141,21 @@ impl Catalog {
     /// Sets whether this node's replica of a group is about to be removed. If so, requests for its tables go
     /// to other nodes.
     pub fn leave_group(&self, group: u32, leaving: bool) {
+        if self.places.lock().leaving.contains_key(&group) == leaving {
+            return;
+        }
+        let _following = self.following.lock();
         if !leaving {
-            let back = self.places.lock().leaving.remove(&group);
-            for table in back.into_iter().flatten() {
-                let current = table.first_version();
-                self.show_copy(
-                    current.shared_copy().clone(),
-                    current.replica().clone(),
-                    Schema::clone(&current.schema()),
-                );
+            self.places.lock().leaving.remove(&group);
+            // Tables may have been dropped, moved or replaced in the meantime, so the placeholders decide.
+            for name in self.tables_of_group(group) {
+                self.take_in_opened(&name, group);
             }
             return;
         }
         let of_group = |table: &Arc<Table>| table.id().group() == Some(group);
         let tables: Vec<_> = self.user_tables().into_iter().filter(of_group).collect();
-        if let Entry::Vacant(entry) = self.places.lock().leaving.entry(group) {
-            entry.insert(tables.clone());
-        } else {
-            return;
-        }
+        self.places.lock().leaving.entry(group).or_insert_with(|| tables.clone());
         tables.iter().for_each(|table| self.let_go(table));
     }
 
