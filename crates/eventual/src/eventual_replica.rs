@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -39,6 +39,8 @@ pub struct EventualReplica {
     pub(crate) collecting: Mutex<()>,
     /// Local writes are refused while this is above 0.
     pub(crate) pauses: AtomicUsize,
+    /// The store's time is still that of this node's own clock, and must not reach the hybrid clock.
+    pub(crate) awaits_time: AtomicBool,
 }
 
 impl EventualReplica {
@@ -56,12 +58,20 @@ impl EventualReplica {
             news: Notify::new(),
             collecting: Mutex::new(()),
             pauses: AtomicUsize::new(0),
+            awaits_time: AtomicBool::new(false),
         }
+    }
+
+    /// Refuses local writes until [`begin_time`](Self::begin_time). The hybrid clock never goes back, so after
+    /// one timestamp from a clock that is ahead, the other nodes would reject all later writes too.
+    pub fn expect_time(&self) {
+        self.awaits_time.store(true, Ordering::SeqCst);
     }
 
     /// Initializes the store's time from the cluster time.
     pub fn begin_time(&self, time_ms: u64) {
         self.store.begin_time(time_ms);
+        self.awaits_time.store(false, Ordering::SeqCst);
     }
 
     /// Whether there are any tables.

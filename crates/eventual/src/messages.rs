@@ -1,5 +1,6 @@
 //! Replication messages: batches of writes, and each node's progress.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -115,8 +116,9 @@ impl EventualReplica {
     /// Moves all local writes so far into the send queue.
     pub(crate) fn collect(&self) -> HybridTimestamp {
         let _collecting = self.collecting.lock();
+        let now_ms = if self.awaits_time.load(Ordering::SeqCst) { 0 } else { self.store.now_ms() };
         // Any write with an earlier timestamp has finished or still holds its shard lock.
-        let limit = self.clock.limit(self.store.now_ms());
+        let limit = self.clock.limit(now_ms);
         let mut news = Vec::new();
         self.tables.load().values().for_each(|table| table.take_news(&mut news));
         self.peers.add(news, limit);

@@ -1,4 +1,4 @@
-//! Refusing local writes while a node leaves or stops. Reads and replication continue.
+//! Refusing local writes while a node starts, leaves or stops. Reads and replication continue.
 //!
 //! Invariant: writers check for a pause while they hold their shard locks. So once a pause has begun, every acknowledged write is queued
 //! for the other copies.
@@ -41,7 +41,7 @@ impl EventualReplica {
         WritePause(self.clone())
     }
 
-    /// Whether local writes are accepted.
+    /// Whether local writes are neither paused nor stopped.
     #[must_use]
     pub fn takes_writes(&self) -> bool {
         self.pauses.load(Ordering::SeqCst) == 0
@@ -49,6 +49,12 @@ impl EventualReplica {
 
     /// The error is `NoQuorum`, which every front end reports as "not applied, can be retried".
     pub(crate) fn check_takes_writes(&self) -> Result<(), StoreError> {
+        if self.awaits_time.load(Ordering::SeqCst) {
+            return Err(StoreError::NoQuorum(format!(
+                "node {} is starting and needs the cluster's time for writes to eventual tables; retry shortly",
+                self.name
+            )));
+        }
         if self.takes_writes() {
             return Ok(());
         }

@@ -48,6 +48,8 @@ struct Peer {
     cleared: u64,
     /// It extended the TTL of a row that has already expired here.
     has_survivor: bool,
+    /// The last repair rejected its rows, because its clock is too far ahead.
+    is_ahead: bool,
     /// It has tombstones and is waiting for the other nodes' watermarks.
     waits: bool,
     /// Whether it replied to the last message.
@@ -325,6 +327,17 @@ impl Peers {
         }
     }
 
+    /// Records that a peer's rows were rejected for their future timestamps.
+    pub(crate) fn reject(&self, number: u64) {
+        if let Some(peer) = self.state.lock().peers.get_mut(&number) {
+            peer.is_ahead = true;
+        }
+    }
+
+    pub(crate) fn is_ahead(&self, number: u64) -> bool {
+        self.state.lock().peers.get(&number).is_some_and(|peer| peer.is_ahead)
+    }
+
     /// Schedules anti-entropy with all peers.
     pub(crate) fn suspect_all(&self) {
         self.state.lock().peers.values_mut().for_each(Peer::suspect);
@@ -374,7 +387,7 @@ impl Peers {
             }
         }
         if let Some(peer) = state.peers.get_mut(&number) {
-            (peer.has_gap, peer.has_survivor) = (peer.ahead.is_some(), false);
+            (peer.has_gap, peer.has_survivor, peer.is_ahead) = (peer.ahead.is_some(), false, false);
             peer.cleared = peer.cleared.max(suspicions);
         }
     }

@@ -249,6 +249,13 @@ impl EventualReplica {
         self.peers.has_compared(peer)
     }
 
+    /// Whether `peer`'s rows are rejected because its clock is too far ahead. That can last for hours, so do
+    /// not wait for them. It is true only after this replica has loaded the rows of some peer.
+    #[must_use]
+    pub fn rejects_rows_of(&self, peer: u64) -> bool {
+        self.peers.is_ahead(peer)
+    }
+
     /// The peers that may have rows missing here.
     #[must_use]
     pub fn incomplete(&self) -> Vec<u64> {
@@ -316,6 +323,7 @@ impl Repair {
                 // A new replica needs the rows even if the cluster time was set back to before their
                 // timestamps.
                 if own.ahead_by(now).is_some() && !own.peers.is_new() {
+                    own.peers.reject(self.peer);
                     return false;
                 }
                 // Order later local writes after the rows in this page.

@@ -195,6 +195,12 @@ fn writes_that_are_over_a_minute_ahead_are_refused_until_their_time_has_come() {
     ahead.run(STRINGS, &put_until("k", "1", Expiry::Never)).unwrap();
     let answer = other.engine.answer(number(0), &ahead.engine.news_for(number(1), true).unwrap());
     assert!(matches!(ahead.engine.told(number(1), &answer), Told::Ahead(60_001..)));
+    assert!(!other.engine.rejects_rows_of(number(0)));
+    let mut repair = other.engine.repair_from(number(0));
+    while let Some(request) = repair.request() {
+        repair.take(&other.engine, &ahead.engine.answer(number(1), &request));
+    }
+    assert!(other.engine.rejects_rows_of(number(0)), "a starting node must not wait for these rows");
     assert_eq!(other.rows(), BTreeMap::new());
     other.clock.advance(100_000);
     cluster.settle();

@@ -1,7 +1,7 @@
 //! This node's replicas of eventual tables: one for all unpartitioned tables, and one per local partition.
 //!
 //! Invariant: writes are timestamped with the cluster time, which the main group distributes. The replicas
-//! therefore contact no other node until that time is known or the wait for it has timed out.
+//! therefore accept no write and contact no other node until that time is known or the wait for it has timed out.
 
 mod leaving;
 mod moving;
@@ -77,6 +77,7 @@ impl EventualReplicas {
     /// Creates the replica for unpartitioned tables and registers it with the catalog.
     pub(super) fn new(catalog: &Catalog, member: u64, name: String, clock: Arc<GroupClock>) -> Self {
         let everywhere = new_replica(catalog, (member, &name), &clock);
+        everywhere.expect_time();
         catalog.add_eventual(everywhere.clone());
         Self {
             member,
@@ -178,15 +179,17 @@ impl GroupController {
         }
     }
 
-    /// Waits until this node has the rows of all members that can be reached.
+    /// Waits until this node has the rows of all members that can be reached and whose clocks are not too far ahead.
     pub(super) async fn eventual_caught_up(&self) {
         let Some(replicas) = self.peers.eventual.get() else { return };
         let (everywhere, until) = (&replicas.everywhere, Instant::now() + CATCH_UP_WITHIN);
+        let is_source =
+            |number: &u64| self.peers.is_connected(*number) && !everywhere.rejects_rows_of(*number);
         let lacks_rows = || {
             let has_copy =
                 self.peers.members.all().into_keys().any(|number| everywhere.has_loaded_from(number));
             everywhere.is_used()
-                && everywhere.incomplete().iter().any(|number| self.peers.is_connected(*number))
+                && everywhere.incomplete().iter().any(is_source)
                 && (!has_copy || Instant::now() < until)
         };
         while !replicas.is_started.load(Ordering::SeqCst)

@@ -2,8 +2,8 @@
 //! over its last writes.
 //!
 //! Invariants:
-//! - A replica serves only after loading from all reachable replicas. Until then this node forwards requests
-//!   to them.
+//! - A replica serves only after loading from all reachable replicas, except those whose clocks are too far
+//!   ahead. Until then this node forwards requests to them.
 //! - Two replicas exchange rows only when each knows the other's ID, so a replica never reads from one that
 //!   does not retain tombstones for it.
 
@@ -184,9 +184,10 @@ impl GroupController {
             replication.set_remotes(others.clone());
             let is_away =
                 |other: &Remote| !self.peers.can_reach(other.node) && began.elapsed() >= CONNECT_WITHIN;
-            if phase == Phase::Loading
-                && replicas.everywhere.takes_writes()
-                && others.iter().all(|other| replica.has_loaded_from(other.id) || is_away(other))
+            let is_settled = |other: &Remote| {
+                replica.has_loaded_from(other.id) || replica.rejects_rows_of(other.id) || is_away(other)
+            };
+            if phase == Phase::Loading && replicas.everywhere.takes_writes() && others.iter().all(is_settled)
             {
                 self.catalog.serve_eventual_partition(&partition, &served);
                 phase = Phase::Serving;
