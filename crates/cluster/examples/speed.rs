@@ -1,5 +1,7 @@
 //! Measures message latency and throughput between two nodes in one process:
 //! `cargo run --release -p mnemon-cluster --example speed`.
+
+#![allow(clippy::disallowed_methods, reason = "examples do not run in the simulator")]
 #![expect(clippy::print_stdout, reason = "the figures are for anyone who runs it")]
 
 use std::sync::atomic::{AtomicUsize, Ordering};

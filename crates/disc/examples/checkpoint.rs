@@ -2,6 +2,7 @@
 //! [DIRECTORY]`. Uses one million entries of 56 bytes, with and without compression, and prints one JSON line
 //! for each case.
 
+#![allow(clippy::disallowed_methods, reason = "examples do not run in the simulator")]
 #![allow(clippy::print_stdout, reason = "it prints what it measured")]
 
 use std::path::PathBuf;

@@ -1,6 +1,7 @@
 //! Measures durable commits per second, commits per sync, and commit latency: `cargo run --release -p
 //! mnemon-disc --example commits -- [DIRECTORY] [SECONDS]`. Prints one JSON line for each number of writers.
 
+#![allow(clippy::disallowed_methods, reason = "examples do not run in the simulator")]
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it prints what it measured")]
 
 use std::path::PathBuf;

@@ -1,5 +1,7 @@
 //! A bare RESP server over an empty catalog: `cargo run --release -p mnemon-resp --example server -- 127.0.0.1:7070 1`.
 
+#![allow(clippy::disallowed_methods, reason = "examples do not run in the simulator")]
+
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;

@@ -61,6 +61,8 @@ pub enum Invariant {
 
 /// The result of a check, with the evidence of a violation.
 type Checked = Result<(), String>;
+/// A check of the calls on one key.
+type Check = fn(&[Call]) -> Checked;
 
 impl Invariant {
     /// Ends the run with a violation.
@@ -81,7 +83,7 @@ impl Invariant {
 
 /// Checks the invariants that need only the calls on each key.
 pub(crate) fn check_history(cluster: &Cluster) {
-    let checks: [(_, fn(&[Call]) -> Checked); _] = [
+    let checks: [(_, Check); _] = [
         (Invariant::Linearizability, linearizability::check),
         (Invariant::Counters, counters::check),
         (Invariant::Serializability, serializability::check),

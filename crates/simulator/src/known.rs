@@ -1,18 +1,24 @@
-//! Failures that are known and not yet fixed.
+//! Failures that are understood but not yet fixed. A search counts them separately, so that they do not hide
+//! new ones. Each has a scenario of the same name in `scenarios/known`, and an entry in
+//! `docs/internals/simulator.md`.
 
-use serde::{Deserialize, Serialize};
+use crate::report::{Report, Violation};
+use crate::scenario::Scenario;
 
-use crate::report::Report;
-
-/// A condition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Hazard {
-    /// None
-    None,
+/// A known failure.
+pub struct Known {
+    /// The name of its scenario.
+    pub name: &'static str,
+    /// Whether a violation is this failure. Keep it as narrow as possible.
+    matches: fn(&Scenario, &Violation) -> bool,
 }
 
-/// The name of the known failure.
+/// All known failures.
+pub const ALL: &[Known] = &[];
+
+/// The name of the known failure that has ended a run, if any.
 #[must_use]
-pub fn explain(_report: &Report) -> Option<&'static str> {
-    None
+pub fn explain(scenario: &Scenario, report: &Report) -> Option<&'static str> {
+    let violation = report.violation.as_ref()?;
+    ALL.iter().find(|known| (known.matches)(scenario, violation)).map(|known| known.name)
 }

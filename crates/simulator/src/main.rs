@@ -97,7 +97,9 @@ fn execute(Arguments { command, jobs, verbose, no_reduce }: Arguments) -> Result
     let fresh_seed = || RandomState::new().hash_one(()) >> 24;
     let mut summary = Summary::default();
     let mut finished = |scenario: Scenario, report: Report| {
-        if let Some(violation) = report.violation.as_ref().filter(|_| known::explain(&report).is_none()) {
+        if let Some(violation) =
+            report.violation.as_ref().filter(|_| known::explain(&scenario, &report).is_none())
+        {
             println!("seed {} failed: {violation}", scenario.seed);
         }
         summary.add(scenario, report);
@@ -170,7 +172,7 @@ fn load(seed_or_file: &str) -> Result<Scenario> {
 /// Prints a run, and returns whether it has passed.
 fn show(scenario: &Scenario, report: &Report) -> bool {
     println!("{}\n\n{scenario}", report.timeline.join("\n"));
-    match (&report.violation, known::explain(report)) {
+    match (&report.violation, known::explain(scenario, report)) {
         (None, _) => println!("passed; digest {:016x}", report.digest),
         (Some(violation), None) => println!("failed: {violation}"),
         (Some(violation), Some(name)) => println!("known failure {name}: {violation}"),

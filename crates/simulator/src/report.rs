@@ -24,8 +24,6 @@ pub struct Report {
     pub faults: BTreeSet<String>,
     /// How many operations and client calls succeeded, and how many were attempted, by kind.
     pub successes: BTreeMap<String, (u64, u64)>,
-    /// The conditions of the [known failures](crate::known) that arose, each with the affected table.
-    pub hazards: BTreeSet<(crate::known::Hazard, Option<String>)>,
 }
 
 impl Report {

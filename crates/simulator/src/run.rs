@@ -85,7 +85,9 @@ async fn phases(cluster: Rc<Cluster>) -> turmoil::Result {
     note("run", "the clients have stopped");
     invariants::check_history(cluster);
     for (index, table) in cluster.tables.iter().enumerate().filter(|(_, table)| table.is_in_service.get()) {
-        durability::check(cluster, table, &convergence::check(cluster, index).await);
+        if let Some(keys) = convergence::check(cluster, index).await {
+            durability::check(cluster, table, &keys);
+        }
     }
     invariants::check_history(cluster);
     received.borrow().iter().for_each(|received| events::check(cluster, received));

@@ -68,7 +68,7 @@ fn outage(cluster: &Cluster, table: usize, since_ms: u64) -> Option<Call> {
 }
 
 /// Whether some node has a matching alarm, or does not answer, which any monitoring system reports too.
-async fn has_alarm(cluster: &Cluster, matches: impl Fn(&Alarm) -> bool) -> bool {
+pub(super) async fn has_alarm(cluster: &Cluster, matches: impl Fn(&Alarm) -> bool) -> bool {
     for node in cluster.members() {
         let asked = http::get::<Alarms>(cluster, node, "/api/v1/alarms");
         let Ok(Ok(Alarms { alarms })) = tokio::time::timeout(Duration::from_secs(1), asked).await else {

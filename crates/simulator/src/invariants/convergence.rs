@@ -7,7 +7,7 @@ use std::rc::Rc;
 use tokio::time::sleep;
 
 use super::availability::WITHIN_MS;
-use super::{Invariant, counters};
+use super::{Invariant, alarms, counters};
 use crate::client::Failure;
 use crate::cluster::{Cluster, POLL};
 use crate::history::Action;
@@ -18,8 +18,9 @@ use crate::workloads::TableClient;
 /// The keys of the inserted rows, and the values of the registers and counters.
 type Contents = (BTreeSet<String>, Vec<Option<u64>>);
 
-/// Reads a table through every node until they agree, and returns the keys of its inserted rows.
-pub(crate) async fn check(cluster: &Rc<Cluster>, index: usize) -> BTreeSet<String> {
+/// Reads a table through every node until they agree, and returns the keys of its inserted rows. Returns
+/// `None` if an eventual table cannot converge because a node's timestamps are in the future.
+pub(crate) async fn check(cluster: &Rc<Cluster>, index: usize) -> Option<BTreeSet<String>> {
     let (table, until_ms) = (&cluster.tables[index], timeline::now().ms + WITHIN_MS);
     loop {
         let is_last = timeline::now().ms > until_ms;
@@ -30,11 +31,14 @@ pub(crate) async fn check(cluster: &Rc<Cluster>, index: usize) -> BTreeSet<Strin
                 None => match check_eventual_counters(cluster, index) {
                     Err(message) => (Invariant::Counters, message),
                     Ok(()) => {
-                        return copies.into_iter().next().map(|(_, (keys, _))| keys).unwrap_or_default();
+                        return copies.into_iter().next().map(|(_, (keys, _))| keys);
                     }
                 },
             },
         };
+        if table.is_eventual() && alarms::has_alarm(cluster, |alarm| alarm.name == "clock_ahead").await {
+            return None;
+        }
         if is_last {
             invariant.violated(Some(table), message);
         }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::Invariant;
 use crate::timeline;
 
-/// How long one tick may take in real time.
-const TICK_WITHIN: Duration = Duration::from_secs(15);
+/// How long one tick may take in real time. The last tick of a run checks the whole history.
+const TICK_WITHIN: Duration = Duration::from_secs(45);
 
 /// Makes a panic on any thread end the run, even if a supervisor would have caught it, and starts a watchdog
 /// for deadlocks and endless loops.

@@ -13,16 +13,16 @@ impl Runner {
     /// Returns a scenario, with its report, from which no single part can be removed.
     #[must_use]
     pub fn reduce(&self, mut scenario: Scenario, mut report: Report) -> (Scenario, Report) {
-        let kind = |report: &Report| {
-            (report.violation.as_ref().map(|found| found.invariant), known::explain(report))
+        let kind = |scenario: &Scenario, report: &Report| {
+            (report.violation.as_ref().map(|found| found.invariant), known::explain(scenario, report))
         };
-        let (wanted, mut next) = (kind(&report), 0);
+        let (wanted, mut next) = (kind(&scenario, &report), 0);
         while let Some(candidate) = smaller(&scenario).into_iter().nth(next) {
             let mut failing = Vec::new();
             let variants = (0..SEEDS)
                 .map(|offset| Scenario { seed: candidate.seed.wrapping_add(offset), ..candidate.clone() });
             self.run_all(variants, |variant, report| {
-                failing.extend((kind(&report) == wanted).then_some((variant, report)))
+                failing.extend((kind(&variant, &report) == wanted).then_some((variant, report)))
             });
             match failing.into_iter().min_by_key(|(variant, _)| variant.seed) {
                 Some(reduced) => (scenario, report) = reduced,

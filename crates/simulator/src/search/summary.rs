@@ -35,7 +35,7 @@ impl Summary {
             let total = self.successes.entry(kind.clone()).or_default();
             *total = (total.0 + succeeded, total.1 + attempted);
         }
-        match known::explain(&report) {
+        match known::explain(&scenario, &report) {
             Some(name) => self.known.entry(name).or_default().push(scenario.seed),
             None if report.violation.is_some() => self.failures.push((scenario, report)),
             None => {}
