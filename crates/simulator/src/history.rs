@@ -21,7 +21,7 @@ pub(crate) struct Call {
     pub(crate) outcome: Outcome,
 }
 
-/// What a call did. Results are meaningful only if it succeeded. Written values are unique within a run.
+/// The kind and result of a call. Results are meaningful only if it succeeded. Written values are unique within a run.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Action {
     /// Writes a row under a new key.

@@ -1,4 +1,4 @@
-//! What must hold in every run. Each invariant is checked by the file of the same name.
+//! The invariants of every run. Each is checked by the file of the same name.
 
 pub(crate) mod alarms;
 pub(crate) mod availability;

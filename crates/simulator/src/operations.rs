@@ -1,4 +1,4 @@
-//! What the operator does. Each operation uses the same commands and HTTP routes as `mnemon ctl`, and updates
+//! Administrative operations. Each uses the same commands and HTTP routes as `mnemon ctl`, and updates
 //! the model of the tables according to their replies.
 
 mod backups;

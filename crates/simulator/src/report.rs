@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::invariants::Invariant;
 
-/// What a run did and found.
+/// The outcome and statistics of a run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Report {
     /// The violation that ended the run, if any.

@@ -29,11 +29,11 @@ pub struct Scenario {
     pub settings: Settings,
     /// The tables that are created first.
     pub tables: Vec<TableSpec>,
-    /// What the clients do throughout the run.
+    /// The workloads that the clients run throughout.
     pub workloads: Vec<Workload>,
-    /// What the operator does.
+    /// The administrative operations.
     pub operations: Vec<PlannedOperation>,
-    /// What goes wrong.
+    /// The injected faults.
     pub faults: Vec<PlannedFault>,
 }
 

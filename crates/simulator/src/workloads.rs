@@ -1,4 +1,4 @@
-//! What clients do. Each table has one client on each node, which picks a workload for every call.
+//! Client workloads. Each table has one client on each node, which picks a workload for every call.
 
 mod lists;
 mod rows;

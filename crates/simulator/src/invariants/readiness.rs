@@ -1,16 +1,16 @@
 //! A restarted node is not ready before it has its replicas, however slow the transfer is.
 
-use mnemon_http::api::ClusterTable;
+use std::rc::Rc;
 
 use super::Invariant;
-use crate::client::http;
+use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::machine;
 use crate::scenario::Copies;
 use crate::tables::Table;
 
 /// Checks a node that has just reported ready after a restart.
-pub(crate) async fn check(cluster: &Cluster, node: usize) {
+pub(crate) async fn check(cluster: &Rc<Cluster>, node: usize) {
     let name = machine::name(node);
     // After other failures, a node may stop waiting for a table that has no quorum.
     let is_expected = |table: &Table| match &table.placements.borrow()[..] {
@@ -26,11 +26,13 @@ pub(crate) async fn check(cluster: &Cluster, node: usize) {
         _ => false,
     };
     for table in cluster.tables.iter().filter(|table| is_expected(table)) {
-        let path = format!("/api/v1/cluster/tables/{}", table.name);
-        let Ok(found) = http::get::<ClusterTable>(cluster, node, &path).await else { continue };
-        let mut replicas = found.placement.iter().flat_map(|set| &set.replicas);
-        if replicas.any(|replica| replica.node == name && replica.rows.is_none()) && is_expected(table) {
-            Invariant::Readiness.violated(Some(table), format!("{name} is ready, but has no rows yet"));
+        // A subscription needs a local replica, whereas reads would be forwarded.
+        let subscribed = Client::new(cluster, node, None).call(&format!("T.SUBSCRIBE {}", table.name)).await;
+        if let Err(cause) = subscribed
+            && matches!(cause.code.as_str(), "NOCOPY" | "NOTABLE" | "LOADING")
+            && is_expected(table)
+        {
+            Invariant::Readiness.violated(Some(table), format!("{name} is ready, but answers {cause}"));
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 /// How long an operation may take while no fault is in progress.
 const WITHIN_S: u64 = 100;
 
-/// Runs an operation, or a fault that waits for a node to stop. `is_disturbed` tells whether it has an excuse.
+/// Runs an operation, or a fault that waits for a node to stop. Time does not count while `is_disturbed`.
 pub(crate) async fn check<T>(
     cluster: &Cluster,
     what: &str,
