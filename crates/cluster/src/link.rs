@@ -40,13 +40,30 @@ const LONGEST_DELAY: Duration = Duration::from_secs(1);
 pub enum Reachability {
     /// There is a connection.
     Connected,
-    /// The node has stopped, or cannot be reached for another known reason.
+    /// The link is new or its connection has closed, and the next attempt is pending. The node may be
+    /// running: it also closes a connection when this node was silent.
+    Connecting,
+    /// The last attempt reached the node's machine and found that the node does not listen there.
     Stopped,
-    /// The node does not respond: the network is partitioned, its machine is off, or it is frozen.
+    /// The node may be running but cannot be reached: the network is partitioned, its machine is off, it is
+    /// frozen, or the handshake fails.
     Silent,
     /// There is no connection because none is needed, or the first attempt is pending; see
     /// [`Links::keep`](crate::Links::keep).
     Unused,
+}
+
+impl Reachability {
+    /// The state after a failed attempt to connect.
+    fn after(error: &ClusterError) -> Self {
+        match error {
+            ClusterError::NotRunning { .. }
+            | ClusterError::OtherProtocol { .. }
+            | ClusterError::OtherNode { .. }
+            | ClusterError::Itself { .. } => Self::Stopped,
+            _ => Self::Silent,
+        }
+    }
 }
 
 pub(crate) struct Link {
@@ -60,9 +77,8 @@ pub(crate) struct Link {
     /// The link just became persistent and has not been dialled since, so the node's state is unknown.
     is_awaited: AtomicBool,
     is_up: AtomicBool,
-    /// Whether the last failure was silence from the node or the network, as opposed to an explicit close or
-    /// refusal.
-    is_silent: AtomicBool,
+    /// The state of a persistent link while it has no connection.
+    while_down: Mutex<Reachability>,
     /// Notified when the node is likely to be reachable again.
     hope: Notify,
 }
@@ -78,7 +94,7 @@ impl Link {
             is_kept: AtomicBool::new(is_kept),
             is_awaited: AtomicBool::new(false),
             is_up: AtomicBool::new(false),
-            is_silent: AtomicBool::new(false),
+            while_down: Mutex::new(Reachability::Connecting),
             hope: Notify::new(),
         }
     }
@@ -88,11 +104,12 @@ impl Link {
     }
 
     pub(crate) fn reachability(&self) -> Reachability {
-        match (self.is_up(), self.is_silent.load(Ordering::Relaxed)) {
-            (true, _) => Reachability::Connected,
-            _ if !self.is_kept() || self.is_awaited.load(Ordering::Relaxed) => Reachability::Unused,
-            (false, true) => Reachability::Silent,
-            (false, false) => Reachability::Stopped,
+        if self.is_up() {
+            Reachability::Connected
+        } else if !self.is_kept() || self.is_awaited.load(Ordering::Relaxed) {
+            Reachability::Unused
+        } else {
+            *self.while_down.lock()
         }
     }
 
@@ -161,7 +178,10 @@ impl Link {
                     let connection = Connection::new(&met, &self.queue, &local.terms);
                     let endpoint = Outgoing { link: &self, address: &address, local: &local };
                     let end = connection.carry(stream, &endpoint).await;
-                    self.is_silent.store(matches!(end, End::Silent | End::Stuck), Ordering::Relaxed);
+                    *self.while_down.lock() = match end {
+                        End::Silent | End::Stuck => Reachability::Silent,
+                        _ => Reachability::Connecting,
+                    };
                     self.is_up.store(false, Ordering::Relaxed);
                     self.fail_sent(&address);
                     if self.class == Class::Consensus {
@@ -177,8 +197,7 @@ impl Link {
                 }
                 Err(error) => {
                     local.told.failed(self.node, &error);
-                    let is_silent = matches!(error, ClusterError::Unreachable { .. });
-                    self.is_silent.store(is_silent, Ordering::Relaxed);
+                    *self.while_down.lock() = Reachability::after(&error);
                     self.is_awaited.store(false, Ordering::Relaxed);
                     let is_long_away = away_since.get_or_insert_with(Instant::now).elapsed() > KEPT_FOR;
                     if self.give_up(&error, is_long_away) {

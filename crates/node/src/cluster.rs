@@ -65,7 +65,7 @@ use groups::GroupController;
 use joining::{Entering, enter};
 use leaving::notice_removal;
 use names::ClusterNames;
-use peers::Peers;
+use peers::{Absence, Peers};
 use placer::ClusterTables;
 use processes::ProcessNetwork;
 use splits::{Moment, Splits};
@@ -87,13 +87,13 @@ async fn look(
         peers.look(peers.partners(&copies.all()));
         if let Some(member) = &*member.borrow() {
             let (absent, status) = (peers.absent(), member.status().borrow().clone());
-            let is_silent = |number| absent.get(&number).is_some_and(|absence| absence.is_silent);
+            let is_silent = |number| absent.get(&number).is_some_and(Absence::is_silent);
             let silent = status.members.iter().filter(|member| is_silent(member.number));
             let silent = silent.map(|member| member.name.clone()).collect();
             peers.tell_of_nodes(&status.members);
             let is_stopped = |name: &str| {
                 let member = status.members.iter().find(|member| member.name == name);
-                member.and_then(|member| absent.get(&member.number)).is_some_and(|absence| !absence.is_silent)
+                member.and_then(|member| absent.get(&member.number)).is_some_and(Absence::is_stopped)
             };
             splits.withdraw(is_stopped, &Moment::at(member));
             splits.note(silent, &Moment::at(member));

@@ -131,7 +131,9 @@ impl GroupController {
             None if self.peers.stopping.has(node) => NodeState::Stopping,
             None if self.peers.can_reach(node) => NodeState::Up,
             Some(absence) if absence.since.elapsed() >= self.replace_after => return None,
-            Some(absence) if !absence.is_silent && absence.since.elapsed() >= ENDED_AFTER => NodeState::Ended,
+            Some(absence) if absence.is_stopped() && absence.since.elapsed() >= ENDED_AFTER => {
+                NodeState::Ended
+            }
             _ => NodeState::Away,
         })
     }
@@ -152,7 +154,7 @@ impl GroupController {
             let is_lost = |node| {
                 let absence = self.peers.absence(node).filter(|_| !nodes.contains(&node.0));
                 absence.is_some_and(|absence| {
-                    !absence.is_silent || absence.since.elapsed() >= self.replace_after
+                    absence.is_stopped() || absence.since.elapsed() >= self.replace_after
                 })
             };
             return self.move_eventual(group, &names, is_lost).await;

@@ -22,7 +22,7 @@ impl ClusterStatus {
         let mut alarms: Vec<Alarm> = self.split().into_iter().collect();
         let down = members.iter().filter_map(|member| Some((member, absent.get(&member.number)?)));
         let is_late = |absence: &Absence| absence.was_met || absence.since.elapsed() >= START_WITHIN;
-        let down = down.filter(|(_, absence)| !absence.is_silent && is_late(absence));
+        let down = down.filter(|(_, absence)| absence.is_stopped() && is_late(absence));
         alarms.extend(down.map(|(member, absence)| Alarm {
             since_s: Some(absence.since.elapsed().as_secs()),
             ..self.down(member)

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use mnemon_cluster::{Class, Links, NodeId, Peer, Reachability};
-use mnemon_distribution::Cluster as Processes;
+use mnemon_distribution::{Cluster as Processes, DownReason};
 use mnemon_http::MonitoredNode;
 use mnemon_replica::Member;
 use mnemon_resp::Host;
@@ -50,10 +50,22 @@ struct Published<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Absence {
     pub(super) since: Instant,
-    /// True if the node does not respond and may still be running. False if it is known to be stopped.
-    pub(super) is_silent: bool,
+    /// `None` until an attempt to connect has failed.
+    pub(super) reason: Option<DownReason>,
     /// Whether it has been connected at any time since this node started.
     pub(super) was_met: bool,
+}
+
+impl Absence {
+    /// Whether the node does not respond. It may still be running.
+    pub(super) fn is_silent(&self) -> bool {
+        self.reason == Some(DownReason::Silent)
+    }
+
+    /// Whether the node is known to have stopped.
+    pub(super) fn is_stopped(&self) -> bool {
+        self.reason == Some(DownReason::Stopped)
+    }
 }
 
 /// The other nodes.
@@ -138,7 +150,7 @@ impl Peers {
             || match self.links.presence_of(node) {
                 Some(Reachability::Connected) => true,
                 Some(Reachability::Unused) => self.sightings.of(node) == Seen::Present,
-                Some(Reachability::Stopped | Reachability::Silent) | None => false,
+                Some(Reachability::Connecting | Reachability::Stopped | Reachability::Silent) | None => false,
             }
     }
 
@@ -211,21 +223,23 @@ impl Peers {
                     self.sightings.miss(node);
                 }
                 news.extend(self.sightings.note(node, reachability));
-                let is_silent = match reachability {
+                let reason = match reachability {
                     Reachability::Connected => {
                         if met.insert(node) || absent.contains_key(&node) {
                             reached.push(node);
                         }
                         return None;
                     }
-                    Reachability::Silent => true,
-                    Reachability::Stopped => false,
+                    Reachability::Connecting => None,
+                    Reachability::Silent => Some(DownReason::Silent),
+                    Reachability::Stopped => Some(DownReason::Stopped),
                     Reachability::Unused => match self.sightings.of(node) {
                         Seen::Present => return None,
-                        seen => seen == Seen::Silent,
+                        Seen::Silent => Some(DownReason::Silent),
+                        Seen::Stopped => Some(DownReason::Stopped),
                     },
                 };
-                Some((node, Absence { since: since(&node), is_silent, was_met: met.contains(&node) }))
+                Some((node, Absence { since: since(&node), reason, was_met: met.contains(&node) }))
             })
             .collect();
         drop((absent, met));

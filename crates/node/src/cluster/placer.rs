@@ -325,7 +325,7 @@ impl Placer for ClusterTables {
         let GroupController { peers, copies, .. } = &self.controller;
         copies.node_named(node).is_some_and(|node| match peers.links().presence_of(node) {
             Some(Reachability::Stopped) => true,
-            Some(Reachability::Unused) => peers.absence(node).is_some_and(|absence| !absence.is_silent),
+            Some(Reachability::Unused) => peers.absence(node).is_some_and(|absence| absence.is_stopped()),
             _ => false,
         })
     }

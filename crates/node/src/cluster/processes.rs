@@ -38,8 +38,8 @@ impl ProcessNetwork {
         let node = NodeId(node.node);
         match peers.absence(node) {
             None => Ok((peers, node)),
-            Some(Absence { is_silent: true, .. }) => Err(none("the node does not respond")),
-            Some(_) => Err(none("the node is not running")),
+            Some(Absence { reason: Some(DownReason::Stopped), .. }) => Err(none("the node is not running")),
+            Some(_) => Err(none("the node does not respond")),
         }
     }
 }
@@ -95,7 +95,8 @@ impl Peers {
         let absent = self.absent();
         let down = |member: &Member| {
             let absence = absent.get(&member.number)?;
-            Some(if absence.is_silent { DownReason::Silent } else { DownReason::Stopped })
+            // A node whose connection has closed is reported down only if reconnecting fails.
+            absence.reason.or((!absence.was_met).then_some(DownReason::Silent))
         };
         let others = members.iter().filter(|member| NodeId(member.node) != self.own());
         let nodes: BTreeMap<String, _> = others.map(|member| (member.name.clone(), down(member))).collect();

@@ -58,7 +58,7 @@ impl Sightings {
             Reachability::Connected => Seen::Present,
             Reachability::Stopped => Seen::Stopped,
             Reachability::Silent => Seen::Silent,
-            Reachability::Unused => return None,
+            Reachability::Connecting | Reachability::Unused => return None,
         };
         let known = &mut *self.0.lock();
         // A node that has never connected may still be starting.

@@ -73,7 +73,7 @@ impl ClusterStatus {
             state: match absent.get(&of.number) {
                 _ if of.number == own => "up",
                 None => "up",
-                Some(absence) if absence.is_silent => "silent",
+                Some(absence) if absence.is_silent() => "silent",
                 Some(_) => "down",
             }
             .to_owned(),
