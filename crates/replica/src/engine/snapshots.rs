@@ -129,14 +129,17 @@ impl Engine {
     pub(crate) fn load(&mut self) -> Result<(), GroupError> {
         let EngineContext { shared, .. } = &self.around;
         let directory = &self.journal.directory;
-        let gone = shared.store.copies();
+        let previous = shared.store.copies();
         let loading =
             shared.store.install_snapshot(&self.base.tables, &directory.manifest().checkpoints, directory)?;
         let before = std::mem::replace(&mut self.machine, self.base.machine.clone());
         let watch = |table| {
             self.around.watcher.iter().for_each(|watcher| watcher.table_changed(&shared.store, table))
         };
-        gone.iter().for_each(|copy| watch(copy.id()));
+        // The watcher treats a changed table as open, and the end of a reservation would not undo that.
+        let stays_reserved =
+            |table| before.reserved.contains_key(&table) && self.machine.reserved.contains_key(&table);
+        previous.iter().map(|copy| copy.id()).filter(|table| !stays_reserved(*table)).for_each(watch);
         loading
             .run(&shared.store, |_| 0, |_| ())
             .map_err(|failure| GroupError::Damaged(failure.to_string()))?;
