@@ -1,8 +1,8 @@
-//! Scenarios that once revealed a fault, stored in `scenarios/fixed` under a name that says what must hold.
+//! The stored scenarios of fixed faults and of known failures.
 
 use std::path::Path;
 
-use mnemon_simulator::Scenario;
+use mnemon_simulator::{Scenario, known};
 
 use crate::runner;
 
@@ -21,4 +21,14 @@ fn the_scenarios_of_fixed_faults_pass() {
         failures.extend(report.violation.map(|violation| format!("{}: {violation}\n", file.display())));
     });
     assert!(failures.is_empty(), "replay with `just sim-replay FILE`:\n{failures}");
+}
+
+#[test]
+fn the_scenarios_of_known_failures_still_fail() {
+    for known in known::ALL {
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("scenarios/known/{}.json", known.name));
+        let scenario: Scenario = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
+        let found = known::explain(&scenario, &runner().run(&scenario));
+        assert_eq!(found, Some(known.name), "if it is fixed, move its scenario to `scenarios/fixed`");
+    }
 }
