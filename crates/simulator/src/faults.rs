@@ -1,4 +1,4 @@
-//! The faults that a scenario can inject. Each lasts for a time and then ends by itself.
+//! The faults that a scenario can inject. Each has a fixed duration.
 
 use std::cell::Cell;
 use std::sync::atomic::Ordering::Relaxed;

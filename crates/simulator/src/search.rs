@@ -1,4 +1,4 @@
-//! Runs many scenarios, each in a process of its own.
+//! Runs many scenarios, each in a separate process.
 
 mod reduce;
 mod summary;

@@ -115,7 +115,7 @@ pub(crate) async fn recreate(cluster: &Rc<Cluster>, table: &Table, placement: Pl
     table.expect_placement(placement);
     table.reset(start, timeline::now(), Effect::Removed);
     if was_eventual {
-        // A node that has not heard of the drop still accepts writes to the old table.
+        // A node that has not applied the drop still accepts writes to the old table.
         table.distrust(start);
     }
     table.is_in_service.set(true);
