@@ -145,6 +145,8 @@ pub(crate) struct Engine {
     reads: Reads,
     leasing: Leasing,
     leader_time: LeaderTime,
+    /// A forced recovery has changed the voters, and no applied entry records that yet.
+    is_recovery_unlogged: bool,
     /// The last term in which this member timestamped entries.
     timed_term: u64,
     /// Jobs to run on other threads; see [`Self::done`].
@@ -213,6 +215,7 @@ impl Engine {
             reads: Reads::new(proposer),
             leasing: Leasing::new(election_ms),
             leader_time: LeaderTime::Unknown,
+            is_recovery_unlogged: false,
             timed_term: 0,
             jobs: Vec::new(),
             writing: SnapshotState::None,
@@ -327,7 +330,7 @@ impl Engine {
         if self.ticks.is_multiple_of(PROMOTION_TICKS)
             && let Some(change) = self.next_vote()
         {
-            self.member.propose_change(&change)?;
+            self.change_members(change)?;
         }
         let now_ms = self.now_ms();
         for question in self.reads.ask_again(now_ms) {
@@ -448,7 +451,7 @@ impl Engine {
         self.unapplied.extend(committed);
         for (index, question) in reads {
             let Some(asked_ms) = self.reads.answered(&question, index) else { continue };
-            self.leader_time.confirm();
+            self.confirm_time();
             if self.member.is_leader() {
                 self.leasing.answered(&self.around.shared.lease, self.member.leader().0, asked_ms);
             }

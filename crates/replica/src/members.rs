@@ -37,6 +37,8 @@ pub(crate) enum MemberChange {
     Remove(u64),
     /// Demotes a voter to a learner.
     Demote(u64),
+    /// Records a forced recovery, which has made this member the only voter.
+    Force(u64),
 }
 
 /// The name of a member's node, for log messages.
@@ -58,6 +60,7 @@ impl MemberChange {
             Self::Promote(number) => format!("{} is now a voter", node(*number)),
             Self::Remove(number) => format!("{} was removed", node(*number)),
             Self::Demote(number) => format!("{} is no longer a voter", node(*number)),
+            Self::Force(number) => format!("{} is the only voter after a forced recovery", node(*number)),
         }
     }
 
@@ -75,7 +78,7 @@ impl MemberChange {
                 let removed = replaces.iter().map(|number| single(remove, *number));
                 removed.chain([single(learn, member.number)]).collect()
             }
-            Self::Promote(number) => vec![single(add, *number)],
+            Self::Promote(number) | Self::Force(number) => vec![single(add, *number)],
             Self::Remove(number) => vec![single(remove, *number)],
             Self::Demote(number) => vec![single(learn, *number)],
         };

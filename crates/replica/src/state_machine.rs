@@ -405,7 +405,7 @@ impl StateMachine {
                     None => self.groups.fill(&self.members),
                 }
             }
-            MemberChange::Promote(_) | MemberChange::Demote(_) => {}
+            MemberChange::Promote(_) | MemberChange::Demote(_) | MemberChange::Force(_) => {}
             MemberChange::Remove(number) => {
                 if let Some(gone) = self.members.remove(number) {
                     self.groups.replace(gone.node, None, &self.members);

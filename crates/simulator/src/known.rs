@@ -2,9 +2,6 @@
 //! new ones. Each has a scenario of the same name in `scenarios/known`, and an entry in
 //! `docs/internals/simulator.md`.
 
-use crate::faults::Fault;
-use crate::invariants::Invariant;
-use crate::operations::{NodeOperation, Operation};
 use crate::report::{Report, Violation};
 use crate::scenario::Scenario;
 
@@ -17,30 +14,7 @@ pub struct Known {
 }
 
 /// All known failures.
-pub const ALL: &[Known] = &[
-    Known {
-        name: "recovery_is_lost_in_a_restart",
-        matches: |scenario, violation| {
-            let recover = Operation::Nodes(NodeOperation::Recover);
-            matches!(violation.invariant, Invariant::Termination | Invariant::Availability)
-                && violation.table.is_none()
-                && scenario.nodes > 3
-                && scenario.operations.iter().any(|planned| planned.operation == recover)
-                && has_restart(scenario)
-        },
-    },
-    Known {
-        name: "stale_time_after_a_restart",
-        matches: |scenario, violation| violation.invariant == Invariant::Expiry && has_restart(scenario),
-    },
-];
-
-fn has_restart(scenario: &Scenario) -> bool {
-    let stops = |fault: &Fault| {
-        matches!(fault, Fault::Kill | Fault::PowerLoss { .. } | Fault::Terminate | Fault::WipedDisk)
-    };
-    scenario.faults.iter().any(|planned| stops(&planned.fault))
-}
+pub const ALL: &[Known] = &[];
 
 /// The name of the known failure that has ended a run, if any.
 #[must_use]

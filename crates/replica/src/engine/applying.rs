@@ -74,6 +74,10 @@ impl Engine {
             self.confirm_members(entry.index)?;
         }
         self.leasing.begin_again(&self.around.shared.lease, self.now_ms());
+        if let Some(MemberChange::Force(survivor)) = change {
+            self.force_single_voter(survivor)?;
+            self.is_recovery_unlogged = false;
+        }
         if self.member.apply_change(change.as_ref())?
             && let Some(change) = change
         {

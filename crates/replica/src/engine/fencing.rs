@@ -42,7 +42,7 @@ impl Engine {
         self.machine.last_member = self.machine.last_member.max(last_member);
         // The survivor may have applied its own removal. The other members are removed by log entries, which also end their reservations.
         self.machine.members.entry(own.number).or_insert(own);
-        self.force_single_voter()?;
+        self.force_single_voter(self.base.own)?;
         for learner in self.member.voters().learners.clone() {
             self.member.apply_change(Some(&MemberChange::Remove(learner)))?;
         }

@@ -4,6 +4,8 @@
 //! is down. The store would take 10 s to correct the resulting lag, and would shorten every TTL meanwhile. A
 //! starting replica therefore adopts each later time immediately, until it has received the backlog.
 
+use mnemon_store::Clock as _;
+
 use super::Engine;
 
 /// The longest time for which a replica adopts later times immediately. The reply to a read ends it earlier.
@@ -21,15 +23,6 @@ pub(super) enum LeaderTime {
     Known,
 }
 
-impl LeaderTime {
-    /// Records the reply to a read, which arrives after the leader's backlog.
-    pub(super) fn confirm(&mut self) {
-        if matches!(self, Self::CatchingUp { .. }) {
-            *self = Self::Known;
-        }
-    }
-}
-
 impl Engine {
     /// Processes the time in a message from the leader.
     pub(super) fn follow_time(&mut self, time_ms: u64) {
@@ -41,8 +34,26 @@ impl Engine {
                 store.begin_time(time_ms);
                 self.leader_time = LeaderTime::CatchingUp { until_ms: self.now_ms() + CATCH_UP_MS };
             }
-            LeaderTime::CatchingUp { until_ms } if self.now_ms() < until_ms => store.resume_time(time_ms),
-            LeaderTime::CatchingUp { .. } | LeaderTime::Known => self.leader_time = LeaderTime::Known,
+            LeaderTime::CatchingUp { until_ms } => {
+                store.resume_time(time_ms);
+                if self.now_ms() >= until_ms {
+                    self.leader_time = LeaderTime::Known;
+                }
+            }
+            LeaderTime::Known => {}
         }
+    }
+
+    /// Ends the catching up. A follower calls this on the reply to a read, which arrives after the leader's
+    /// backlog. A new leader may never have received a current time, so it adopts its own if that is later.
+    pub(super) fn confirm_time(&mut self) {
+        let (LeaderTime::CatchingUp { .. }, Some(clock)) = (self.leader_time, &self.around.clock) else {
+            return;
+        };
+        if self.member.is_leader() {
+            clock.lead();
+            self.around.shared.store.resume_time(clock.now_ms());
+        }
+        self.leader_time = LeaderTime::Known;
     }
 }

@@ -26,6 +26,8 @@ impl Engine {
 
     pub(super) fn change_members(&mut self, change: MemberChange) -> Result<(), GroupError> {
         let change = match change {
+            // Later changes assume the forced configuration, so a replay of the log must reach it first.
+            _ if self.is_recovery_unlogged => MemberChange::Force(self.base.own),
             MemberChange::Add { mut member, replaces } => {
                 if self.machine.members.values().any(|known| known.node == member.node) {
                     return Ok(());

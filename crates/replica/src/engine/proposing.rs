@@ -65,14 +65,14 @@ impl Engine {
         {
             return true;
         }
-        let store = &self.around.shared.store;
         if std::mem::replace(&mut self.timed_term, self.member.leader().0) != self.member.leader().0 {
             // Resume from the previous leader's time. After that the time follows this node's clock; see
             // `GroupTime`.
-            store.resume_time(self.machine.time_ms);
+            self.confirm_time();
+            self.around.shared.store.resume_time(self.machine.time_ms);
             self.leader_time = LeaderTime::Known;
         }
-        let time_ms = store.now_ms();
+        let time_ms = self.around.shared.store.now_ms();
         let do_others_wait = self
             .waiting
             .iter()

@@ -56,7 +56,8 @@ impl Engine {
         if self.member.is_leader() || self.is_bound() {
             return Ok(());
         }
-        self.force_single_voter()?;
+        self.force_single_voter(self.base.own)?;
+        self.is_recovery_unlogged = true;
         self.member.lead_alone(self.base.own);
         tracing::warn!(
             group = self.group(),
@@ -65,17 +66,16 @@ impl Engine {
         Ok(())
     }
 
-    /// Makes this member the only voter, without a log entry.
-    pub(super) fn force_single_voter(&mut self) -> Result<(), GroupError> {
-        let own = self.base.own;
+    /// Makes `survivor` the only voter in this replica's Raft configuration.
+    pub(super) fn force_single_voter(&mut self, survivor: u64) -> Result<(), GroupError> {
         if self.member.voters().is_joint() {
             self.member.apply_change(None)?;
         }
-        if !self.member.voters().voters.contains(&own) {
-            self.member.apply_change(Some(&MemberChange::Promote(own)))?;
+        if !self.member.voters().voters.contains(&survivor) {
+            self.member.apply_change(Some(&MemberChange::Promote(survivor)))?;
         }
         let others: Vec<u64> =
-            self.member.voters().voters.iter().copied().filter(|voter| *voter != own).collect();
+            self.member.voters().voters.iter().copied().filter(|voter| *voter != survivor).collect();
         for other in others {
             self.member.apply_change(Some(&MemberChange::Remove(other)))?;
         }
