@@ -13,7 +13,8 @@ use crate::row_slot::RowSlot;
 
 /// Applies one operation on one key.
 pub(crate) fn apply(slot: &mut impl RowSlot, op: &Op<'_>) -> Result<Outcome, OpError> {
-    // A read must not delete an expired row, because only some replicas may hold the write lock.
+    // A read must not delete an expired row. Whether a read holds the write lock depends on the shard layout,
+    // so replicas would diverge.
     if op.is_read() {
         let live = slot.row().filter(|row| !row.is_expired(slot.now_ms()));
         live.iter().for_each(|row| slot.note_use(row));
@@ -55,7 +56,7 @@ pub(crate) fn apply(slot: &mut impl RowSlot, op: &Op<'_>) -> Result<Outcome, OpE
         Op::ChangeSet { step, .. } => set::apply::change(slot, step),
         Op::ChangeSortedSet { step, .. } => sorted_set::apply::change(slot, step),
         Op::ChangeStream { step, .. } => stream::apply::change(slot, step),
-        // `Get` is handled above, and the others by the commit itself.
+        // `Get` is handled above. Whole-table operations are handled by the commit code.
         Op::Get { .. } | Op::Clear | Op::Count | Op::Swap { .. } => Ok(Outcome::Int(0)),
     }
 }

@@ -144,8 +144,8 @@ impl BitStep {
         }
         match self.overflow {
             Overflow::Wrap => Some(field.wrapped(wanted)),
-            // Redis subtracts in 64 bits here and treats an overflow as too large. Clients can observe this,
-            // so we match it.
+            // Redis checks the range with a 64-bit subtraction, which overflows for very negative values and
+            // makes them saturate to the maximum. Clients can observe this, so we do the same.
             Overflow::Saturate
                 if matches!(self.action, BitAction::Set(_)) && greatest - wanted > i128::from(i64::MAX) =>
             {

@@ -1,9 +1,9 @@
 //! Checkpoints save the rows of disk-backed tables as of one commit, so that the earlier log can be purged.
 //!
-//! Invariants: writers are not blocked. A published checkpoint contains every commit logged before
-//! `log_from`, because an entry is appended after its commit advances the clock, and the snapshot's clock is
-//! read after `log_from`. A checkpoint may also contain commits after `log_from`; replay skips them by their
-//! clocks.
+//! Invariants: writers are not blocked. `log_from` is the log position at which replay starts. A published
+//! checkpoint contains every commit logged before that position, because a commit advances the clock before
+//! it appends its entry, and the checkpoint reads the clock after it reads the position. A checkpoint may
+//! also contain later commits; replay skips them by comparing clocks.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -30,14 +30,16 @@ use crate::store::Store;
 /// How long a checkpoint may take before its snapshot is closed, in milliseconds.
 const SNAPSHOT_TTL_MS: u64 = 3_600_000;
 pub(crate) const SYNC_WITHIN: Duration = Duration::from_secs(60);
-/// The log stream for entries of damaged tables that checkpoints have carried forward.
+/// The log stream to which a checkpoint copies the entries of damaged tables, so that they survive when the
+/// older log is purged.
 pub(crate) const CARRIED: StreamId = match StreamId::new(1) {
     Some(stream) => stream,
     None => StreamId::LOCAL,
 };
 /// The format of [`StoreImage`] when all tables are in memory.
 const FORMAT: u8 = 1;
-/// The format used when some tables are disk-only: each table is preceded by the generation of its rows.
+/// The format of [`StoreImage`] when some tables are disk-only. Each table is preceded by the generation
+/// number of its on-disk tree.
 const FORMAT_WITH_ROWS: u8 = 2;
 
 /// The list of tables, stored in every manifest.
@@ -55,7 +57,7 @@ pub(crate) struct TableImage {
     pub(crate) indexes: Vec<u16>,
     pub(crate) schema_version: u64,
     pub(crate) definition: Vec<u8>,
-    /// For a disk-only table, the generation of its rows, or 0 if it has none yet.
+    /// For a disk-only table, the generation number of its on-disk tree, or 0 if it has no tree yet.
     #[serde(skip)]
     pub(crate) rows: Option<u64>,
 }
@@ -224,7 +226,8 @@ impl Store {
         for copy in copies.iter().filter(|copy| kept(copy).is_some()) {
             let damage = damage_of(copy);
             if copy.is_disc_only() && damage.is_none() {
-                // The tree serves as this table's checkpoint: it holds everything logged before `log_from`.
+                // A disk-only table needs no checkpoint file. After this flush, its tree holds everything
+                // logged before `log_from`.
                 match with_reserve(directory, |_| self.flush_rows(copy)) {
                     Ok(flushed) => {
                         report.tables += usize::from(flushed.rows > 0);
@@ -312,8 +315,8 @@ impl Store {
         Ok(())
     }
 
-    /// Appends the entries of a damaged table again, so that the earlier log can be purged. A reader that
-    /// sees both copies identifies duplicates by their clocks.
+    /// Copies the log entries of a damaged table to the end of the log, so that the older log can be purged.
+    /// Recovery recognizes duplicate entries by their clocks.
     fn carry(&self, journal: &Journal, entries: &[Arc<[u8]>]) -> Result<(), StoreError> {
         for entry in entries {
             let room = journal.log.reserve(entry.len(), SYNC_WITHIN).map_err(failed)?;
@@ -331,7 +334,7 @@ impl Store {
     ) -> Result<CheckpointRef, StoreError> {
         let (table, clock) = (u64::from(copy.id().0), snapshot.clock());
         let options = CheckpointOptions::default();
-        // This identifies the table if all manifests are damaged.
+        // Store the table's definition in its file too, so that repair can identify it without a manifest.
         let meta = self.image_of(copy, clock).encode()?;
         let meta = if meta.len() <= MAX_META_BYTES { meta } else { Vec::new() };
         let mut writer = directory.write_checkpoint(table, clock, meta, options).map_err(failed)?;
@@ -351,8 +354,8 @@ impl Store {
         Ok(CheckpointRef { table, clock, entries: written.entries, bytes: written.bytes })
     }
 
-    /// Removes row trees that the published image does not list. Removes nothing while a disk-only table is
-    /// damaged, because its rows may be in a tree with another name.
+    /// Deletes the on-disk trees that `image` does not list. Deletes nothing while a disk-only table is
+    /// damaged, because its rows may be in an unlisted tree.
     pub(crate) fn retain_rows(&self, image: &StoreImage) -> Result<(), StoreError> {
         let Some(space) = self.space.get() else { return Ok(()) };
         if self.copies().iter().any(|copy| copy.is_disc_only() && copy.damage().is_some()) {

@@ -1,4 +1,4 @@
-//! Time sources, and the group time that follows them.
+//! Time sources, and group time: the time that a replication group uses for timestamps and expiry.
 //!
 //! The clock is injected so that tests can replay time. No other code in Mnemon reads the operating system's
 //! time.
@@ -36,8 +36,8 @@ impl Clock for SystemClock {
             .map_or(0, |elapsed| u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// Unlike `Instant::now`, this counts the time during which the machine was suspended. Otherwise a resumed
-    /// node would lag for 10 s, and so would the groups that it leads.
+    /// Unlike `Instant::now`, this includes time during which the machine was suspended. Otherwise, after a
+    /// resume, the time of this node and of the groups that it leads would lag for 10 s.
     fn monotonic(&self) -> Option<Instant> {
         Some(mnemon_platform::boot_instant())
     }

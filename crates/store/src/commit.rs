@@ -48,16 +48,16 @@ pub enum Check<'a> {
         /// Its schema's version.
         version: u64,
     },
-    /// The table was last swapped with another by the commit with this clock. Needed alongside key checks,
-    /// because rows keep their versions in a swap.
+    /// The table has not been swapped since the commit with this clock. Key checks alone cannot detect a
+    /// swap, because rows keep their versions.
     Swapped {
         /// The table.
         table: TableId,
         /// The value of [`crate::TableReplica::swapped`].
         clock: u64,
     },
-    /// Records prepared under the table's schema are still valid for it. Otherwise the commit is rejected
-    /// with `WriteLocked`.
+    /// The table's record layout has not changed since the commit's records were validated. Otherwise the
+    /// commit is rejected with `WriteLocked`.
     SchemaEpoch {
         /// The table.
         table: TableId,

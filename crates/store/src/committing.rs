@@ -71,7 +71,8 @@ impl Store {
         self.commit_logged(commit, Precondition::NONE).map(|(applied, _)| applied)
     }
 
-    /// `given` applies to all operations. A lease is only used with a single operation.
+    /// Like `commit`, but checks the precondition `given` for every operation, and also returns the log
+    /// position to await. A precondition has a lease only in a single-operation commit.
     pub(crate) fn commit_logged(
         &self,
         commit: &Commit<'_>,
@@ -131,7 +132,8 @@ impl Store {
             Ok(logged) => logged.flatten(),
             Err(error) => {
                 if commit.with_before {
-                    // The snapshot was announced, so it must be opened and closed.
+                    // A snapshot was announced above. Open and close it, or it would count as opening
+                    // indefinitely.
                     drop(self.before(context.version, Vec::new()));
                 }
                 return Err(error);
@@ -347,7 +349,8 @@ impl LockSet<'_, '_> {
         }
     }
 
-    /// A write-locked replica accepts writes only from a commit that checks the schema version of the lock.
+    /// Rejects writes to a write-locked table, unless the commit includes a schema version check for that
+    /// table.
     fn check_write_locks(&self, commit: &Commit<'_>, locations: &[RowLocation]) -> Result<(), StoreError> {
         if self.copies.iter().all(|copy| !copy.is_write_locked()) {
             return Ok(());

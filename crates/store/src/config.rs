@@ -32,7 +32,7 @@ pub struct Counters {
     pub(crate) schema_epoch: AtomicU64,
     /// Whether a table was written since the last check.
     pub(crate) written: AtomicBool,
-    /// The number of replicas whose changes are reported, including those dropped since.
+    /// The number of table replicas with subscribers. Dropping a table does not decrement it.
     pub(crate) subscribed: AtomicUsize,
     /// The number of commits in progress that have thousands of operations.
     pub(crate) long_commits: AtomicUsize,

@@ -48,14 +48,14 @@ pub struct TableOptions {
 }
 
 impl TableOptions {
-    /// A table of this kind without bounds.
+    /// Returns the options for a RAM-only table of this kind with no size limits.
     #[must_use]
     pub fn new(kind: Kind) -> Self {
         Self { kind, max_entries: None, max_bytes: None, disc: None, disc_only: false }
     }
 
-    /// Limits the shards of a small cache. Each shard evicts independently, and one with only two or three rows would
-    /// evict rows in use.
+    /// Returns log2 of the maximum shard count. Small caches get few shards, because each shard evicts
+    /// independently and a tiny one would evict rows in use.
     fn shard_bits_max(&self) -> u8 {
         const ROWS_A_SHARD: u64 = 128;
         let shards = self.max_entries.map_or(u64::MAX, |entries| entries / ROWS_A_SHARD);
@@ -86,7 +86,8 @@ pub struct TableReplica {
     pub(crate) made_at: AtomicU64,
     /// Controls access to the replica.
     pub(crate) gate: Gate,
-    /// Maintained for bounded tables only. Other tables sum their shards on demand.
+    /// The row count and total size, maintained only for tables with size limits. Other tables sum their
+    /// shards on demand.
     entries: AtomicI64,
     bytes: AtomicI64,
     /// Cached totals over all shards.
@@ -97,8 +98,7 @@ pub struct TableReplica {
     pub(crate) last_logged: AtomicU64,
     /// The current durability. Changed only under the directory's lock.
     kept: AtomicDurability,
-    /// Suspends logging while a disk-backed table is rewritten, so a crash recovers the old state. The replica is also
-    /// write-locked.
+    /// Suspends logging while the table is rewritten, so that a crash recovers the old state.
     pub(crate) unlogged: AtomicBool,
     /// The number of commits with thousands of operations that hold or are about to take its locks.
     pub(crate) long_commits: AtomicUsize,
@@ -168,8 +168,7 @@ impl TableReplica {
         self.id
     }
 
-    /// Returns the options that the replica was created with. Its durability may have changed since; see
-    /// [`Self::disc`].
+    /// Returns the options at creation. The durability may have changed since; see [`Self::disc`].
     #[must_use]
     pub fn spec(&self) -> &TableOptions {
         &self.spec
@@ -185,7 +184,7 @@ impl TableReplica {
         self.kept.set(disc);
     }
 
-    /// Returns the durability with which commits must be logged. Check it again under the commit's locks.
+    /// Returns the durability for logging commits, if they are logged. Check again under the commit's locks.
     pub(crate) fn noting(&self) -> Option<Durability> {
         self.disc().filter(|_| !self.unlogged.load(Ordering::SeqCst))
     }
@@ -231,7 +230,7 @@ impl TableReplica {
         }
     }
 
-    /// Returns the position between a shard's rows and the rows of the preceding shards.
+    /// Returns the scan position just before the first row of `shard`.
     pub(crate) fn before_shard(&self, shard: usize) -> Position {
         let first_hash = (shard as u64).checked_shl(64 - u32::from(self.shard_bits)).unwrap_or(0);
         Position::from_slice(&first_hash.to_be_bytes())
@@ -243,8 +242,7 @@ impl TableReplica {
         self.spec.is_bounded()
     }
 
-    /// Records a read by key or index for the eviction policy. Scans do not call this, because they would mark every
-    /// row as hot.
+    /// Records a read for the eviction policy. Scans skip this, or they would mark every row as hot.
     #[inline]
     pub fn note_use(&self, row: &Row) {
         if self.spec.is_bounded() {
@@ -292,7 +290,7 @@ impl TableReplica {
         self.indexes.load().iter().filter(|index| index.is_complete()).map(|index| index.attribute).collect()
     }
 
-    /// Waits for all running commits to finish. All later commits see any state that was set before this call.
+    /// Waits for running commits to finish. Later commits see any state that was set before this call.
     pub(crate) fn quiesce(&self) {
         for shard in &self.shards {
             drop(shard.write());
@@ -302,7 +300,7 @@ impl TableReplica {
     /// Returns the current row, even if it has expired; the caller checks expiry. Takes one short lock.
     ///
     /// # Errors
-    /// Errors from reading disk-only rows.
+    /// Fails if a disk-only row cannot be read, or with `NoTable` if the rows were moved.
     #[inline]
     pub(crate) fn get(&self, key: &[u8]) -> Result<(Option<Row>, u64), StoreError> {
         if self.disc_table.is_some() {
@@ -396,8 +394,9 @@ impl TableReplica {
         over(&self.entries, self.spec.max_entries, rows) || over(&self.bytes, self.spec.max_bytes, bytes)
     }
 
-    /// Picks a row to evict for `near`, from that key's shard or the next non-empty one. Picks `near` itself only if
-    /// there is no other row. A caller that does not remove the row must call [`TableReplica::keep`].
+    /// Picks a row to evict after the key `near` was written, from that key's shard or the next non-empty
+    /// one. Picks `near` itself only if there is no other row. A caller that does not remove the row must
+    /// call [`TableReplica::keep`].
     #[must_use]
     pub fn victim(&self, near: &[u8]) -> Option<Row> {
         let near = self.at(near);

@@ -109,7 +109,7 @@ fn signed(text: &[u8]) -> (bool, &[u8]) {
     }
 }
 
-/// A plain decimal (no exponent) in units of 10^-17.
+/// Parses a decimal number without an exponent as an integer in units of 10^-17.
 fn scaled(text: &[u8]) -> Option<i128> {
     let (negative, digits) = signed(text);
     let mut value: i128 = 0;

@@ -2,10 +2,10 @@
 //! queue.
 //!
 //! A map has three layers: changes since the last flush (`dirty`), changes being flushed (`flushing`), and
-//! the tree. A writer pins the rows of its keys in memory (`residents`) before it changes anything, so no
-//! later step can fail. Invariant: all maps of a table are frozen under the same locks and written as one
-//! batch with the clock of that moment, so the tree always holds the table's state after some commit.
-//! Positions are key bytes for every table kind.
+//! the on-disk tree. Before it changes anything, a writer loads the rows that it needs and pins them in
+//! memory, so no later step can fail. Invariant: all maps of a table are frozen under the same locks and
+//! written as one batch, so the tree always holds the table's state after some commit. Rows are ordered by
+//! key bytes for every table kind.
 
 mod empty_ranges;
 mod flush;
@@ -33,7 +33,7 @@ pub(crate) use pending::Pending;
 pub(crate) use table::{DiscOnlyTable, Found, LoadedKey};
 pub(crate) use write_buffer::WriteBuffer;
 
-/// Changes by position.
+/// Unflushed changes by key.
 pub(crate) type Changes = BTreeMap<Box<[u8]>, Change>;
 /// A key as stored in the tree.
 pub(crate) type TreeKey = SmallVec<[u8; 64]>;
@@ -47,7 +47,7 @@ pub const MAX_KEY_BYTES: usize = MAX_ROW_KEY_BYTES - 16;
 /// keys are less than four times as long as their terms.
 pub const SHORT_RECORD_BYTES: usize = MAX_KEY_BYTES / 4;
 
-/// The contents of a map, which determine its key prefix in the table's tree.
+/// What a map stores. The maps of a table share one tree, and each has its own key prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Holds {
     Rows,
@@ -110,8 +110,8 @@ pub(crate) struct Frozen {
 /// One map of rows that may exceed memory.
 pub(crate) struct DiscOnlyRows {
     holds: Holds,
-    /// Whether the bounds of a scan check are positions. This is false for a `set`, whose key order is
-    /// unspecified.
+    /// Whether callers may rely on key order. This is false for a `set`, so validating a scan of a `set`
+    /// checks all rows.
     pub(crate) is_ordered: bool,
     tree: Option<Arc<dyn RowTree>>,
     dirty: Changes,
@@ -121,12 +121,12 @@ pub(crate) struct DiscOnlyRows {
     flushing: Option<Frozen>,
     residents: BTreeMap<Box<[u8]>, Row>,
     len: usize,
-    /// Whether a row that was not found is known to be absent. This is false while an index is being built,
-    /// because the tree has not been checked.
+    /// Whether a key that is not found in memory can be assumed absent from the tree on insert. This is false
+    /// while an index is being built.
     is_complete: bool,
     /// Ranges that scans can skip.
     gaps: Arc<EmptyRanges>,
-    /// Incremented by every event that may make a row read from the tree stale.
+    /// Incremented whenever the tree changes, so that a reader can detect that its unlocked read is stale.
     turns: u64,
     pending: Arc<Pending>,
 }
@@ -134,8 +134,8 @@ pub(crate) struct DiscOnlyRows {
 /// The result of looking up a row without holding its lock.
 pub(crate) struct LoadedRow {
     turns: u64,
-    /// The row from the tree. `Some(None)` means that it is absent, and `None` that memory held a change for
-    /// it.
+    /// The row from the tree. `Some(None)`: the row is absent. `None`: the tree was not read, because the key
+    /// had an unflushed change.
     found: Option<Option<Row>>,
 }
 
@@ -221,7 +221,7 @@ impl DiscOnlyRows {
         }
     }
 
-    /// Returns the row as seen by a commit that has pinned it.
+    /// Returns the row without reading the disk. The caller must have pinned it.
     pub(crate) fn here(&self, key: &[u8]) -> Option<&Row> {
         match self.changed(key) {
             Known::Row(row) => Some(row),
@@ -239,8 +239,8 @@ impl DiscOnlyRows {
         }
     }
 
-    /// Returns the state needed to look up a row without the lock: the row itself if it is in memory, or else
-    /// the tree.
+    /// Starts a row lookup under the lock. Returns the row if it is in memory. Otherwise returns the tree,
+    /// which the caller reads after releasing the lock.
     pub(crate) fn place(&self, key: &[u8]) -> Place {
         let turns = self.turns;
         match self.changed(key) {
@@ -361,7 +361,7 @@ impl Drop for DiscOnlyRows {
     }
 }
 
-/// The location of a row.
+/// Where a lookup finds a row: in memory, or in the on-disk tree.
 pub(crate) enum Place {
     Here(Option<Row>, u64),
     Tree(Option<Arc<dyn RowTree>>, u64),

@@ -8,14 +8,15 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Durability {
-    /// Before the commit is acknowledged; concurrent commits share a sync. The commit survives any failure
-    /// that the disk survives.
+    /// Sync before the commit is acknowledged; concurrent commits share a sync. The commit survives any
+    /// failure that the disk survives.
     #[default]
     Commit,
-    /// Within this many milliseconds; 1,000 matches Redis's `everysec`. The commit survives a process crash
-    /// once it has been written to the operating system, which takes a few milliseconds.
+    /// Sync within this many milliseconds; 1,000 matches Redis's `everysec`. The commit survives a process
+    /// crash once it has been written to the operating system, which takes a few milliseconds.
     Interval(u32),
-    /// With the sync of another commit, or when the operating system writes it back.
+    /// Do not request a sync. The commit becomes durable with the sync of another commit, or when the
+    /// operating system writes it to disk.
     None,
 }
 

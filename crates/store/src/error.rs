@@ -126,7 +126,7 @@ pub enum StoreError {
     /// This node's replica of the group has been closed.
     #[error("this node's replica is closed; use another node")]
     Closed,
-    /// The bytes are not a valid commit.
+    /// Stored or received data cannot be decoded.
     #[error("cannot decode a commit: {0}")]
     Encoding(String),
 }

@@ -92,7 +92,7 @@ pub struct Batch {
     pub changes: Vec<Change>,
 }
 
-/// Receives a store's batches in clock order.
+/// Receives the change events of a store, one batch per commit, in commit order.
 ///
 /// It is called while the changed rows are locked, so it must not block or call back into the store.
 pub trait Sink: Send + Sync + 'static {

@@ -1,7 +1,7 @@
 //! Access control for a replica, which may be loading, damaged or write-locked (sealed).
 //!
-//! Invariants: a reader or plain writer checks only one atomic word. A damaged replica rejects all access
-//! until it is cleared or dropped, and its log entries are kept until then.
+//! Invariants: checking access costs one atomic load. A damaged replica rejects all access until it is
+//! cleared or dropped, and its log entries are kept until then.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
@@ -28,7 +28,7 @@ const CLOSED: u8 = LOADING | DAMAGED | AWAITED;
 /// A replica's access state. Writers check it under a shard lock.
 pub(crate) struct Gate {
     bits: AtomicU8,
-    /// The oldest schema epoch from which prepared operations are accepted.
+    /// Operations that were prepared under a schema epoch older than this are rejected.
     pub(crate) prepared_since: AtomicU64,
     /// Locked while the `DAMAGED` bit is changed.
     damage: Mutex<Option<Arc<Damage>>>,
@@ -149,8 +149,8 @@ impl TableReplica {
         self.gate.has(LOADING)
     }
 
-    /// Whether this is an empty table whose rows are on other nodes or in partitions. It may stay closed
-    /// permanently.
+    /// Whether this is an empty placeholder for a table whose rows are on other nodes or in partitions. Such
+    /// a replica may reject access permanently.
     pub(crate) fn is_vacated(&self) -> bool {
         self.gate.has(AWAITED) && !self.is_to_be_read() && self.is_empty()
     }
@@ -218,7 +218,7 @@ impl TableReplica {
 }
 
 impl Damage {
-    /// `carried`: see [`Damage`].
+    /// Describes a failure to load a table. See [`Damage`] for `carried`.
     pub(crate) fn of_load(cause: &StoreError, carried: Option<Vec<Arc<[u8]>>>) -> Self {
         let cause = match cause {
             StoreError::Disc(cause) | StoreError::Encoding(cause) => cause.clone(),

@@ -19,7 +19,8 @@ use crate::store::Store;
 /// The first ID of replicated tables. Lower IDs belong to local tables.
 pub const FIRST_SHARED_TABLE: u32 = 1 << 31;
 
-/// Within a group, the first table number that is assigned in creation order.
+/// The first table number that a group assigns automatically. Lower numbers are reserved for tables with
+/// fixed numbers.
 pub const FIRST_UNNUMBERED: u32 = 1 << 8;
 
 /// The number of table IDs per group.
@@ -66,7 +67,7 @@ pub struct NewTable {
     pub name: String,
     /// Its fixed number, if it has one that is the same on all nodes. Must be below [`FIRST_UNNUMBERED`].
     pub number: Option<u32>,
-    /// Its schema version until it is opened.
+    /// The table's schema version while it is reserved and not yet visible.
     pub version: u64,
     /// Its storage options.
     pub spec: TableOptions,
@@ -166,14 +167,14 @@ pub trait Group: Replica {
     }
 
     /// Proposes to release the locks and reservations that this node held before it restarted. On the leader,
-    /// also lifts the deciding fences of unreachable members. Does not wait.
+    /// also aborts the table moves of unreachable members by lifting their fences. Does not wait.
     fn release_abandoned(&self) {}
 
     /// Reports that this node has freed the name of a reserved table, or what occupies it. Does not wait.
     fn answer_reservation(&self, table: TableId, occupied: Option<Occupied>);
 }
 
-/// Is notified when a group's tables are created, changed or dropped on this node's replica.
+/// Receives notifications when a group's tables are created, changed or dropped on this node's replica.
 ///
 /// It is called by the thread that applies the group's commits, after the change and before the reply.
 pub trait SchemaWatcher: Send + Sync + 'static {

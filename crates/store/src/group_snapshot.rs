@@ -156,7 +156,7 @@ impl Store {
         Ok(Loading::new(directory, loads))
     }
 
-    /// Notifies subscribers that they have missed changes, with the same event as for a swap.
+    /// Notifies subscribers that all rows were replaced, by reporting a swap of the table with itself.
     fn tell_of_new_rows(&self, copy: &TableReplica, clock: u64) {
         let table: TableId = copy.id();
         if copy.is_subscribed() {

@@ -15,7 +15,7 @@ const DEPTH_MAX: u8 = 32;
 /// Hashes a key; the same hasher must be used for all calls on one `HashRows`.
 pub(crate) type Hasher = ahash::RandomState;
 
-/// A segment with the length of the prefix that its rows' hashes share, after the shard's bits.
+/// A segment, and the number of hash bits (after those that select the shard) that all its rows share.
 struct Leaf {
     segment: Segment,
     depth: u8,
@@ -23,7 +23,7 @@ struct Leaf {
 
 /// The rows of one shard.
 pub(crate) struct HashRows {
-    /// The hash's prefix of `depth` bits (after the shard's bits) → leaf.
+    /// Maps the first `depth` hash bits (after those that select the shard) to an index in `leaves`.
     directory: Vec<u32>,
     leaves: Vec<Leaf>,
     depth: u8,
@@ -57,7 +57,7 @@ impl<'a> Page<'a> {
 }
 
 impl HashRows {
-    /// Rows whose hashes begin with the `shard_bits` bits of the number `shard`.
+    /// Creates an empty map for shard number `shard`, which the top `shard_bits` bits of a hash select.
     pub(crate) fn new(shard: u64, shard_bits: u8, hasher: Hasher) -> Self {
         let first_hash = if shard_bits == 0 { 0 } else { shard << (64 - shard_bits) };
         let leaves = vec![Leaf { segment: Segment::new(shard_bits), depth: 0 }];
@@ -173,7 +173,7 @@ impl HashRows {
         self.first_hash
     }
 
-    /// Rows of the segment that holds `from`, which have hashes of at least `from`.
+    /// Returns the next page of rows with hashes of at least `from`. A page never spans segments.
     pub(crate) fn page(&self, from: u64) -> Page<'_> {
         let leaf = &self.leaves[self.leaf_at(from)];
         let run = leaf.segment.run(from);

@@ -46,7 +46,7 @@ impl Index {
         self.since.store(clock, Ordering::SeqCst);
     }
 
-    /// Whether all rows as of `clock` are found through the index.
+    /// Whether the index was already complete at `clock`.
     pub(crate) fn serves(&self, clock: u64) -> bool {
         self.since.load(Ordering::SeqCst) <= clock && clock != BUILDING
     }

@@ -1,9 +1,9 @@
 //! The journal, which writes commits on disk-backed tables to the node's log before they are applied.
 //!
-//! Invariants: an entry is appended under the locks of its rows, so the entries for one row are in clock
+//! Invariants: an entry is appended under the locks of its rows, so the entries for one row are in commit
 //! order. A commit is applied if and only if its entry was appended. Encoding and space reservation happen
-//! before the locks are taken, and syncing after they are released. Commits that free space may use more of
-//! the log than commits that add data.
+//! before the locks are taken, and syncing after they are released. Part of the log's space is reserved for
+//! commits that delete data.
 
 pub(crate) mod entry;
 
@@ -30,8 +30,8 @@ const ROOM_WITHIN: Duration = Duration::from_secs(2);
 /// The log of a store that may have disk-backed tables.
 pub(crate) struct Journal {
     pub(crate) log: Log,
-    /// The sequence number after the last entry that must be synced before it is acknowledged, or 0 if there
-    /// was none.
+    /// The log sequence number up to which entries must be synced before they are acknowledged (exclusive),
+    /// or 0 if there are no such entries.
     awaited: AtomicU64,
     /// Counts deleting commits and schema changes.
     deletions: AtomicU64,
@@ -227,8 +227,9 @@ fn strictest(known: Option<Durability>, own: Durability) -> Durability {
     }
 }
 
-/// Returns the combined purpose of the operations. The node deletes expired and evicted rows in unbounded
-/// numbers, so those deletions count as writes and leave the reserved space to explicit deletions.
+/// Classifies a commit as a write, a deletion or a clear, which determines how much reserved log space it may
+/// use. Expiry and eviction count as writes, because they are unbounded and would use up the space reserved
+/// for explicit deletions.
 pub(crate) fn purpose_of<'o, 'a: 'o>(ops: impl IntoIterator<Item = &'o Op<'a>>) -> Purpose {
     let purpose = |op: &Op<'_>| match op {
         Op::Clear => Purpose::Clear,

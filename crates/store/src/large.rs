@@ -9,8 +9,8 @@ use crate::row::Row;
 
 /// The size in bytes from which a value is large. Copying or freeing a smaller one takes a few microseconds.
 const LARGE: usize = 64 << 10;
-/// The limit on prebuilt bytes and, separately, on bytes held for deferred freeing. This memory is not
-/// accounted for.
+/// The most bytes that a commit may hold in prebuilt rows, and also in replaced rows that await freeing. This
+/// memory does not count against any limit.
 const AHEAD_MAX: usize = 64 << 20;
 
 /// Rows that a commit has built and not yet written, and rows it has replaced.

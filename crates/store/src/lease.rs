@@ -2,10 +2,10 @@
 //! external source, which may be outdated by the time it arrives.
 //!
 //! A reader takes a lease, checks the row again, and loads the record. Any write, delete or clear of the key
-//! in between invalidates the lease, even a delete of an absent row, and the record is then rejected.
-//! Removing an expired or evicted row does not: that row was already absent when the lease was taken, or
-//! writing it has already invalidated the lease. A lease is local to one replica and is not part of any
-//! commit or log.
+//! in between invalidates the lease, even a delete of an absent row, and the record is then rejected. Expiry
+//! and eviction do not invalidate it: the removed row either counted as absent when the lease was taken, or
+//! was written later, which has already invalidated the lease. A lease is local to one replica and is not
+//! part of any commit or log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,7 +64,8 @@ impl Lease {
         &self.copy
     }
 
-    /// Whether nothing was written under the key since. One short lock.
+    /// Whether the lease is still valid, meaning that its key has not been written since. Takes one short
+    /// lock.
     #[must_use]
     pub fn holds(&self) -> bool {
         self.copy.shard(self.copy.at(&self.key)).read().leases.holds(self)

@@ -12,6 +12,12 @@
 //! This crate has no knowledge of the network, protocols or table names. Its only schema information is
 //! kinds, bounds and indexed attributes.
 //!
+//! Terms used throughout the crate:
+//! - The *clock* is a store's commit counter, not a time. A row's *version* is the clock of its last write.
+//! - A *before-image* is an old version of a row, kept for open snapshots.
+//! - A *bounded* table has a limit on its row count or size, and evicts rows to stay within it.
+//! - A *sealed* or *write-locked* table accepts only commits that check its schema version.
+//!
 //! ```
 //! use mnemon_store::{Expiry, Kind, Op, Store, StoreConfig, SystemClock, TableId, TableOptions, When};
 //!

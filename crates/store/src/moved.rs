@@ -5,8 +5,8 @@ use crate::copy::TableReplica;
 use crate::shard::Shard;
 
 impl TableReplica {
-    /// Records that any row may have been deleted, on the old replica, up to this clock. An absence may be
-    /// that recent.
+    /// Records that the table's previous replica may have deleted any key up to `clock`, so that older reads
+    /// that found a key absent fail validation.
     pub fn note_removals(&self, clock: u64) {
         for shard in &self.shards {
             shard.write().rows.note_removals(clock);

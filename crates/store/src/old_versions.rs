@@ -63,7 +63,8 @@ impl OldVersions {
         self.cleared.push(Cleared { until, rows, bytes });
     }
 
-    /// Returns the row at a position as of `clock`. The current row must be newer than `clock` or deleted.
+    /// Returns the old row that was at `position` at `clock`. Call this only if the current row is newer than
+    /// `clock` or was deleted.
     pub(crate) fn at(&self, position: &[u8], clock: u64) -> Result<Option<Row>, DiscError> {
         let old_version = self
             .rows

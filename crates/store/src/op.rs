@@ -56,7 +56,7 @@ pub enum ExpireWhen {
     Always,
     /// When the row has no expiry.
     None,
-    /// When the row has one.
+    /// When the row has an expiry.
     Some,
     /// When the new expiry is later.
     Later,
@@ -268,7 +268,7 @@ pub enum Op<'a> {
         /// The largest allowed sum.
         max: i64,
     },
-    /// Changes a list. Outcome: that of the step.
+    /// Changes a list. The outcome depends on `step`.
     ChangeList {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
@@ -276,7 +276,7 @@ pub enum Op<'a> {
         /// The list operation.
         step: ListStep<'a>,
     },
-    /// Changes a set. Outcome: that of the step.
+    /// Changes a set. The outcome depends on `step`.
     ChangeSet {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
@@ -284,7 +284,7 @@ pub enum Op<'a> {
         /// The set operation.
         step: SetStep<'a>,
     },
-    /// Changes a sorted set. Outcome: that of the step.
+    /// Changes a sorted set. The outcome depends on `step`.
     ChangeSortedSet {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
@@ -292,7 +292,7 @@ pub enum Op<'a> {
         /// The sorted set operation.
         step: SortedSetStep<'a>,
     },
-    /// Changes a stream. Outcome: that of the step.
+    /// Changes a stream. The outcome depends on `step`.
     ChangeStream {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]

@@ -1,4 +1,5 @@
-//! The state after some operations, as a layer over the stored rows. Transactions, `MULTI` and scripts read their own writes here.
+//! Uncommitted changes, layered over the stored rows. Transactions, `MULTI` and scripts read their own writes
+//! here.
 //!
 //! An overlay applies operations with the same code as a commit, but never touches a store. Its owner reads
 //! the stored rows, from the current state or a snapshot, and builds the commit.
@@ -37,11 +38,12 @@ enum State {
 pub struct OverlayEntry {
     /// Its table.
     pub table: TableId,
-    /// The version of the stored row that was read; 0: absent; `None`: never read.
+    /// The version of the stored row when it was read: `Some(0)` if it was absent, or `None` if it was never
+    /// read.
     pub seen: Option<u64>,
     key: Key,
     state: State,
-    /// The table's clear count when `state` was set. A later clear invalidates the state.
+    /// How many times the table had been cleared when `state` was set. A later clear invalidates the state.
     generation: u32,
 }
 
@@ -56,7 +58,8 @@ impl OverlayEntry {
 
 /// Reads and uncommitted writes, by table and key. Finding a key is O(1), and two short keys need no allocation.
 ///
-/// After a [`swap`](Self::swap), the other methods take the [`origin`](Self::origin) of a table.
+/// After a [`swap`](Self::swap), resolve each table with [`origin`](Self::origin) before passing it to the
+/// other methods.
 ///
 /// ```
 /// use mnemon_store::{Kind, Op, Overlay, Row, TableId};
@@ -72,11 +75,11 @@ impl OverlayEntry {
 #[derive(Debug, Default)]
 pub struct Overlay {
     entries: SmallVec<[OverlayEntry; 2]>,
-    /// Built when there are more than `LINEAR_MAX` entries.
+    /// An index into `entries`, built when there are more than `LINEAR_MAX` of them.
     positions: Option<HashMap<(TableId, Key), usize>>,
     /// Tables that were cleared, and how often.
     generations: Vec<(TableId, u32)>,
-    /// Tables that were swapped, each with its origin.
+    /// Swapped tables, each paired with the table that stores its rows.
     origins: Vec<(TableId, TableId)>,
     /// The states that writes have replaced while a savepoint is open.
     undo: Vec<(usize, State)>,
@@ -128,7 +131,7 @@ impl Overlay {
         positions.extend(new.map(|(position, entry)| ((entry.table, entry.key.clone()), position)));
     }
 
-    /// Records the version of a stored row that was read; 0: absent.
+    /// Records the version of a stored row that was read. Version 0 means that the row was absent.
     #[inline]
     pub fn note_read(&mut self, table: TableId, key: &[u8], version: u64) {
         let position = self.entry(table, key);
@@ -145,7 +148,8 @@ impl Overlay {
         }
     }
 
-    /// Returns the row under a key, or its absence. Returns `None` if the store must be consulted.
+    /// Returns the row under a key: `Some(None)` if it is known to be absent, or `None` if the caller must
+    /// read the store.
     #[must_use]
     pub fn row(&self, table: TableId, key: &[u8]) -> Option<Option<&Row>> {
         match self.position(table, key).map(|position| self.state(&self.entries[position])) {
@@ -167,7 +171,8 @@ impl Overlay {
         })
     }
 
-    /// Drops all rows and keeps the [`checks`](Self::checks). A commit changes a row in place only if no one else holds it.
+    /// Drops all cached rows but keeps the [`checks`](Self::checks). Call this before committing, because a
+    /// commit can update a row in place only if nothing else references it.
     pub fn release_rows(&mut self) {
         self.entries.iter_mut().for_each(|entry| entry.state = State::Unknown);
     }
@@ -181,8 +186,9 @@ impl Overlay {
         *self.state_for_write(table, key) = State::Written(row);
     }
 
-    /// Applies an operation on one key as a commit at `now_ms` would, except that a written row has version 0. A row that is
-    /// neither loaded nor written counts as absent. The first change of a collection copies one path of it.
+    /// Applies an operation on one key as a commit at `now_ms` would, except that written rows get version
+    /// zero. A row that is neither loaded nor written counts as absent. Changing a collection copies only the
+    /// affected tree path.
     ///
     /// # Errors
     /// The operation's errors, or `WrongType` if it has no key.
@@ -220,25 +226,27 @@ impl Overlay {
         &mut entry.state
     }
 
-    /// The row that was written under the key of an entry, or its absence; `None`: the key was not written.
+    /// Returns the row written under the entry's key: `Some(None)` if it was deleted, or `None` if the key
+    /// was not written.
     #[must_use]
     #[inline]
     pub fn written<'e>(&self, entry: &'e OverlayEntry) -> Option<Option<&'e Row>> {
         if let State::Written(row) = self.state(entry) { Some(row.as_ref()) } else { None }
     }
 
-    /// The keys that were written, each with its row unless that was deleted.
+    /// Iterates over the written keys, each with its new row or `None` for a deletion.
     #[inline]
     pub fn writes(&self) -> impl Iterator<Item = (&OverlayEntry, Option<&Row>)> {
         self.entries.iter().filter_map(|entry| Some((entry, self.written(entry)?)))
     }
 
-    /// The rows that a scan of a table adds to the stored ones. O(entries).
+    /// Iterates over the rows written to `table`, which a scan must return in addition to the stored rows.
+    /// O(entries).
     pub fn written_rows(&self, table: TableId) -> impl Iterator<Item = &Row> {
         self.writes().filter_map(move |(entry, row)| row.filter(|_| entry.table == table))
     }
 
-    /// Whether a scan skips the stored row under a key, because that was replaced or deleted.
+    /// Whether a scan must skip the stored row under `key`, because the overlay has replaced or deleted it.
     #[must_use]
     #[inline]
     pub fn hides(&self, table: TableId, key: &[u8]) -> bool {
@@ -251,7 +259,8 @@ impl Overlay {
         self.undo.len()
     }
 
-    /// Closes the innermost savepoint. `roll_back` undoes the writes since; the reads stay.
+    /// Closes the innermost savepoint. If `roll_back` is set, undoes the writes made since it was opened.
+    /// Recorded reads are kept either way.
     pub fn close_savepoint(&mut self, savepoint: usize, roll_back: bool) {
         self.savepoints = self.savepoints.saturating_sub(1);
         if roll_back {
@@ -297,7 +306,7 @@ impl Overlay {
         self.origins.extend(swapped);
     }
 
-    /// The table that stores the rows which `table` has after the swaps so far.
+    /// Returns the stored table whose rows `table` now refers to, taking this overlay's swaps into account.
     #[must_use]
     pub fn origin(&self, table: TableId) -> TableId {
         self.origins.iter().find(|(swapped, _)| *swapped == table).map_or(table, |(_, origin)| *origin)

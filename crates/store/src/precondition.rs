@@ -34,7 +34,8 @@ impl Precondition<'_> {
         Self { schema_epoch, lease: None }
     }
 
-    /// Call this under the row's shard lock, after checking the gate.
+    /// Checks the precondition. Call this under the row's shard lock, after checking that the table is
+    /// writable.
     #[inline]
     pub(crate) fn check(&self, copy: &TableReplica, shard: &Shard, key: &[u8]) -> Result<(), StoreError> {
         copy.check_epoch(self.schema_epoch)?;

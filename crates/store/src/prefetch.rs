@@ -1,8 +1,8 @@
 //! Prefetches rows into the CPU cache.
 //!
-//! An uncached row costs two cache misses: one for the chunk that points to it and one for the row. A caller
-//! that knows several keys in advance, such as a front end that has read a pipeline of commands, can overlap
-//! all of these misses.
+//! An uncached row costs two cache misses: one for the hash bucket that points to it and one for the row. A
+//! caller that knows several keys in advance, such as a front end that has read a pipeline of commands, can
+//! overlap all of these misses.
 
 use smallvec::SmallVec;
 
@@ -15,7 +15,7 @@ use crate::rows::{HashedKey, Rows};
 
 /// Maximum number of keys per prefetch, small enough that the first rows are still cached when they are used.
 pub(crate) const KEYS_MAX: usize = 32;
-/// The rows of a smaller table are likely to be in a cache anyway.
+/// The minimum row count for prefetching. A smaller table is likely to be in the CPU cache already.
 pub(crate) const ROWS_MIN: usize = 8 * 1024;
 /// Bytes of a cache line.
 pub(crate) const LINE: usize = 64;
@@ -82,7 +82,8 @@ impl TableReplica {
             if let Rows::Hashed(rows) = &self.shard(*at).read().rows.rows {
                 let address = address(rows, at.hash);
                 fetch_line(address);
-                // The next line holds the end of a row's key, or the overflow chunk of a full chunk.
+                // Also fetch the next cache line, which holds the rest of the row's key or the bucket's
+                // overflow.
                 fetch_line(address.wrapping_add(LINE));
             }
         }

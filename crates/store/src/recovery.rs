@@ -55,13 +55,14 @@ struct Replay {
     logged: HashMap<TableId, Vec<LoggedOp>>,
     /// The clock of the last commit that cleared each table. Earlier commits are irrelevant.
     cleared: HashMap<TableId, u64>,
-    /// The clocks of the entries seen so far, for tables with entries that a checkpoint carried forward.
+    /// The clocks of the entries seen so far, per table. Used to skip entries that a checkpoint copied to the
+    /// end of the log.
     carried: HashMap<TableId, HashSet<u64>>,
     /// Tables that were swapped since their checkpoints.
     swapped: swap::SwappedTables,
     clock: u64,
-    /// The clock and time of the newest commit with a known time. This is not the maximum time, because time
-    /// may have stepped back.
+    /// The clock and timestamp of the newest commit. This need not be the highest timestamp, because time may
+    /// have stepped back.
     time: (u64, u64),
 }
 
@@ -90,7 +91,8 @@ impl Replay {
             || self.rows.get(&table).is_some_and(|rows| clock <= *rows)
     }
 
-    /// Whether the carried commit with this clock was already seen for the table. Marks it as seen.
+    /// Whether the table already has an entry with this clock, which makes a copied entry a duplicate. Marks
+    /// the clock as seen.
     fn knows(&mut self, table: TableId, clock: u64) -> bool {
         let logged = self.logged.get(&table).map(Vec::as_slice).unwrap_or_default();
         let clocks = || logged.iter().filter_map(|logged| entry::clock(&logged.bytes)).collect();

@@ -3,7 +3,7 @@
 //! A row that was created and deleted again leaves no version to compare. A few deletions are remembered by
 //! key hash. For older ones, the result is conservative.
 
-/// Removals that a shard remembers.
+/// The number of recent deletions that a shard remembers.
 const REMEMBERED: usize = 32;
 
 /// A shard's recent deletions. Allocates nothing before the first one.

@@ -1,4 +1,4 @@
-//! The interface below `table` that orders a group's commits.
+//! The `Replica` trait, through which the `table` crate submits commits to a replication group.
 //!
 //! [`LocalReplica`] applies commits to this node's store immediately. A replicated group orders them first
 //! and replies later. The layers above work the same way with both.
@@ -27,13 +27,13 @@ use crate::store::Store;
 pub enum CommitResult<T> {
     /// The result is available.
     Ready(T),
-    /// The commit was applied, but its result must not be reported until it is durable.
+    /// The commit was applied, but its result must not be reported until the commit is durable.
     Unsynced(Unsynced<T>),
     /// The result arrives once the other replicas have agreed.
     Later(Pin<Box<dyn Future<Output = T> + Send>>),
 }
 
-/// A result that is not durable yet.
+/// The result of a commit that is not durable yet.
 pub struct Unsynced<T> {
     /// The result.
     pub answer: T,
@@ -191,8 +191,8 @@ pub trait Replica: Send + Sync + 'static {
         true
     }
 
-    /// Whether this node deletes expired rows and evicts from bounded tables. One node does this for all
-    /// replicas.
+    /// Whether this node deletes expired rows and evicts from bounded tables. One node does this for the
+    /// whole group.
     fn deletes_expired(&self) -> bool {
         true
     }
@@ -207,7 +207,7 @@ pub trait Replica: Send + Sync + 'static {
     fn commit(&self, commit: &Commit<'_>) -> CommitResult<Result<Applied, StoreError>>;
 
     /// Commits one operation with no row checks and returns the commit's clock. This is the fast path for
-    /// plain writes. A lease is checked by the replica it was taken on, which decides for the others.
+    /// plain writes. Only the replica that issued a lease checks it; the other replicas accept its decision.
     fn commit_prepared(
         &self,
         copy: &TableReplica,
@@ -234,8 +234,9 @@ pub trait Replica: Send + Sync + 'static {
         CommitResult::Ready(Err(StoreError::NoTable(change.table())))
     }
 
-    /// Like [`SchemaChange::AddIndex`], with a job. Where supported, reports progress and fails with
-    /// `Cancelled` as soon as the job is cancelled, leaving no index. The caller decides the job.
+    /// Like [`SchemaChange::AddIndex`], but tracked by `job`. Where supported, reports progress and fails
+    /// with `Cancelled` as soon as the job is cancelled, leaving no index. The caller must call the job's
+    /// `decide` method.
     fn build_index(
         &self,
         table: TableId,
@@ -322,8 +323,9 @@ impl Store {
         }
     }
 
-    /// Write-locks a table that the change drops, before the change is logged. A write logged after it would
-    /// be acknowledged and then lost. Returns the table's replica and whether it was already write-locked.
+    /// Write-locks a table that `change` drops, before the change is logged. Otherwise a write logged after
+    /// the drop would be acknowledged and then lost. Returns the table's replica and whether it was already
+    /// write-locked.
     fn close_leaving(&self, change: &SchemaChange) -> Option<(Arc<TableReplica>, bool)> {
         let (SchemaChange::Drop { table } | SchemaChange::Replace { replaces: table, .. }) = change else {
             return None;
@@ -356,9 +358,9 @@ impl Store {
         }
     }
 
-    /// Whether the change is not logged. Version changes are not, because startup admits writers regardless
-    /// of the version, and so a full disk cannot affect who may write. Changes during a table rewrite are
-    /// not, because a crash must leave no trace of the rewrite.
+    /// Whether `change` is applied without being logged. Version changes are not logged, because startup
+    /// unlocks every table anyway, and a full disk must not prevent locking or unlocking. Index changes
+    /// during a table rewrite are not logged, because a crash must leave no trace of the rewrite.
     fn is_unnoted(&self, change: &SchemaChange) -> bool {
         match change {
             SchemaChange::Version { .. } => true,

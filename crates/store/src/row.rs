@@ -22,7 +22,7 @@ const SHORT: usize = 256;
 
 struct Header {
     version: u64,
-    /// Set for a value that is addressed element by element; then the payload holds the key alone.
+    /// The value, if it is a collection. The payload then has no body.
     collection: Option<Arc<Collection>>,
     key_len: u32,
     flags: u8,
@@ -122,7 +122,7 @@ impl Row {
         }
     }
 
-    /// The same key and value with another version and expiry.
+    /// Returns a copy of the row with a new version and expiry.
     #[must_use]
     pub fn restamped(&self, version: u64, expires_at: Option<u64>) -> Self {
         Self::build(version, expires_at, self.key(), self.body(), self.header().collection.clone())

@@ -105,7 +105,8 @@ impl RowSlot for RowGuard<'_, '_> {
         }
     }
 
-    /// Whether only the rows and the expiry queue need updating.
+    /// Whether a write can skip reading the old row: the table is not a bag and has no indexes or
+    /// subscribers.
     fn is_plain_set(&self) -> bool {
         self.copy.spec().kind != Kind::Bag && !self.subscribed && self.indexes.is_empty()
     }

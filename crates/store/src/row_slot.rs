@@ -9,7 +9,7 @@ use crate::kind::Kind;
 use crate::op::{Expiry, Op};
 use crate::row::Row;
 
-/// The row under one key, or its absence, open for changes.
+/// Mutable access to the row under one key, which may be absent.
 pub(crate) trait RowSlot {
     fn key(&self) -> &[u8];
 
@@ -44,7 +44,8 @@ pub(crate) trait RowSlot {
         fields: impl FnOnce() -> Vec<FieldChange>,
     ) -> R;
 
-    /// Changes the row's collection without building a new row, if it `is_wanted` and that is possible; else returns `change`.
+    /// Changes the row's collection in place if `is_wanted` accepts it and that is possible. Otherwise
+    /// returns `change` unused.
     fn change_in_place<R, F>(
         &mut self,
         _is_wanted: impl FnOnce(&Collection) -> bool,

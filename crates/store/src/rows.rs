@@ -25,7 +25,7 @@ const HASH_LEN: usize = 8;
 /// Separates the hash from the key, so that a bare hash sorts before every row with that hash.
 const KEY_MARK: u8 = 1;
 
-/// Bytes that place a row in the order of its map.
+/// A byte string that determines a row's place in the scan order of its map.
 pub(crate) type Position = SmallVec<[u8; 40]>;
 
 /// A key with its hash. The hash is 0 for ordered maps.
@@ -224,8 +224,8 @@ fn hashed_position(hash: u64, key: &[u8]) -> Position {
     position
 }
 
-/// Returns about `most` rows of a span from at most one segment, in order and with their hashes, and the hash
-/// at which to continue.
+/// Returns about `most` rows of `span` with their hashes, in hash order, and the hash at which to continue.
+/// Reads at most one segment.
 fn hashed_rows<'r>(rows: &'r HashRows, span: Span<'_>, most: usize) -> (Vec<(u64, &'r Row)>, Option<u64>) {
     let mut found: Vec<(u64, &Row)> = Vec::with_capacity(most.min(SEGMENT_ROWS).min(rows.len()));
     let mut from = first_hash(rows, span);

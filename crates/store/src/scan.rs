@@ -44,8 +44,8 @@ pub struct Scan {
 pub struct ScanPage {
     /// Up to a few hundred live rows. May be empty before the end of the scan.
     pub rows: Vec<Row>,
-    /// The clock of the last commit that deleted a row from this shard or index. An absence may be that
-    /// recent.
+    /// The clock of the last commit that deleted a row from this shard or index. A key that is missing from
+    /// the page may have existed until then.
     pub last_removal: u64,
 }
 
@@ -136,7 +136,8 @@ impl Scan {
             None => match self.shard {
                 Some(shard) if hashed && shard + 1 < copy.shard_count() => {
                     self.shard = Some(shard + 1);
-                    // Never use an unbounded start here: `rest` must also report progress between two shards.
+                    // Set an explicit bound, so that `rest` reports the scan's progress even between two
+                    // shards.
                     self.from = Bound::Excluded(copy.before_shard(shard + 1));
                 }
                 _ => self.done = true,

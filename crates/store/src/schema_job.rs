@@ -1,7 +1,7 @@
 //! Progress reporting and cancellation for long-running table changes.
 //!
-//! Invariants: a change ends up either cancelled or decided, never both, however late the cancellation
-//! arrives. The code that runs the change is responsible for rolling it back after a cancellation.
+//! Invariants: a change is either cancelled or *decided* (past the point of no return), never both, however
+//! late the cancellation arrives. The code that runs the change must roll it back after a cancellation.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
@@ -69,13 +69,13 @@ impl SchemaJob {
         }
     }
 
-    /// Cancels the change. Returns `true` if it will be rolled back, or `false` if it was already decided.
+    /// Cancels the change. Returns `true` if it will be rolled back, or `false` if it is too late.
     pub fn cancel(&self) -> bool {
         let before = self.state.compare_exchange(GOING, CANCELLED, Ordering::SeqCst, Ordering::SeqCst);
         !matches!(before, Err(DECIDED))
     }
 
-    /// Whether it was cancelled in time.
+    /// Whether the change was cancelled before it took effect.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
         self.state.load(Ordering::SeqCst) == CANCELLED

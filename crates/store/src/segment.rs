@@ -35,19 +35,20 @@ pub(crate) struct Segment {
     /// The number of chunks is zero or a power of two.
     chunks: Box<[Chunk]>,
     len: u32,
-    /// Leading bits that all its hashes share.
+    /// The number of leading bits that all hashes in the segment share.
     prefix_bits: u8,
     /// To get a chunk number, a hash is rotated left by `rotation` and shifted right by `shift + 1`.
     rotation: u8,
     shift: u8,
 }
 
-/// Neighbouring chunks that hold all rows whose hashes are at least `from` and below `end`, and some others.
+/// Adjacent chunks that hold every row with a hash from the scan position up to `end`. They may also hold
+/// other rows.
 pub(crate) struct Run<'s> {
     chunks: &'s [Chunk],
     /// The first chunks of the segment, which hold rows that overflowed from its last chunks.
     wrapped: &'s [Chunk],
-    /// `None`: the segment's end.
+    /// The first hash after the run, or `None` if the run reaches the end of the segment.
     pub(crate) end: Option<u64>,
 }
 
@@ -101,14 +102,15 @@ impl Segment {
         ((hash.rotate_left(self.rotation.into()) >> 1) >> self.shift) as usize
     }
 
-    /// Returns the smallest hash with this home chunk, or one slightly below it. `like` supplies the prefix.
+    /// Returns the smallest hash that maps to chunk `home`, or a slightly smaller one. `like` is any hash
+    /// with the segment's prefix.
     fn first_of(&self, home: usize, like: u64) -> u64 {
         let prefix = like & !(u64::MAX >> self.prefix_bits);
         prefix | ((home as u64) << self.shift << 1) >> self.prefix_bits
     }
 
-    /// Returns the shortest run of chunks from the hash `from` such that none of its rows has overflowed past
-    /// the run. Consecutive runs yield every row once.
+    /// Returns the shortest run of chunks that starts at the hash `from` and from which no row has overflowed
+    /// into a later chunk. Consecutive runs yield every row once.
     pub(crate) fn run(&self, from: u64) -> Run<'_> {
         if self.chunks.len() > CHUNKS_MAX {
             return Run { chunks: &self.chunks, wrapped: &[], end: None };
@@ -137,7 +139,8 @@ impl Segment {
             while found != 0 {
                 let slot = found.trailing_zeros() as usize / 8;
                 if let Some(row) = &chunk.rows[slot] {
-                    // Comparing the key reads only the first line or two, but the caller will read further.
+                    // Comparing the key loads only the start of the row. Prefetch the next cache line for the
+                    // caller.
                     fetch_line(row.address().wrapping_add(LINE));
                     if is_it(row) {
                         return Some((at, slot));

@@ -191,8 +191,8 @@ impl Shard {
         ClearedShard { rows: self.rows.clear(keeping, version, bytes), expiry: self.expiry.take() }
     }
 
-    /// Swaps the contents of two shards. To a reader that found a key absent, every row may have been
-    /// deleted.
+    /// Swaps the contents of two shards. This counts as a deletion of every key, so earlier reads that found
+    /// a key absent fail validation.
     pub(crate) fn swap_rows(&mut self, other: &mut Self, version: u64) {
         self.leases.end_all();
         other.leases.end_all();

@@ -1,4 +1,4 @@
-//! MVCC snapshots: a clock value at which readers can read while writers continue.
+//! MVCC snapshots, which let readers see the state as of one commit while writers continue.
 //!
 //! Opening a snapshot increments `active` *before* it reads the clock, and a commit advances the clock
 //! *before* it reads `active`. Both are sequentially consistent. A commit newer than the snapshot therefore
@@ -32,14 +32,15 @@ pub(crate) struct Snapshots {
     /// An upper bound on the clock of the newest open snapshot.
     newest: AtomicU64,
     open: Mutex<Open>,
-    /// Set when a snapshot was closed and images may be left over.
+    /// Set when a snapshot is closed, because some before-images may no longer be needed.
     closed_some: AtomicBool,
 }
 
 struct State {
     deadline_ms: u64,
     expired: AtomicBool,
-    /// If time has stepped back, the latest time at which the snapshot could have been read before the step.
+    /// If time has stepped back, the time just before the step. Rows that had expired by then stay expired in
+    /// this snapshot.
     held_ms: AtomicU64,
 }
 
@@ -180,12 +181,12 @@ impl Keeping {
     }
 }
 
-/// Which before-images must survive a purge: those visible to an open snapshot, and all created after the
-/// list of open snapshots was taken, because they may belong to a snapshot that is not in it.
+/// Determines which before-images survive a purge. An image is kept if an open snapshot can see it, or if it
+/// was created after this list of snapshots was taken, since a newer snapshot may need it.
 pub(crate) struct Retention {
     /// Clocks of open snapshots, ascending.
     open: Vec<u64>,
-    /// No snapshot that was opened later has an older clock.
+    /// The commit clock when the list was taken. Snapshots opened later have at least this clock.
     horizon: u64,
 }
 

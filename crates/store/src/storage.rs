@@ -32,7 +32,8 @@ pub struct StorageChange {
 impl Store {
     /// Changes a table's storage. Writes a checkpoint if the table moves to disk, and removes it from the
     /// directory if it moves to RAM. Readers and writers are not blocked. The caller blocks until the disk
-    /// I/O completes or the job is cancelled. The job is decided right before the checkpoint is published.
+    /// I/O completes or the job is cancelled. The job can be cancelled until just before the checkpoint is
+    /// published.
     ///
     /// # Errors
     /// `NoTable`, `Loading`, `Damaged`, `WriteLocked` while a table is being rewritten, `DiscFull`, `Disc`
@@ -70,8 +71,8 @@ impl Store {
         journal.begin_schema(&SchemaChange::Define { table, definition })
     }
 
-    /// Completes a change that took effect when its checkpoint was published. It cannot be undone, so no step
-    /// here may fail it.
+    /// Finishes a storage change after its checkpoint was published. The change has already taken effect, so
+    /// errors in these steps are ignored.
     fn settle(
         &self,
         copy: &TableReplica,
@@ -80,8 +81,8 @@ impl Store {
         published: Published,
     ) -> CheckpointReport {
         copy.definition.store(Arc::new(change.definition));
-        // The manifest already has the definition. This entry overrides older definitions in a log that is
-        // retained for a damaged table.
+        // The manifest already has the new definition. Log it too, because a log that is retained for a
+        // damaged table may contain older definitions, which replay would apply.
         if pending_entry.note(self.clock()).is_ok() {
             // If the log fails now, the next commit reports it.
             let _ = self.sync_log(SYNC_WITHIN);

@@ -25,7 +25,7 @@ use imbl::shared_ptr::DefaultSharedPtr;
 use mnemon_disc::{Log, Synced};
 use parking_lot::{Mutex, MutexGuard};
 
-/// How long the queries of a commit may read the state before it.
+/// How long the snapshot of the state before a commit stays readable.
 const BEFORE_DEADLINE_MS: u64 = 60_000;
 
 /// The number of commits between updates of `recent_clock`.
@@ -47,12 +47,12 @@ pub struct Store {
     time: GroupTime,
     snapshots: Arc<Snapshots>,
     sink: Option<Arc<dyn Sink>>,
-    /// Held by commits on watched tables from clock tick to publication, to keep events in clock order.
+    /// Keeps events in commit order. Commits with subscribers hold it until their events are published.
     sequencer: Mutex<()>,
     shard_bits: u8,
     hasher: Hasher,
     snapshot_bytes_max: usize,
-    /// Set after recovery.
+    /// The log, which is set after recovery.
     journal: OnceLock<Journal>,
     /// The storage for disk-only tables.
     pub(crate) space: OnceLock<WriteBuffer>,
@@ -98,8 +98,7 @@ impl Store {
         let _ = self.journal.set(Journal::new(log));
     }
 
-    /// Returns the sync to await before exposing the current state, or `None` if all commits that must be durable
-    /// before acknowledgement already are.
+    /// Returns the sync to await before showing the current state to a client, if one is outstanding.
     pub fn unsynced(&self) -> Option<Synced> {
         self.journal()?.unsynced()
     }
@@ -173,7 +172,7 @@ impl Store {
         self.copies.load()
     }
 
-    /// Whether any table may ever be over its bounds.
+    /// Whether a table with a size limit was ever created in this store.
     #[must_use]
     pub fn has_bounded_tables(&self) -> bool {
         self.any_bounded.load(Ordering::Relaxed)
@@ -254,8 +253,8 @@ impl Store {
         Ok(self.live(copy.get(key)?.0))
     }
 
-    /// Returns the live row of a key and the clock of the last deletion in its shard. A reader uses the clock to check
-    /// whether an absence predates it.
+    /// Returns the live row of a key and the clock of the last deletion in its shard. If the row is absent,
+    /// it has been absent at least since that clock.
     ///
     /// # Errors
     /// Same as [`Store::read`].
@@ -271,7 +270,7 @@ impl Store {
     pub fn get_at(&self, copy: &TableReplica, key: &[u8], at: &Snapshot) -> Result<Option<Row>, StoreError> {
         let (clock, of) = (at.clock(), copy.at(key));
         let row = self.shard_as_of(copy, copy.shard_of(of), clock, |shard| {
-            // Credit the use to the current row, even if it is newer: the eviction policy tracks no other.
+            // Record the read on the current row, because eviction does not track old versions.
             if copy.is_bounded()
                 && let Some(row) = shard.get(of)
             {
@@ -299,12 +298,12 @@ impl Store {
         self.snapshots.open(&self.clock, self.monotonic_ms().saturating_add(ttl_ms))
     }
 
-    /// Makes commits keep before-images from the next tick on; `before` then opens the snapshot.
+    /// Makes all later commits keep before-images. Must be followed by `before`, which opens the snapshot.
     pub(crate) fn announce_snapshot(&self) {
         self.snapshots.announce();
     }
 
-    /// The state at `clock`, which was reached with all locks of the commit held.
+    /// Opens the announced snapshot at `clock`. The commit's locks must be held.
     pub(crate) fn before(&self, clock: u64, changes: Vec<(usize, Change)>) -> Before {
         let deadline_ms = self.monotonic_ms().saturating_add(BEFORE_DEADLINE_MS);
         Before { snapshot: self.snapshots.open_announced(clock, deadline_ms), changes }
@@ -317,7 +316,7 @@ impl Store {
         snapshot.is_of(&self.snapshots)
     }
 
-    /// Returns an ID shared by exactly the stores of one catalog.
+    /// Returns an ID that two stores share if and only if they belong to the same catalog.
     #[must_use]
     pub fn catalog_mark(&self) -> usize {
         Arc::as_ptr(&self.counters) as usize
@@ -388,13 +387,13 @@ impl Store {
         Ok(((applied.clock, applied.outcomes.pop().unwrap_or(Ok(Outcome::Int(0)))), logged))
     }
 
-    /// Ticks the clock for a commit whose locks are held.
+    /// Advances the clock and creates the context for a commit. The commit's locks must be held.
     pub(crate) fn context(&self, now_ms: u64) -> CommitContext {
         let version = self.clock.fetch_add(1, Ordering::SeqCst) + 1;
         if version.is_multiple_of(COMMITS_A_RECENT_CLOCK) {
             self.recent_clock.fetch_max(version, Ordering::SeqCst);
         }
-        // This must follow the tick; the `snapshot` module explains why.
+        // `keeping` must be read after the clock has advanced; the `snapshot` module explains why.
         CommitContext {
             version,
             now_ms,
@@ -406,7 +405,7 @@ impl Store {
         }
     }
 
-    /// Takes the lock that orders commits on watched tables from clock tick to publication.
+    /// Takes the lock that keeps events in commit order, if the commit has subscribers.
     pub(crate) fn sequence(&self, subscribed: bool) -> Option<MutexGuard<'_, ()>> {
         subscribed.then(|| self.sequencer.lock())
     }
@@ -446,14 +445,14 @@ impl Store {
     /// Sets the table's schema version, so commits that checked the old version are rejected from now on. A sealed
     /// replica accepts only commits that check this version.
     pub fn set_schema_version(&self, copy: &TableReplica, version: u64, sealed: bool) {
-        // Seal first. If a caller reads the version and then finds the replica unsealed, that version is not a write
-        // lock's, or is about to be replaced.
+        // Lock before setting the version. Otherwise another writer could read the new version, find the
+        // table unlocked, and later pass the check that is meant for the lock's owner.
         if sealed {
             copy.seal(true);
         }
         copy.schema_version.store(version, Ordering::SeqCst);
         if !sealed && copy.is_write_locked() {
-            // Do this before admitting plain writers, which may have been prepared before the seal.
+            // Advance the epoch before unlocking, so that writes prepared under the old schema are rejected.
             self.advance_schema_epoch(copy);
         }
         copy.seal(sealed);

@@ -48,14 +48,14 @@ impl CachedTotals {
 }
 
 impl Store {
-    /// Whether, since the last call, any table in the catalog was created, or written after its totals were
-    /// read.
+    /// Whether any table in the catalog was created or written since the last call. Only the first write
+    /// after a table's totals were read counts.
     #[must_use]
     pub fn take_written(&self) -> bool {
         self.counters.written.swap(false, Ordering::SeqCst)
     }
 
-    /// Whether the changes of any table of the catalog may be reported.
+    /// Whether any table in the catalog may have subscribers.
     #[must_use]
     pub fn has_subscribed(&self) -> bool {
         self.counters.subscribed.load(Ordering::SeqCst) > 0
@@ -72,7 +72,7 @@ impl TableReplica {
         }
     }
 
-    /// O(1) when nothing was written since the last call, else O(shards).
+    /// Returns the totals. O(1) if nothing was written since the last call, and O(shards) otherwise.
     pub(crate) fn sums(&self) -> TableTotals {
         // Held while the shards are counted, so that a second caller waits for the new sums.
         let mut known = self.totals.known.lock();

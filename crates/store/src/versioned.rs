@@ -15,8 +15,7 @@ use crate::snapshot::Keeping;
 pub(crate) struct Versioned {
     pub(crate) rows: Rows,
     pub(crate) old_versions: OldVersions,
-    /// The clock of the last commit that deleted a row. A reader that finds no row compares it with its own
-    /// clock.
+    /// The clock of the last commit that deleted a row. A key that is absent now may have existed until then.
     pub(crate) last_removal: u64,
     /// Recent deletions of hashed and disk-only rows.
     removals: Removals,
@@ -102,7 +101,7 @@ impl Versioned {
             })
     }
 
-    /// Whether there was a row at `clock`, or may have been since.
+    /// Whether the key has a live row now, or its row may have been deleted after `clock`.
     pub(crate) fn may_have_held(&self, at: HashedKey<'_>, clock: u64, now_ms: u64) -> bool {
         let is_there = self.rows.get(at).is_some_and(|row| !row.is_expired(now_ms));
         is_there || self.removals.any_since(at.hash, clock)
@@ -123,7 +122,7 @@ impl Versioned {
         Ok(Page { rows, stopped_at, last_removal: self.last_removal })
     }
 
-    /// The rows that the span's first page held at `clock`.
+    /// Returns the first page of `span` as it was at `clock`.
     pub(crate) fn page_at(
         &self,
         span: Span<'_>,
@@ -139,7 +138,7 @@ impl Versioned {
         let mut walks = self.old_versions.walk(span)?;
         // Push the current rows last, so that they take precedence when they already existed at `clock`.
         walks.push(present);
-        // The page covers only the range that every walk has covered.
+        // End the page where the first incomplete source ends, so that no row is skipped.
         let stops = walks.iter().filter_map(|walk| walk.stopped_at.as_ref());
         let stopped_at = if span.reverse { stops.max() } else { stops.min() }.cloned();
         let covered = |position: &Position| match &stopped_at {

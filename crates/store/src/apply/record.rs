@@ -46,7 +46,7 @@ pub(super) fn put(
     Ok(Outcome::Put { stored: true, old: None })
 }
 
-/// Writes a row that shares its collection with the caller.
+/// Stores `collection` as the row's value without copying it. An empty collection deletes the row.
 pub(super) fn put_collection(
     slot: &mut impl RowSlot,
     collection: &Arc<Collection>,
@@ -97,7 +97,7 @@ fn put_object_until(slot: &mut impl RowSlot, body: &[u8], expires_at: Option<u64
     Outcome::Put { stored, old: None }
 }
 
-/// Deletes the object equal to `body`. In a set, deletes the row if its value equals `body`.
+/// Deletes the bag object that equals `body`. In a `set` table, deletes the row if its value equals `body`.
 pub(super) fn delete_object(slot: &mut impl RowSlot, body: &[u8]) -> bool {
     match slot.row().map(Row::value) {
         None => false,

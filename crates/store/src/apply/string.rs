@@ -97,8 +97,8 @@ pub(super) fn set_range(slot: &mut impl RowSlot, offset: u64, part: &[u8]) -> Re
 pub(super) fn bits(slot: &mut impl RowSlot, steps: &[BitStep]) -> Result<Vec<Option<i64>>, OpError> {
     let len = string(slot)?.map_or(0, <[u8]>::len);
     let grown_len = bits::grown_len(len, steps).ok_or(OpError::TooLong)?;
-    // Update in place only if a write is certain. Whether in-place update is possible varies between
-    // replicas, and an unwritten row must keep its version on all of them.
+    // Update in place only if the steps are certain to write. An in-place update always changes the row's
+    // version, and only some replicas may take this path, so versions could otherwise diverge.
     let writes = steps.iter().any(BitStep::writes);
     let sure = writes && steps.iter().all(|step| !step.writes() || step.overflow != Overflow::Fail);
     let mut answers = Vec::with_capacity(steps.len());

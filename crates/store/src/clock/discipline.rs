@@ -10,14 +10,13 @@
 //! - A larger offset is *stepped*, but only after it has lasted [`STEPOUT_MS`], so a briefly wrong clock has
 //!   no effect. The step is the smallest offset seen in that period, since that much was present throughout.
 //!
-//! The same rule applies after a leader change or a node restart: the new state starts at the last time of
-//! the old one.
+//! The same rules apply after a leader change or a node restart, when group time resumes from its last value.
 
-/// Larger offsets are stepped.
+/// The largest offset that is corrected gradually (slewed). A larger one is corrected at once (stepped).
 const STEP_THRESHOLD_MS: u64 = 500;
 /// How long a large offset must last before it is stepped.
 pub(super) const STEPOUT_MS: u64 = 10_000;
-/// Slewing corrects the time by at most one part in this many of the elapsed time.
+/// Slewing changes the time by at most 1 ms for every `SLEW` ms that elapse.
 const SLEW: u64 = 20;
 /// Offsets up to this size are ignored, because the two clocks are read in whole milliseconds at different
 /// moments.
@@ -33,7 +32,7 @@ pub(super) struct Discipline {
     apart: Option<Apart>,
 }
 
-/// An offset that is too large to slew.
+/// An offset from the system clock that is too large to correct gradually.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Apart {
     /// Monotonic time at which the offset was first seen.
@@ -58,7 +57,7 @@ impl Discipline {
         Self { offset_ms: difference(time_ms, monotonic_ms), ..self }
     }
 
-    /// Whether the offset is too large to slew.
+    /// Whether the offset from the system clock is too large to correct gradually.
     pub(super) fn is_apart(&self) -> bool {
         self.apart.is_some()
     }

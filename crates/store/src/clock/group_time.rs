@@ -5,9 +5,9 @@
 //! decides to follow it. In that case time first pauses until all expired rows are deleted, and then steps
 //! back.
 //!
-//! Reading the time reads one clock and takes no lock. The two shared values store the number of backward
-//! steps in their upper bits. Any stamp from before such a step is therefore smaller than every stamp after
-//! it, even if a slow thread stores it late.
+//! Reading the time reads one clock and takes no lock. The shared atomics hold *stamps*: a time in the low
+//! bits and the number of backward steps in the high bits. Any stamp from before such a step is therefore
+//! smaller than every stamp after it, even if a slow thread stores it late.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -20,11 +20,12 @@ use super::discipline::{Discipline, STEPOUT_MS, difference};
 /// The number of low bits of a stamp that hold the time. The upper bits count backward steps.
 const TIME_BITS: u32 = 48;
 const TIME: u64 = (1 << TIME_BITS) - 1;
-/// The stamp of the Unix epoch. It is nonzero because an offset from a monotonic reading may be negative.
+/// The stamp value that represents the Unix epoch. It is nonzero so that `base` can hold a negative offset.
 const EPOCH: u64 = 1 << (TIME_BITS - 2);
 /// The latest reading that a stamp can hold, about 4,400 years after the epoch.
 const READING_MAX: u64 = (1 << (TIME_BITS - 1)) - 1;
-/// The longest pause if expired rows cannot be deleted, for example because the disk is full.
+/// How long time may pause before a backward step when expired rows cannot be deleted, for example because
+/// the disk is full.
 const STANDSTILL_MAX_MS: u64 = STEPOUT_MS;
 
 fn time_of(stamp: u64) -> u64 {
@@ -37,11 +38,11 @@ pub struct GroupTime {
     /// The creation time, on the source's monotonic clock (if it has one) and on its wall clock.
     started: Option<Instant>,
     started_ms: u64,
-    /// The stamp of the current time minus the clock reading.
+    /// The offset, as a stamp, that is added to a clock reading to get the current time.
     base: AtomicU64,
     /// The latest stamp returned.
     latest: AtomicU64,
-    /// The total by which time has gone back, tagged with the same count of backward steps.
+    /// The sum of all backward steps in milliseconds. As in a stamp, the high bits count the steps.
     back: AtomicU64,
     following: Mutex<Following>,
 }
@@ -71,9 +72,10 @@ struct Standstill {
 pub struct ClockStatus {
     /// How far the system clock was ahead of group time at the last sample. Negative if it was behind.
     pub ahead_ms: i64,
-    /// Whether that offset is too large to slew. It is stepped once it has lasted 10 s.
+    /// Whether `ahead_ms` is too large to correct gradually. If that lasts 10 s, group time jumps by the
+    /// offset.
     pub is_apart: bool,
-    /// The number of times that the time was stepped.
+    /// The number of times that group time has jumped to follow the system clock.
     pub steps: u64,
     /// The last step, in milliseconds, and how long ago it was made.
     pub last_step: Option<(i64, u64)>,
@@ -87,16 +89,17 @@ pub enum ClockEvent {
     Apart(i64),
     /// The system clock returned to the correct time before group time followed it.
     Together,
-    /// The time was stepped by this many milliseconds.
+    /// Group time jumped by this many milliseconds to follow the system clock.
     Stepped(i64),
 }
 
 impl GroupTime {
-    /// Takes its readings from `source`.
+    /// Creates a group time that follows `source`.
     #[must_use]
     pub fn new(source: Box<dyn Clock>) -> Self {
         let (started, started_ms) = (source.monotonic(), source.now_ms().min(READING_MAX));
-        // Monotonic readings are relative to now. Readings from other sources are the time itself.
+        // Monotonic readings start at 0, so they need the current time as an offset. Wall-clock readings need
+        // no offset.
         let offset_ms = if started.is_some() { started_ms } else { 0 };
         Self {
             source,
@@ -166,8 +169,8 @@ impl GroupTime {
         }
     }
 
-    /// Sets the time to `time_ms`. For a caller that has not exposed the time yet and has only now learned
-    /// whose clock it follows.
+    /// Sets the initial time, for example once the leader's time is known. Call this only before any time
+    /// value has been used.
     pub fn begin_at(&self, time_ms: u64) {
         let following = &mut *self.following.lock();
         let by_ms = difference(time_ms.min(READING_MAX), self.now_ms());
@@ -198,9 +201,10 @@ impl GroupTime {
         }
     }
 
-    /// Samples the system clock and follows it. Call this about every 100 ms, right after deleting expired
-    /// rows. `expired` is the number of rows deleted, or `None` if some cannot be deleted yet because tables
-    /// are still loading. `before_back` is called with the current time just before a backward step.
+    /// Samples the system clock and adjusts group time towards it. Call this about every 100 ms, right after
+    /// deleting expired rows. `expired` is the number of rows deleted, or `None` if some cannot be deleted
+    /// yet because tables are still loading. `before_back` is called with the current time just before a
+    /// backward step.
     pub fn follow(&self, expired: Option<usize>, before_back: impl FnOnce(u64)) -> Option<ClockEvent> {
         let following = &mut *self.following.lock();
         let (system_ms, monotonic_ms) = self.look(following);
@@ -242,8 +246,8 @@ impl GroupTime {
         if self.started.is_some() {
             return (system_ms, self.reading());
         }
-        // Without a monotonic clock, forward jumps are followed immediately and time pauses while the source
-        // is behind. The source's own forward movement measures how long that lasts.
+        // Without a monotonic clock, group time follows forward jumps immediately and pauses while the source
+        // is behind. The length of the pause is measured by summing the source's forward movements.
         following.forward_ms += system_ms.saturating_sub(following.read_ms);
         following.read_ms = system_ms;
         following.discipline = following.discipline.at(self.now_ms().max(system_ms), following.forward_ms);
@@ -266,7 +270,7 @@ impl GroupTime {
         self.base.load(Ordering::Relaxed) >> TIME_BITS < u64::MAX >> TIME_BITS
     }
 
-    /// Steps back by incrementing the step count, which supersedes `latest`.
+    /// Moves the time backward. Incrementing the step count makes every new stamp greater than `latest`.
     fn go_back(&self, following: &mut Following, by_ms: i64, monotonic_ms: u64) -> ClockEvent {
         let held_ms = self.now_ms();
         self.base.fetch_add(1 << TIME_BITS, Ordering::Release);

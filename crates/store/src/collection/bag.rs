@@ -81,8 +81,8 @@ impl PartialEq for Bag {
 
 impl Eq for Bag {}
 
-/// Shows what equality compares: the objects in order. Their turn numbers are omitted because they depend on
-/// history and restart when a bag is loaded from disk.
+/// Prints only the objects, in order, so that equal bags print the same. Insertion numbers are omitted
+/// because they depend on history and restart when a bag is loaded from disk.
 impl std::fmt::Debug for Bag {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list().entries(self.iter()).finish()

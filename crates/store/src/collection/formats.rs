@@ -16,7 +16,7 @@ pub(super) trait Formats: Sized {
     /// The name in the reply to `TYPE`, and in exports.
     const NAME: &'static str;
 
-    /// The order of its fields is part of the file formats.
+    /// The serialized form of the type. The order of its fields is part of the file formats.
     type Image<'a>;
 
     fn to_image(&self) -> Self::Image<'_>;

@@ -67,7 +67,7 @@ impl std::fmt::Debug for Hash {
     }
 }
 
-/// A field's tag in the page of a small hash.
+/// Returns the one-byte hash by which a small hash looks up `field` in its page.
 fn tag(field: &[u8]) -> u8 {
     (FieldRank::bits(field, 0) >> 56) as u8
 }

@@ -36,7 +36,7 @@ pub enum ListEdit {
     Inserted,
     /// Elements were removed by their value.
     Removed,
-    /// All but a range was removed.
+    /// The list was trimmed to a range.
     Trimmed,
 }
 

@@ -170,8 +170,9 @@ impl Sequence {
         self.search(|_| None, holds)
     }
 
-    /// Like `partition_point`, for a sorted sequence. The condition must be true for elements whose first
-    /// eight bytes are below `prefix` and false for those above it. `holds` decides for the rest.
+    /// Like `partition_point`, for a sorted sequence, but faster because it compares cached prefixes first.
+    /// The predicate must be true for elements whose first eight bytes are below `prefix`, and false for
+    /// those above it.
     pub fn partition_point_at(&self, prefix: [u8; 8], holds: impl FnMut(&[u8]) -> bool) -> usize {
         let sought = u64::from_be_bytes(prefix);
         self.search(|prefix| (prefix != sought).then_some(prefix < sought), holds)
@@ -186,7 +187,7 @@ impl Sequence {
             match node {
                 Node::Page(page) => return before + page.partition_point(holds),
                 Node::Branch(children) => {
-                    // Descend into the child before the first one whose first element fails the condition.
+                    // The boundary is in the last child whose first element satisfies the predicate.
                     let behind = children.partition_point(|child| {
                         by_prefix(child.prefix).unwrap_or_else(|| child.first().is_some_and(&mut holds))
                     });

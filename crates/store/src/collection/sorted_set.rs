@@ -17,7 +17,7 @@ use super::{Hash, Sequence};
 /// Maximum number of members for which lookups use a linear search (Redis: `zset-max-listpack-entries`).
 const SMALL: usize = 128;
 const SCORE: usize = 8;
-/// Free page space per member, which results from inserting between other members.
+/// The estimated unused bytes per member. Inserting in the middle of the sequence leaves pages partly empty.
 const FREE_ROOM: usize = 5;
 const SIGN: u64 = 1 << 63;
 
@@ -50,7 +50,7 @@ pub enum Span {
     Ranks(i64, i64),
     /// From one score to another.
     Scores(ScoreBound, ScoreBound),
-    /// From one member to another, where all have the same score.
+    /// A lexicographic range of members. All members must have the same score.
     Members(LexBound, LexBound),
 }
 
@@ -207,7 +207,7 @@ impl SortedSet {
         if from < to { from..to } else { 0..0 }
     }
 
-    /// Counts the members with a score below `bound`, or also equal to it if `with_equal` is set.
+    /// Counts the members with a score below `bound`. If `with_equal` is set, also counts those equal to it.
     fn before_score(&self, bound: ScoreBound, with_equal: bool) -> usize {
         let bound = ordered(bound.score);
         self.in_order.partition_point_at(bound, |element| {

@@ -11,7 +11,7 @@ use crate::store::Store;
 /// This many operations take about a millisecond.
 const MANY: usize = 4096;
 
-/// A long commit in progress. Its tables are marked as held until it is dropped.
+/// A guard that marks tables as busy with a long commit until it is dropped.
 pub(super) struct LongCommit<'c, 'i>(&'c Counters, &'i [&'c TableReplica]);
 
 impl<'c, 'i> LongCommit<'c, 'i> {
@@ -47,7 +47,8 @@ impl TableReplica {
 }
 
 impl Store {
-    /// Whether any replica in the catalog is held; see [`TableReplica::is_held`]. Costs one atomic load.
+    /// Whether a commit with thousands of operations is running in any store of the catalog. Costs one atomic
+    /// load.
     #[must_use]
     pub fn has_long_commits(&self) -> bool {
         self.counters.long_commits.load(Relaxed) > 0

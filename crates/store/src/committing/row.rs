@@ -1,5 +1,5 @@
-//! The fast path for single-row commits, with one lock and no lists. It serves plain writes, and transactions
-//! that write the one row they read.
+//! The fast path for single-row commits, which takes one shard lock and builds no lock list. It serves plain
+//! writes, and transactions that write the one row they read.
 
 use crate::apply::apply;
 use crate::commit::{Applied, Check, Commit};
@@ -37,7 +37,7 @@ pub(super) fn still_holds(check: &Check<'_>, copy: &TableReplica, live: Option<&
         Check::Key { version, .. } => live.map_or(0, Row::version) == *version,
         Check::Schema { version, .. } => copy.schema_version() == *version,
         Check::Swapped { clock, .. } => copy.swapped() == *clock,
-        // Checked after the gate and rejected with a different error; see [`Check::check_epoch`].
+        // [`Check::check_epoch`] handles this check separately, because it fails with a different error.
         Check::SchemaEpoch { .. } => true,
         Check::Scan { .. } => false,
     }
@@ -93,8 +93,7 @@ impl Store {
             if let Some(broken) = checks.iter().find(|check| !still_holds(check, copy, live)) {
                 return Err(StoreError::Conflict { table: copy.id(), key: broken.key().map(Into::into) });
             }
-            // A write-locked replica accepts writes only from a commit that checks the schema version of the
-            // lock.
+            // A write-locked table accepts writes only from a commit that checks its schema version.
             if copy.is_write_locked() && !checks.iter().any(|check| matches!(check, Check::Schema { .. })) {
                 return Err(StoreError::WriteLocked(copy.id()));
             }

@@ -24,7 +24,8 @@ use crate::snapshot::Retention;
 use crate::store::Store;
 use crate::versioned::Versioned;
 
-/// The number of swaps remembered per replica, for callers that saw a key as absent.
+/// The minimum number of swaps remembered per table. They are needed to check whether an absent key has
+/// existed in the meantime.
 const REMEMBERED: usize = 16;
 
 /// Records where a swap moved a replica's rows.
@@ -64,7 +65,7 @@ impl Past {
 }
 
 impl Swaps {
-    /// Returns the first swap after `moment`.
+    /// Returns the first swap after `moment`, which is a commit clock and a swap number within that commit.
     fn after(&self, moment: (u64, u32)) -> Option<Moved> {
         self.past.lock().moves.iter().find(|moved| moved.at > moment).copied()
     }
@@ -84,7 +85,7 @@ impl Swaps {
         self.past.lock().shorten(|moved| !retention.keeps(0, moved.at.0));
     }
 
-    /// Returns the moments of all swaps after `clock`, or `None` if some have been dropped.
+    /// Returns the clock and number of every swap after `clock`, or `None` if some are no longer remembered.
     fn since(&self, clock: u64) -> Option<Vec<(u64, u32)>> {
         if self.last.load(Ordering::SeqCst) <= clock {
             return Some(Vec::new());
@@ -141,9 +142,10 @@ impl Store {
         }
     }
 
-    /// Like [`TableReplica::may_have_changed`], but across swaps and for a key that was absent at `clock`:
-    /// returns whether a row may have existed since. There are no false negatives. False positives occur only
-    /// after many swaps or deletions, or if the swapped-out rows later gained this key.
+    /// Whether a key that was absent at `clock` may have existed at any time since. Unlike
+    /// [`TableReplica::may_have_changed`], this follows table swaps. There are no false negatives. False
+    /// positives occur only after many swaps or deletions, or if the key was later added to the swapped-out
+    /// rows.
     #[must_use]
     pub fn may_have_been(&self, copy: &TableReplica, key: &[u8], clock: u64) -> bool {
         let Some(moments) = copy.swaps.since(clock) else { return true };

@@ -10,13 +10,13 @@ use parking_lot::Mutex;
 
 use crate::rows::{Position, Span};
 
-/// The number of consecutive tombstones that justifies a gap. Seeking in the tree costs about as much as
-/// reading this many.
+/// The minimum number of consecutive tombstones for which an empty range is recorded. One seek in the tree
+/// costs about as much as reading this many entries.
 pub(crate) const WORTH_A_GAP: usize = 64;
 /// Maximum number of gaps per map.
 const REMEMBERED: usize = 256;
 
-/// The disjoint, non-adjacent gaps of a map, keyed by inclusive start with an exclusive end.
+/// The known empty ranges of a map, from inclusive start to exclusive end. They neither overlap nor touch.
 #[derive(Debug, Default)]
 pub(crate) struct EmptyRanges(Mutex<BTreeMap<Position, Position>>);
 

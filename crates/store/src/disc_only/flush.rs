@@ -158,7 +158,7 @@ impl DiscOnlyTable {
         tree: &dyn RowTree,
         batch: &Batch,
     ) -> Result<Vec<(Holds, Arc<Changes>)>, DiscError> {
-        // If this batch still has changes for a dropped index, delete its entries in a later flush.
+        // If this batch still has changes for a dropped index, delete that index's entries in a later flush.
         let is_written =
             |number: &u32| batch.parts.iter().any(|(holds, _)| *holds == Holds::Entries(*number));
         let dead: Vec<u32> = self.dead.lock().iter().copied().filter(|number| !is_written(number)).collect();

@@ -18,7 +18,7 @@ const PAGE_ENTRIES: usize = 8 * PAGE_ROWS;
 /// Minimum number of rows to read for a page, because the rows in the tree may all have been deleted since.
 const FEW_ROWS: usize = 32;
 
-/// One source's entries for a page. Tombstones are `None`.
+/// The entries that one layer (memory or disk) contributes to a scan page. Tombstones are `None`.
 struct Part<V> {
     found: Vec<(Position, Option<V>)>,
     rows: usize,
@@ -68,7 +68,8 @@ impl DiscLayer {
     /// Reads the tree's entries for a page.
     pub(crate) fn read(&self, span: Span<'_>, most: usize) -> Result<Ahead, DiscError> {
         let most = most.clamp(FEW_ROWS, PAGE_ROWS);
-        // Tree rows that are in a gap now stay deleted until the tree changes.
+        // Skipping empty ranges without the lock is safe: the tree's rows in them stay deleted until the tree
+        // changes.
         let part = part_on_disc(self.tree.as_ref(), self.holds, &self.gaps, span, most, decode)?;
         Ok(Ahead { turns: self.turns, most, part })
     }
@@ -118,8 +119,8 @@ impl DiscOnlyRows {
         Ok(keys)
     }
 
-    /// Merges the sources, with newer ones shadowing older ones. The page covers only the range that every
-    /// source has covered.
+    /// Merges the in-memory and on-disk layers, with newer entries hiding older ones. The page ends where the
+    /// first incomplete layer ends.
     fn merge<V>(
         &self,
         span: Span<'_>,
@@ -197,8 +198,8 @@ impl DiscOnlyRows {
             tombstones = 0;
         }
         if let Some(last) = last.filter(|_| tombstones >= WORTH_A_GAP) {
-            // End the gap at the last tombstone so that later keys do not split it, unless another gap starts
-            // at the end of the span.
+            // End the empty range at the last tombstone, so that inserting later keys does not split it. If
+            // another empty range starts at the end of the span, extend this one to join it.
             let end = empty_ranges::upper(span.to).filter(|end| span.reverse && self.gaps.begins_at(end));
             self.gaps.add(from, end.unwrap_or_else(|| empty_ranges::after(last)));
         }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::encoding;
 
-/// Sorts before all map prefixes.
+/// The tree key of the metadata. It sorts before all other keys.
 pub(crate) const META_KEY: &[u8] = &[0];
 const FORMAT: u8 = 1;
 

@@ -44,7 +44,8 @@ impl Pending {
         }
     }
 
-    /// Removes these bytes from the total. They will never be flushed, and are freed with the last reader.
+    /// Removes this table's bytes from the total. They will never be flushed, and are freed when the last
+    /// reader finishes.
     pub(crate) fn leave(&self) {
         let mut own = self.own.lock();
         if std::mem::take(&mut own.counted) {

@@ -41,7 +41,7 @@ pub(crate) struct DiscOnlyTable {
     pub(super) dead: Mutex<Vec<u32>>,
 }
 
-/// A tree that was found at startup.
+/// An existing on-disk tree, opened at startup.
 pub(crate) struct Found {
     pub(crate) tree: Arc<dyn RowTree>,
     pub(crate) generation: u64,

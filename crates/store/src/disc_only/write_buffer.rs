@@ -17,8 +17,8 @@ use crate::store::Store;
 /// How long a commit waits for buffer space while the disk catches up. It does not wait if the disk has
 /// failed.
 const ROOM_WITHIN: Duration = Duration::from_secs(30);
-/// Commits wait when the buffer exceeds this multiple of the flush threshold. Commits that only delete wait
-/// at the next multiple.
+/// Commits wait when the buffer exceeds this multiple of the flush threshold. Commits that only delete rows
+/// may use one more multiple.
 const WAIT_FROM: usize = 2;
 
 /// The callback that requests a flush.
@@ -46,7 +46,8 @@ impl WriteBuffer {
 
     /// Wakes the commits that are waiting for buffer space.
     fn tell_waiting(&self) {
-        // Waiters check under this lock, so any that checked before space was freed is waiting by now.
+        // Take the lock first, so that a waiter that has just found the buffer full cannot miss the
+        // notification.
         drop(self.last.lock());
         self.freed.notify_all();
     }
@@ -141,8 +142,8 @@ impl Store {
         Ok(())
     }
 
-    /// Stops counting a moved replica's changes against the write buffer. Only readers hold them, and they
-    /// will never be flushed.
+    /// Stops counting the unflushed changes of a moved table against the write buffer. They will never be
+    /// flushed, and are freed when the last reader finishes.
     pub fn forgo_pending(&self, moved: &TableReplica) {
         if let (Some(space), Some(disc_table)) = (self.space.get(), moved.disc_only_part()) {
             disc_table.pending.leave();
@@ -194,7 +195,7 @@ impl Store {
         let Some(space) = self.space.get().filter(|space| space.is_over(1)) else { return };
         match space.flusher.get() {
             Some(wake) => wake(),
-            // If this fails, the next commit that needs space gets the error.
+            // If the flush fails, the next commit that needs buffer space gets the error.
             None => drop(self.flush_due().and_then(|()| self.compact_rows())),
         }
     }

@@ -6,18 +6,18 @@
 //! return soon. A scan reads each row once, so its rows pass through the small queue without displacing
 //! others.
 //!
-//! The queues hold row identifiers ("names"), not rows. The name of a deleted row stays until it is next
-//! examined.
+//! The queues hold row identifiers (called names here), not rows. The identifier of a deleted row stays
+//! queued until eviction reaches it.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
 
-/// The small queue's share of the rows, as a divisor.
+/// The small queue holds one in `SMALL_SHARE` of the rows.
 const SMALL_SHARE: usize = 10;
-/// Extra names tolerated before the names of deleted rows are pruned.
+/// How many extra queue entries are tolerated before those of deleted rows are pruned.
 const SLACK: usize = 64;
 
-/// The state of the row that a name refers to.
+/// The state of a queued row, as seen by the eviction policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Probe {
     /// The row no longer exists.
@@ -75,9 +75,9 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
         }
     }
 
-    /// Selects the row to evict. `probe` reports whether a name's row exists and its read count; `cool` sets
-    /// that count. Spared rows keep their queue positions, and there is no victim if all rows are spared.
-    /// Amortised O(1): each step removes a name from a queue or uses up one of its reads.
+    /// Selects the row to evict. `probe` reports whether a row exists and its read count; `cool` sets that
+    /// count. Rows that must not be evicted keep their queue positions, and there is no victim if only such
+    /// rows remain. Amortised O(1): each step removes a queue entry or decrements a read count.
     pub(crate) fn victim(&mut self, probe: impl Fn(&T) -> Probe, cool: impl Fn(&T, u8)) -> Option<T> {
         let mut spared = [Vec::new(), Vec::new()];
         let victim = self.next_victim(&mut spared, probe, cool);
@@ -87,8 +87,8 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
         victim
     }
 
-    /// Searches for the victim, setting aside the names of spared rows: first the small queue's, then the
-    /// main queue's.
+    /// Searches for the row to evict. Rows that must not be evicted are collected in one list per queue, so
+    /// that the caller can put them back.
     fn next_victim(
         &mut self,
         [spared_small, spared_main]: &mut [Vec<T>; 2],
@@ -126,7 +126,8 @@ impl<T: Clone + Eq + Hash> S3Fifo<T> {
         }
     }
 
-    /// Drops the names of deleted rows once they outnumber the `live` rows. Amortised O(1) per deletion.
+    /// Removes the queue entries of deleted rows once they outnumber the `live` rows. Amortised O(1) per
+    /// deletion.
     pub(crate) fn prune(&mut self, live: usize, exists: impl Fn(&T) -> bool) {
         if self.small.len() + self.main.len() <= 2 * live + SLACK {
             return;
@@ -186,7 +187,7 @@ mod tests {
         hits
     }
 
-    /// Skewed reads of 1,000 names, with a scan over names never seen again every 500 reads.
+    /// Skewed reads of 1,000 keys, interrupted every 500 reads by a scan of keys that are never read again.
     fn scan_polluted_trace() -> Vec<u64> {
         let mut state = 0x9e37_79b9_7f4a_7c15_u64;
         let mut next = || {

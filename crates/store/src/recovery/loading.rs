@@ -74,7 +74,8 @@ pub(crate) struct TableLoad {
     pub(super) indexes: BTreeSet<u16>,
     /// The error, if the table's on-disk rows cannot be read.
     pub(super) broken: Option<StoreError>,
-    /// The tables it was swapped with since the checkpoint. They are recovered together or not at all.
+    /// The tables that this one was swapped with since the checkpoint. They are recovered together or not at
+    /// all.
     pub(super) swapped: Vec<TableId>,
 }
 

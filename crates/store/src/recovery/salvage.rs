@@ -29,7 +29,7 @@ pub struct Salvaged {
     pub log_damage: Option<DiscError>,
     /// Errors from checkpoints whose table is otherwise unknown.
     pub nameless: Vec<DiscError>,
-    /// Disk-only tables with damaged trees, and the generations of those trees, which are no longer used.
+    /// Damaged disk-only tables, each with the generation number of its abandoned tree.
     pub broken_rows: Vec<(TableId, u64)>,
 }
 

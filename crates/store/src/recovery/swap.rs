@@ -77,7 +77,8 @@ impl Replay {
                 swap(&mut self.carried, pair);
                 self.swapped.note(pair);
             }
-            // One table was damaged, and the other has since been cleared and written.
+            // Only one table's checkpoint includes the swap. This happens if the pair was damaged and that
+            // table was then cleared and written.
             (true, false) => self.lose(other, one),
             (false, true) => self.lose(one, other),
         }

@@ -117,7 +117,7 @@ fn a_clock_set_to_the_epoch_is_followed_too() {
     assert_eq!((time.now_ms(), time.monotonic_ms()), (20_000, START + 3_620_000));
 }
 
-/// A clock without a monotonic reading, as embedders wrote before `Clock` had one.
+/// A clock that uses the default `monotonic` method and so has no monotonic reading.
 struct Stepping(AtomicU64);
 
 impl Clock for Stepping {

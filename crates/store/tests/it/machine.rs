@@ -36,7 +36,7 @@ pub(crate) struct Machine {
     pub(crate) shape: Shape,
     time: Arc<ManualClock>,
     triple: Arc<Triple>,
-    /// The replica that receives commits: the triple, or a delaying wrapper around it.
+    /// The replica that receives commits: `triple` itself, or a wrapper that delays its results.
     replica: Arc<dyn Replica>,
     copy: Arc<TableReplica>,
     pub(crate) model: Model,
@@ -203,7 +203,7 @@ impl Machine {
         }
     }
 
-    /// Deletes expired rows as tables do, by committing a delete for each row that is due in the first store.
+    /// Deletes expired rows as the `table` crate does, by committing a delete for each one.
     fn expire(&mut self) {
         if self.sealed {
             return;

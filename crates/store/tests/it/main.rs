@@ -32,8 +32,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use step::{Content, step};
 
-/// Concurrency tests take this for writing, so that their threads get all cores and really contend. Other
-/// tests take it for reading.
+/// Concurrency tests lock this exclusively, so that their threads get all cores and really contend. Other
+/// tests take a shared lock.
 static CORES: RwLock<()> = RwLock::new(());
 
 fn config(count: u32) -> ProptestConfig {

@@ -80,7 +80,8 @@ fn fitted(step: &BitStep, wanted: i128) -> Option<i128> {
     match step.overflow {
         _ if fits => Some(wanted),
         Overflow::Wrap => Some((wanted - least).rem_euclid(size) + least),
-        // Match Redis, which subtracts in 64 bits and so treats values further below than that as too large.
+        // Match Redis, whose 64-bit range check overflows for very negative values and saturates them to the
+        // maximum.
         Overflow::Saturate if is_set && greatest - wanted > i128::from(i64::MAX) => Some(greatest),
         Overflow::Saturate => Some(if wanted < least { least } else { greatest }),
         Overflow::Fail => None,

@@ -147,7 +147,7 @@ fn put(number: u32) -> Op<'static> {
 
 #[test]
 fn a_power_cut_at_any_step_of_the_disc_loses_nothing_that_was_synced() {
-    // A run without faults counts the script's steps, so that a failure can be injected at each.
+    // Run once without faults to count the disk operations, then inject a failure at each one.
     let run = |disc_only: bool, stop: Option<u64>| {
         let (disc, trees) = (FaultyDisc::new(), MemoryTrees::default());
         let mut acknowledged = 0;

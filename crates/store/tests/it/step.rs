@@ -35,7 +35,7 @@ impl Content {
     }
 }
 
-/// A check in a commit. Its value is taken from the model, and deliberately falsified if `truth` is false.
+/// A check in a commit. It is built from the model, and made to fail if `truth` is false.
 #[derive(Clone, Debug)]
 pub(crate) enum CheckStep {
     Key { key: Vec<u8>, truth: bool },
@@ -94,7 +94,8 @@ fn when() -> impl Strategy<Value = When> {
     prop_oneof![3 => Just(When::Always), 1 => Just(When::Absent), 1 => Just(When::Present)]
 }
 
-/// Builds a record that equals few others. Some records lack the second attribute.
+/// Builds a record from a small set of values, so that duplicates occur. Some records lack the last
+/// attribute.
 pub(crate) fn record(key: &[u8], number: i64, text: u8) -> Vec<u8> {
     let mut terms = vec![Term::from(key.to_vec())];
     terms.push(match number {

@@ -24,7 +24,7 @@ pub(crate) type Indexes = BTreeMap<u16, u64>;
 pub(crate) struct Walk {
     scan: Scan,
     index: Option<u16>,
-    /// The index's `since` when the walk began.
+    /// The clock from which the index was usable, as of the start of the scan.
     since: Option<u64>,
     reverse: bool,
     ordered: bool,

@@ -17,7 +17,7 @@ pub enum ListStep<'a> {
         /// The elements.
         #[serde(borrow, serialize_with = "encoding::list")]
         elements: Vec<Bytes<'a>>,
-        /// The condition on the list.
+        /// Whether the list must exist, or must not exist, for the push to happen.
         when: When,
     },
     /// Removes elements from an end. Outcome: `Elements`.

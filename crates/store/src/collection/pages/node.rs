@@ -1,8 +1,8 @@
 //! The nodes of the trie: branches and pages.
 //!
-//! A branch consumes six bits of the hash. Each child covers one of the 64 values, or 2, 4, … 64 adjacent
-//! ones. As in extendible hashing, a full page is split in two on one more bit instead of into 64 pages, so
-//! pages stay about two thirds full. Only a page that covers a single value becomes a branch on the next
+//! A branch consumes six bits of the hash, which gives 64 slots. Each child covers 1, 2, 4, … or 64 adjacent
+//! slots. As in extendible hashing, a full page is split in two on one more bit instead of into 64 pages, so
+//! pages stay about two thirds full. Only a page that covers a single slot becomes a branch on the next
 //! level.
 
 use smallvec::SmallVec;
@@ -13,7 +13,7 @@ use super::page::Page;
 use super::rank::{BRANCH_BITS, LEVELS_MAX, ROUND_LEVELS, Rank};
 use super::walk::Elements;
 
-/// The number of values that a branch distinguishes.
+/// The number of slots in a branch, one for each value of its hash bits.
 const VALUES: u32 = 1 << BRANCH_BITS;
 /// Maximum number of elements in a page. Larger pages waste less space but cost more to copy under a
 /// snapshot.
@@ -28,12 +28,12 @@ const COLLAPSE: u32 = 8;
 pub(super) enum Node {
     #[default]
     Empty,
-    /// Elements in the order of their ranks.
+    /// A leaf, with its elements in hash order.
     Page(u32, Page),
     Branch(u32, Branch),
 }
 
-/// The children of a branch, with a bitmap that marks the first value of each child.
+/// The children of a branch, with a bitmap that marks the first slot of each child.
 #[derive(Clone)]
 pub(super) struct Branch(ThinArc<u64, Node>);
 
@@ -41,18 +41,18 @@ pub(super) struct Branch(ThinArc<u64, Node>);
 #[derive(Clone, Copy)]
 pub(super) struct Sought<'a> {
     field: &'a [u8],
-    /// The field's hash bits for the round that `level` belongs to.
+    /// The field's hash for this level. The field is hashed again every `ROUND_LEVELS` levels.
     pub(super) bits: u64,
     /// The level of the current branch.
     pub(super) level: u32,
 }
 
-/// The part of the hash space that a node covers: a range of its parent branch's values.
+/// The part of the hash space that a node covers: a range of slots in its parent branch.
 #[derive(Clone, Copy)]
 pub(super) struct Stand {
     /// The branch's level.
     pub(super) level: u32,
-    /// The number of values covered, a power of two.
+    /// The number of slots covered, a power of two.
     pub(super) values: u32,
 }
 
@@ -70,7 +70,7 @@ impl<'a> Sought<'a> {
         Self { field, bits: R::bits(field, 0), level: 0 }
     }
 
-    /// Descends one level, rehashing the field if that starts a new round.
+    /// Descends one level, computing the field's next hash if the bits of the current one are used up.
     pub(super) fn below<R: Rank>(self) -> Self {
         let level = self.level + 1;
         let bits = if level.is_multiple_of(ROUND_LEVELS) {
@@ -92,7 +92,7 @@ impl Stand {
         self.level / ROUND_LEVELS
     }
 
-    /// The first eight bits in which the elements of a page may differ.
+    /// Returns an element's tag: the first eight hash bits after the prefix that the whole page shares.
     pub(super) fn tag(self, bits: u64) -> u8 {
         let alike = BRANCH_BITS * (self.level % ROUND_LEVELS + 1) - self.values.trailing_zeros();
         (bits << alike >> 56) as u8
@@ -102,7 +102,7 @@ impl Stand {
         self.tag(R::bits(field, self.round()))
     }
 
-    /// Whether a page at this position can be split. Otherwise it grows.
+    /// Whether a page at this position can be split when it is full. If not, the page grows instead.
     fn is_divisible(self) -> bool {
         self.values > 1 || self.level + 1 < LEVELS_MAX
     }
@@ -127,7 +127,7 @@ impl Branch {
         self.0.header.header
     }
 
-    /// Returns the index of the child for `bits` at this level, and the number of values that the child
+    /// Returns the index of the child for `bits` at this level, and the number of slots that the child
     /// covers.
     pub(super) fn child(&self, bits: u64, level: u32) -> (usize, u32) {
         let up_to = u64::MAX >> (VALUES - 1 - value(bits, level));
@@ -178,7 +178,7 @@ impl Branch {
         }
     }
 
-    /// Splits a page that covers several values.
+    /// Splits a page that covers several slots.
     fn divide<R: Rank>(&mut self, at: usize, value: u32, stand: Stand) {
         let start = value & !(stand.values - 1);
         let starts = self.starts() | 1 << (start + stand.values / 2);
@@ -216,7 +216,7 @@ impl Node {
         }
     }
 
-    /// A page of elements that are in the order of their ranks.
+    /// Builds a page from elements that are already in hash order.
     fn page<'e, R: Rank>(elements: &[Element<'e>], stand: Stand) -> Self {
         let tagged = elements.iter().map(|element| (stand.tag_of::<R>(element.field), *element));
         if elements.is_empty() { Self::Empty } else { Self::Page(elements.len() as u32, Page::pack(tagged)) }
@@ -266,7 +266,7 @@ impl Node {
         [Self::page::<R>(lower, half), Self::page::<R>(upper, half)]
     }
 
-    /// Replaces a page that covers a single value with a branch that contains that page.
+    /// Replaces a page that covers a single slot with a branch that contains that page.
     fn deepen<R: Rank>(&mut self, stand: Stand) {
         let below = Stand { level: stand.level + 1, values: VALUES };
         if below.round() > stand.round() {

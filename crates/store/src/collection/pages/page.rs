@@ -22,8 +22,8 @@ const PREFIX: usize = 4;
 const OUTSIDE: u16 = u16::MAX;
 /// Tags are compared eight at a time.
 const TAGS_AT_ONCE: usize = 8;
-/// Distance of an extra read past the requested bytes. That data will be needed and is probably on the next
-/// cache line, so both lines are fetched in parallel.
+/// How many bytes ahead a lookup makes a dummy read. The data there will be needed and is probably on the
+/// next cache line, so the CPU fetches both lines in parallel.
 const TOUCHED: usize = 48;
 /// Size of a page excluding the slice: the reference count, the slice length and the header.
 const HEADER_BYTES: usize = 16 + size_of::<Header>();

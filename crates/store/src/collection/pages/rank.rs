@@ -1,8 +1,8 @@
-//! The rank of a field, which orders it among the others: pseudorandom bits that are the same on every
-//! replica.
+//! The hash functions that order the fields in the trie. They give the same result on every replica.
 //!
-//! The seeds are fixed, so an attacker can find fields whose first hashes collide. A trie that ran out of
-//! bits there would degrade to a list, so this one continues with the bits of a collision-resistant hash.
+//! The seeds are fixed, so an attacker can find fields whose fast hashes collide. To keep the trie from
+//! degrading to a list, its deeper levels use a collision-resistant hash. Each successive 64-bit hash of a
+//! field is called a *round*.
 
 use std::cmp::Ordering;
 use std::hash::{BuildHasher, Hasher};
@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 
 /// Hash bits consumed by one branch of the trie.
 pub(super) const BRANCH_BITS: u32 = 6;
-/// Trie levels served by one round of hashing.
+/// The number of trie levels that one 64-bit hash (one round) provides bits for.
 pub(super) const ROUND_LEVELS: u32 = 10;
 /// The number of hashing rounds: one fast hash, then the four words of a SHA-256.
 pub(super) const ROUNDS: u32 = 5;
@@ -22,7 +22,7 @@ const ROUND_MASK: u64 = !(u64::MAX >> (BRANCH_BITS * ROUND_LEVELS));
 
 /// The hash function for fields. Tests substitute one that produces collisions.
 pub(crate) trait Rank {
-    /// The field's hash in a round, 0 to 4.
+    /// Returns the field's hash number `round`, from 0 to 4.
     fn hash(field: &[u8], round: u32) -> u64;
 
     /// The bits of the field's hash in a round that determine its position.
@@ -30,7 +30,7 @@ pub(crate) trait Rank {
         Self::hash(field, round) & ROUND_MASK
     }
 
-    /// The order of two fields that do not differ in the rounds before `round`.
+    /// Compares two fields whose hashes are equal in all rounds before `round`.
     fn order(one: &[u8], other: &[u8], round: u32) -> Ordering {
         let differing = (round..ROUNDS)
             .map(|round| Self::bits(one, round).cmp(&Self::bits(other, round)))

@@ -9,7 +9,7 @@ use super::node::{Branch, Node};
 use super::page::Page;
 use super::rank::{ROUND_LEVELS, Rank};
 
-/// The elements of a part of the trie, in the order of their ranks.
+/// An iterator over the elements of a subtree, in hash order.
 #[derive(Clone, Default)]
 pub(crate) struct Elements<'a> {
     /// The unvisited children of each branch on the path to the current page.

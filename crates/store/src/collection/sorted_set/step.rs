@@ -30,9 +30,9 @@ pub enum SortedSetStep<'a> {
         /// The members.
         #[serde(borrow, serialize_with = "encoding::scores")]
         members: Scores<'a>,
-        /// The condition on each member.
+        /// Whether each member must already exist, or must not exist, to be written.
         when: When,
-        /// The condition on its score.
+        /// How the new score must compare with the old one.
         score: ScoreWhen,
     },
     /// Adds to a member's score, starting from 0 for a new member. Outcome: `Score`, `None` if a condition
@@ -43,9 +43,9 @@ pub enum SortedSetStep<'a> {
         member: Bytes<'a>,
         /// The amount to add.
         by: f64,
-        /// The condition on the member.
+        /// Whether the member must already exist, or must not exist, to be written.
         when: When,
-        /// The condition on its score.
+        /// How the new score must compare with the old one.
         score: ScoreWhen,
     },
     /// Removes members. Outcome: `Int`, the number removed.

@@ -30,7 +30,7 @@ pub enum StreamStep<'a> {
         fields: Vec<Bytes<'a>>,
         /// How to trim the stream afterwards.
         trim: Option<StreamTrim>,
-        /// The condition on the stream.
+        /// Whether the stream must exist, or must not exist, for the entry to be added.
         when: When,
     },
     /// Deletes entries. Outcome: `Int`, the number deleted.
@@ -39,7 +39,7 @@ pub enum StreamStep<'a> {
     Trim(StreamTrim),
     /// Sets the stream's metadata. Outcome: `Changed`.
     SetMetadata(StreamMetadata),
-    /// Changes a group. Outcome: that of the step.
+    /// Changes a consumer group. The outcome depends on `step`.
     Group {
         /// Its name.
         #[serde(borrow, with = "serde_bytes")]
@@ -90,7 +90,7 @@ pub enum GroupStep<'a> {
         consumer: Bytes<'a>,
         /// The entries.
         ids: Vec<StreamId>,
-        /// The conditions.
+        /// The options for claiming the entries.
         claim: Claim,
         /// Raises the group's last-delivered ID to at least this ID.
         last: Option<StreamId>,
@@ -104,7 +104,7 @@ pub enum GroupStep<'a> {
         from: StreamId,
         /// The maximum number of entries.
         count: u64,
-        /// The conditions.
+        /// The options for claiming the entries.
         claim: Claim,
     },
 }

@@ -93,8 +93,8 @@ fn no_writer_waits_for_a_page_that_is_read_from_the_disc() {
     }
 }
 
-/// Regression: the writer waited for 30 s and then failed. It was never woken, and the moved rows still
-/// counted against the buffer although they were never flushed.
+/// Regression: after a table was moved, its unflushed rows still counted against the write buffer. A writer
+/// that was waiting for space was never woken and failed after 30 s.
 #[test]
 fn who_waits_for_room_goes_on_when_the_rows_that_took_it_have_moved() {
     let (_disc, _trees, node) = on_disc(0);

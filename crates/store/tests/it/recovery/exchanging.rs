@@ -35,7 +35,7 @@ pub(super) fn commit(node: &Node, ops: Vec<TableOp<'_>>) {
     let commit = Commit { time_ms: START_MS, checks: Vec::new(), ops, with_before: false };
     loop {
         match node.local.commit(&commit).ready().unwrap() {
-            // The disk was full a moment ago.
+            // The log may report a full disk for a moment after space was freed, so retry.
             Err(StoreError::DiscFull(_)) => std::thread::yield_now(),
             answer => return drop(answer.unwrap()),
         }

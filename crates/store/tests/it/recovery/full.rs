@@ -12,15 +12,15 @@ pub(super) fn used(disc: &FaultyDisc) -> u64 {
     disc.names().iter().filter_map(|name| disc.bytes(name)).map(|bytes| bytes.len() as u64).sum()
 }
 
-/// Waits until the disk holds only the segments in use and the spares. If the preparer freed space later, a
-/// checkpoint on the full disk could succeed.
+/// Waits until the log's background thread has finished preparing and removing segments. If it freed space
+/// later, a checkpoint that should fail on the full disk could succeed.
 fn wait_for_preparer(node: &Node, disc: &FaultyDisc) {
     let is_done = || {
         let names = disc.names();
         let count = |start: &str| names.iter().filter(|name| name.starts_with(start)).count();
         let bytes = names.iter().find(|name| name.starts_with("log-")).and_then(|name| disc.bytes(name));
         let in_use = node.log.status().bytes / bytes.map_or(1, |bytes| bytes.len() as u64);
-        // One spare is for writes, and one for entries that free space.
+        // The log keeps two spare segments: one for writes and one for deletions.
         count("log-") as u64 == in_use && count("spare-") >= 2
     };
     let settled = (0..1_000_000).any(|_| {

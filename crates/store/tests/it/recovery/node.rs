@@ -108,7 +108,7 @@ impl Node {
                     answer => answer,
                 }
             }
-            // Here this step means a checkpoint.
+            // In recovery tests, `Maintain` takes a checkpoint.
             Step::Maintain => {
                 let Self { local, directory, .. } = self;
                 local.store().checkpoint(directory).map(drop)
