@@ -138,8 +138,8 @@ impl<'de> Deserializer<'de> for TermDeserializer<'de> {
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        // Reject atoms: written back, the text would be a binary, which is a different term and a different
-        // key.
+        // Reject atoms. The string would be written back as a binary, which is a different term and a
+        // different key.
         match self.0.as_str() {
             Some(text) => visitor.visit_borrowed_str(text),
             None => Err(self.unexpected("text (a UTF-8 binary)")),

@@ -196,7 +196,7 @@ impl<'a> From<&'a [u8]> for TermRef<'a> {
 }
 
 impl fmt::Debug for TermRef<'_> {
-    /// In the manner of Elixir: `{:ok, %{"a" => [1, 2.0]}, <<0, 255>>}`.
+    /// Formats the term in Elixir syntax: `{:ok, %{"a" => [1, 2.0]}, <<0, 255>>}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::Int(value) => write!(f, "{value}"),

@@ -4,8 +4,7 @@
 //! determines whether the result is a float, an error or zero. Numbers are visited in source order, so the
 //! n-th number visited is the n-th number token.
 
-/// Iterates over the number tokens in input that the tokenizer has already accepted up to the requested
-/// token.
+/// An iterator over the number tokens in JSON text. The text must be valid up to the requested token.
 #[derive(Debug)]
 pub(crate) struct Numbers<'i> {
     rest: &'i [u8],

@@ -110,7 +110,7 @@ impl Source<'_> {
     /// Converts a number that the tokenizer reports as a float, unless its source text is an integer.
     fn float<E: serde::de::Error>(&self, value: f64) -> Result<Tall, E> {
         let index = self.passed.replace(self.passed.get() + 1);
-        // The tokenizer reports -0 and integers beyond 64 bits as floats.
+        // `serde_json` reports -0 and integers beyond 64 bits as floats, so check the source text.
         if value == 0.0 || value.abs() >= 9.2e18 {
             let mut numbers = self.numbers.borrow_mut();
             let text = numbers.text(index).unwrap_or_default();
@@ -143,14 +143,14 @@ impl Tall {
     }
 }
 
-/// The seed for one value inside `nesting` arrays and objects.
+/// A `DeserializeSeed` for one JSON value that is nested inside `nesting` arrays and objects.
 pub(crate) struct Value<'s, 'i> {
     pub(crate) source: &'s Source<'i>,
     pub(crate) nesting: usize,
 }
 
 impl Value<'_, '_> {
-    /// The seed for this value's contents.
+    /// Returns the seed for the elements of this array or object.
     fn inner<E: serde::de::Error>(&self) -> Result<Self, E> {
         if self.nesting >= MAX_NESTING {
             return Err(self.source.fail(Error::TooDeep));

@@ -10,7 +10,7 @@ use crate::view::TermRef;
 
 /// The tag of zero; negative numbers lie below, positive ones above.
 pub(crate) const ZERO: u8 = 0x48;
-/// Distance from [`ZERO`] of exponents below 0, of exponent 0, and of exponents above 63.
+/// The tag's distance from [`ZERO`] for an exponent below 0, equal to 0, and above 63, respectively.
 pub(crate) const TINY: u8 = 1;
 const UNIT: u8 = 2;
 pub(crate) const HUGE: u8 = 66;
@@ -47,8 +47,8 @@ const LOWEST_BITS: u64 = 0x0101_0101_0101_0101;
 #[derive(Clone, Copy)]
 pub struct NumberKey {
     bytes: [u8; LEN_MAX],
-    // A full word, to match how it is read. Writing one byte and then copying the whole word would stall
-    // store forwarding.
+    // A `usize` rather than a `u8`, because writing one byte and then reading it as part of a word stalls the
+    // CPU's store forwarding.
     len: usize,
 }
 

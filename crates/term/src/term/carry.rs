@@ -188,14 +188,14 @@ impl<'de> Deserialize<'de> for Float {
 }
 
 impl Serialize for Record {
-    /// As bytes.
+    /// Serializes the record as its encoded bytes.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(self.as_bytes())
     }
 }
 
 impl<'de> Deserialize<'de> for Record {
-    /// From bytes, checked as by [`RecordRef::parse`](crate::RecordRef::parse).
+    /// Deserializes a record from bytes, validating them like [`RecordRef::parse`](crate::RecordRef::parse).
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_byte_buf(RecordVisitor)
     }

@@ -173,7 +173,8 @@ fn skipped_fields_keep_their_positions() {
 #[test]
 fn a_record_has_one_attribute_for_each_field() {
     let of = |terms: &[i64]| Record::new(terms.iter().copied()).unwrap();
-    // The last field has a default, but a missing attribute means that positions have moved.
+    // A missing attribute is an error even though the last field has a default, because the positions may be
+    // wrong.
     assert!(matches!(from_record::<User>(of(&[1, 2, 3]).as_ref()), Err(Error::Attribute { index: 1, .. })));
     let short = Record::new(&[Term::from(1), Term::nil(), Term::from(2)]).unwrap();
     assert!(matches!(from_record::<User>(short.as_ref()), Err(Error::Arity { found: 3, .. })));
