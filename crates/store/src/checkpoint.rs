@@ -96,7 +96,8 @@ impl StoreImage {
     /// # Errors
     /// `Encoding`, including for an unknown format.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, StoreError> {
-        let broken = |cause: String| StoreError::Encoding(format!("the list of tables: {cause}"));
+        let broken =
+            |cause: String| StoreError::Encoding(format!("the saved list of tables is invalid: {cause}"));
         match bytes.split_first() {
             Some((&FORMAT, image)) => postcard::from_bytes(image).map_err(|cause| broken(cause.to_string())),
             Some((&FORMAT_WITH_ROWS, image)) => {
@@ -185,7 +186,7 @@ impl Store {
                 _ => {
                     let tables: Vec<u32> = published.left.iter().map(|table| table.0).collect();
                     return Err(StoreError::DiscFull(format!(
-                        "not enough space for a checkpoint of tables {tables:?}"
+                        "not enough space to checkpoint the tables with IDs {tables:?}"
                     )));
                 }
             }

@@ -51,7 +51,7 @@ impl AtomicDurability {
             Self::NONE => Some(Durability::None),
             interval => {
                 let ms = u32::try_from(interval - Self::INTERVAL);
-                Some(Durability::Interval(ms.expect("the number was made of 32 bits")))
+                Some(Durability::Interval(ms.expect("the interval was stored from a u32")))
             }
         }
     }

@@ -16,10 +16,10 @@ pub enum StoreError {
         key: Option<Box<[u8]>>,
     },
     /// The table does not exist or was dropped.
-    #[error("there is no table {}; it was dropped", .0.0)]
+    #[error("table {} does not exist; it may have been dropped or moved", .0.0)]
     NoTable(TableId),
     /// The table rejects writes while its records are being transformed.
-    #[error("table {} is being transformed; retry when the transform has finished", .0.0)]
+    #[error("table {} is locked while it is transformed, moved or restored; retry when that has finished", .0.0)]
     WriteLocked(TableId),
     /// The table's rows are still being loaded from disk.
     #[error("table {} is being loaded from disk; retry when it has loaded", .0.0)]
@@ -36,7 +36,7 @@ pub enum StoreError {
     #[error("the change was cancelled")]
     Cancelled,
     /// There is no index on this attribute.
-    #[error("table {} has no index on attribute {attribute}; add one or match without it", .table.0)]
+    #[error("table {} has no index on attribute {attribute}; add one, or use a query that needs no index", .table.0)]
     NoIndex {
         /// The table.
         table: TableId,
@@ -47,7 +47,7 @@ pub enum StoreError {
     #[error("{0} already exists")]
     Exists(String),
     /// Another node has local data under the name of a table that is to be replicated to all nodes.
-    #[error("node {node:?} already has local data ({occupied:?}) under the same name")]
+    #[error("node {node:?} already has a local table or database with the same name ({occupied:?})")]
     Occupied {
         /// The node.
         node: String,
@@ -57,7 +57,7 @@ pub enum StoreError {
     /// A key is too long for a disk-only table.
     #[error(
         "a key of {bytes} bytes is too long for table {}; disk-only tables and their indexes allow at most \
-         {limit}",
+         {limit} bytes",
         .table.0
     )]
     KeyTooLong {
@@ -70,7 +70,7 @@ pub enum StoreError {
     },
     /// A commit exceeds the size limit for messages between nodes.
     #[error(
-        "a commit of {bytes} bytes exceeds the limit of {limit} for replicated tables; write less at once"
+        "a commit of {bytes} bytes exceeds the limit of {limit} bytes for replicated tables; write less at once"
     )]
     TooLarge {
         /// Its length.
@@ -79,21 +79,23 @@ pub enum StoreError {
         limit: usize,
     },
     /// The two tables cannot be swapped.
-    #[error("tables {} and {} cannot be swapped because they are stored differently", .0.0, .1.0)]
+    #[error("tables {} and {} cannot be swapped; both must be sets with the same storage, and neither may be disk-only, indexed or limited in size", .0.0, .1.0)]
     Unlike(TableId, TableId),
     /// A snapshot was closed by its deadline or because its before-images had grown too large.
-    #[error("the snapshot is too old: {0}; open a new one, read faster or raise the limit")]
+    #[error("the snapshot can no longer be read: {0}; retry with a new snapshot")]
     SnapshotExpired(&'static str),
     /// The log cannot grow because the disk is full. Reads continue, and writes resume when space is
     /// available.
-    #[error("cannot write to the disk: {0}; free space or write less")]
+    #[error("cannot write to the disk: {0}; free space on it or reduce the write load")]
     DiscFull(String),
     /// The log's write backlog is at its limit: the disk is slower than the writers, but not full. Nothing
     /// was applied.
     #[error("the disk is busy with earlier writes: {0}; retry later")]
     DiscBusy(String),
     /// The log has failed and accepts no more writes.
-    #[error("storage error: {0}; reads continue; fix the cause and restart the node")]
+    #[error(
+        "storage error: {0}; reads continue, but writes may fail until you fix the cause and restart the node"
+    )]
     Disc(String),
     /// The commit may or may not take effect: either the disk failed after it was applied, or it was proposed
     /// and no result was received.
@@ -108,7 +110,7 @@ pub enum StoreError {
     CrossGroup(TableId),
     /// The table is eventually consistent, so a commit cannot rely on rows being unchanged or absent, and the
     /// schema cannot be changed.
-    #[error("table {} is eventually consistent, so a commit cannot depend on what it has read", .0.0)]
+    #[error("table {} is eventually consistent, so it does not support schema changes or writes that depend on a read", .0.0)]
     Eventual(TableId),
     /// The table is eventually consistent, and values of this type have no merge rule.
     #[error(
@@ -124,10 +126,10 @@ pub enum StoreError {
     #[error("{0}")]
     NoQuorum(String),
     /// This node's replica of the group has been closed.
-    #[error("this node's replica is closed; use another node")]
+    #[error("this node's replica of the table has shut down; use another node")]
     Closed,
     /// Stored or received data cannot be decoded.
-    #[error("cannot decode a commit: {0}")]
+    #[error("cannot decode stored or replicated data: {0}")]
     Encoding(String),
 }
 

@@ -159,8 +159,7 @@ impl HashRows {
             half.insert_new(hash, row, |row| hasher.hash_one(row.key()));
         }
         self.leaves[at] = Leaf { segment: lower, depth };
-        let new =
-            u32::try_from(self.leaves.len()).expect("a directory of at most 2^32 entries names fewer leaves");
+        let new = u32::try_from(self.leaves.len()).expect("a shard has fewer than 2^32 segments");
         self.leaves.push(Leaf { segment: upper, depth });
         // This leaf's directory entries are contiguous. Point the upper half at the new leaf.
         let span = 1usize << (self.depth - depth);

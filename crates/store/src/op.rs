@@ -442,10 +442,10 @@ pub enum OpError {
         sum: i64,
     },
     /// There is no row, and no initial record was given.
-    #[error("there is no such record; write it before incrementing it")]
+    #[error("the record does not exist; write it before updating it")]
     Missing,
     /// The record has no such attribute, or it is not an integer.
-    #[error("the attribute is missing or is not an integer")]
+    #[error("the attribute to increment is missing or is not an integer")]
     NotACounter,
     /// The list has no element at the position.
     #[error("the list has no element at this position")]
@@ -457,9 +457,9 @@ pub enum OpError {
     #[error("the stream has exhausted its entry IDs")]
     NoMoreIds,
     /// The stream has no such group.
-    #[error("the stream has no such group")]
+    #[error("the stream has no consumer group with this name")]
     NoGroup,
     /// The group already exists.
-    #[error("the stream already has this group")]
+    #[error("the stream already has a consumer group with this name")]
     GroupExists,
 }

@@ -188,7 +188,7 @@ impl Row {
             return None;
         }
         let bytes: [u8; EXPIRY_LEN] =
-            self.0.slice[..EXPIRY_LEN].try_into().expect("the flag says they are there");
+            self.0.slice[..EXPIRY_LEN].try_into().expect("a row with the expiry flag has expiry bytes");
         Some(u64::from_le_bytes(bytes))
     }
 

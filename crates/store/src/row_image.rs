@@ -45,8 +45,9 @@ pub fn encode(row: &Row, out: Vec<u8>) -> Result<Vec<u8>, StoreError> {
 /// # Errors
 /// `Encoding`.
 pub fn decode(bytes: &[u8]) -> Result<Row, StoreError> {
-    let image: RowImage<'_> = postcard::from_bytes(bytes)
-        .map_err(|cause| StoreError::Encoding(format!("a row of a checkpoint: {cause}")))?;
+    let image: RowImage<'_> = postcard::from_bytes(bytes).map_err(|cause| {
+        StoreError::Encoding(format!("a row in a checkpoint or backup is invalid: {cause}"))
+    })?;
     Ok(match image.value {
         ValueImage::Bytes(body) => Row::bytes(image.version, image.expires_at, image.key, body),
         ValueImage::Collection(value) => Row::collection(image.version, image.expires_at, image.key, value),

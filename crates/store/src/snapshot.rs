@@ -227,7 +227,7 @@ impl Snapshot {
     pub fn check(&self) -> Result<(), StoreError> {
         if self.state.expired.load(Ordering::SeqCst) {
             return Err(StoreError::SnapshotExpired(
-                "it exceeded its deadline or its memory limit for old row versions",
+                "it was open for too long, or the old row versions it needs exceeded their memory limit",
             ));
         }
         Ok(())

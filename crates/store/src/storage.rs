@@ -65,7 +65,7 @@ impl Store {
 
     /// Reserves log space for the new definition before the work starts.
     fn begin_definition(&self, change: &StorageChange) -> Result<PendingEntry<'_>, StoreError> {
-        let none = || StoreError::Disc("there is no data directory".to_owned());
+        let none = || StoreError::Disc("this node has no data directory".to_owned());
         let journal = self.journal().ok_or_else(none)?;
         let (table, definition) = (change.table, change.definition.clone());
         journal.begin_schema(&SchemaChange::Define { table, definition })

@@ -201,7 +201,7 @@ fn value(holds: Holds, row: &Row) -> Vec<u8> {
     if holds == Holds::Expiry {
         return Vec::new();
     }
-    row_image::encode(row, Vec::new()).expect("bytes and numbers of known length can be encoded")
+    row_image::encode(row, Vec::new()).expect("encoding a row cannot fail")
 }
 
 impl TableReplica {

@@ -38,7 +38,7 @@ pub(crate) struct IndexMeta {
 
 impl Meta {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        encoding::append(self, vec![FORMAT]).expect("numbers and lists of them can be encoded")
+        encoding::append(self, vec![FORMAT]).expect("encoding the metadata cannot fail")
     }
 
     /// Reads the metadata of a tree.

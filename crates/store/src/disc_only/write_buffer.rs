@@ -211,9 +211,7 @@ impl Store {
 }
 
 fn behind() -> StoreError {
-    StoreError::DiscFull(
-        "rows arrive faster than the disk can write them; retry, or write less at once".to_owned(),
-    )
+    StoreError::DiscFull("writes to disk-only tables arrive faster than the disk can store them".to_owned())
 }
 
 impl fmt::Debug for WriteBuffer {

@@ -68,7 +68,7 @@ pub(crate) fn clock(bytes: &[u8]) -> Option<u64> {
 /// # Errors
 /// `Encoding`.
 pub(crate) fn decode(bytes: &[u8]) -> Result<(u64, Entry<'_>), StoreError> {
-    let broken = |cause: String| StoreError::Encoding(format!("a log entry: {cause}"));
+    let broken = |cause: String| StoreError::Encoding(format!("a log entry is invalid: {cause}"));
     let (clock, rest) =
         bytes.split_first_chunk::<CLOCK_LEN>().ok_or_else(|| broken("it is too short".to_owned()))?;
     let entry = postcard::from_bytes(rest).map_err(|cause| broken(cause.to_string()))?;

@@ -200,7 +200,7 @@ impl Loading {
             work.run();
             for thread in others {
                 if thread.join().is_err() {
-                    let cause = "a thread that loaded tables panicked".to_owned();
+                    let cause = "a thread panicked while loading tables".to_owned();
                     work.fail(None, StoreError::Disc(cause));
                 }
             }
@@ -271,7 +271,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
                 return;
             }
         }
-        self.fail(None, StoreError::Disc("loading was stopped".to_owned()));
+        self.fail(None, StoreError::Disc("the loading of tables from disk was stopped".to_owned()));
     }
 
     /// Records the first failure and stops the other threads.
@@ -368,7 +368,7 @@ impl<L: Fn(TableId) + Sync> Work<'_, L> {
         let copy = &load.copy;
         for entries in load.logged.chunks(ENTRIES_A_LOOK) {
             if self.stop.load(Ordering::Relaxed) {
-                return Err(StoreError::Disc("loading was stopped".to_owned()));
+                return Err(StoreError::Disc("the loading of tables from disk was stopped".to_owned()));
             }
             load.apply(self.store, entries)?;
             copy.advance_load(entries.len() as u64);

@@ -69,7 +69,7 @@ fn rounded(bytes: usize) -> usize {
 }
 
 fn short(number: usize) -> u16 {
-    u16::try_from(number).expect("elements stand outside of the page long before it has 64 KiB")
+    u16::try_from(number).expect("page sizes and offsets stay below 64 KiB")
 }
 
 fn is_inline(field: &[u8], value: &[u8]) -> bool {
@@ -143,7 +143,7 @@ impl Page {
 
     fn outside(&self, number: u16) -> &Outside {
         let all = self.header().outside.as_deref();
-        &all.expect("an element says that it stands there")[usize::from(number)]
+        &all.expect("a page with an out-of-line element has a list of them")[usize::from(number)]
     }
 
     /// Returns the element at index `at`, which must be below `len`.
