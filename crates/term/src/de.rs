@@ -229,9 +229,9 @@ impl<'de> Deserializer<'de> for TermDeserializer<'de> {
         };
         match variant {
             Some(variant) => visitor.visit_enum(variant),
-            None => {
-                Err(self.unexpected(&format!("an atom or a tuple that begins with one for the enum {name}")))
-            }
+            None => Err(self.unexpected(&format!(
+                "a variant of the enum {name} (an atom, or a tuple that starts with an atom)"
+            ))),
         }
     }
 
@@ -239,7 +239,8 @@ impl<'de> Deserializer<'de> for TermDeserializer<'de> {
         match self.0 {
             TermRef::Atom(name) => visitor.visit_borrowed_str(name),
             TermRef::Binary(bytes) => {
-                let text = std::str::from_utf8(bytes).map_err(|_| Error::custom("a name is not UTF-8"))?;
+                let text = std::str::from_utf8(bytes)
+                    .map_err(|_| Error::custom("a field or variant name is not valid UTF-8"))?;
                 visitor.visit_borrowed_str(text)
             }
             // A map may have keys that are not names. A struct ignores them like unknown fields.

@@ -14,7 +14,7 @@ pub enum Error {
     #[error("a float must be finite, not NaN or infinite; use an atom for such values")]
     NotFinite,
     /// An atom's name is longer than Erlang allows.
-    #[error("an atom has at most {max} characters, this one has {chars}; use a binary for longer text", max = crate::Atom::MAX_CHARS)]
+    #[error("an atom of {chars} characters exceeds the limit of {max}; use a binary for longer text", max = crate::Atom::MAX_CHARS)]
     AtomTooLong {
         /// The number of characters in the rejected name.
         chars: usize,
@@ -29,10 +29,10 @@ pub enum Error {
         what: &'static str,
     },
     /// A record without any attribute.
-    #[error("a record needs at least one attribute, its key")]
+    #[error("the record is empty; it needs at least a key attribute")]
     EmptyRecord,
     /// A record with more than [`MAX_ARITY`] attributes.
-    #[error("a record has at most {MAX_ARITY} attributes; nest some of them in a map")]
+    #[error("the record has more than {MAX_ARITY} attributes; nest some of them in a map")]
     TooManyAttributes,
     /// Bytes that are not a record.
     #[error("malformed record bytes at offset {offset}: {reason}")]
@@ -65,12 +65,12 @@ pub enum Error {
     Json(String),
     /// A JSON integer outside the range of `i64`.
     #[error(
-        "the integer {0} is outside -9223372036854775808..=9223372036854775807; write it as a float (1.0e30) or as a string"
+        "the integer {0} does not fit in a signed 64-bit integer; write it as a float (1.0e30) or as a string"
     )]
     JsonInteger(String),
     /// A tagged object (one key, starting with `$`) has an unknown tag or an invalid value.
     #[error(
-        "the tagged object {tag:?} is invalid: {reason}; the tags are $atom (a string), $tuple (an array), $binary (base64) and $map (an array of [key, value])"
+        "invalid JSON type tag {tag:?}: {reason}; the valid tags are $atom (a string), $tuple (an array), $binary (base64) and $map (an array of [key, value])"
     )]
     JsonTag {
         /// The tag as written.
@@ -99,7 +99,7 @@ pub enum Error {
         name: String,
     },
     /// An integer of a serde type that does not fit `i64`.
-    #[error("the integer {0} is outside -9223372036854775808..=9223372036854775807; use a float or a string")]
+    #[error("the integer {0} does not fit in a signed 64-bit integer; use a float or a string")]
     IntegerRange(String),
     /// A serde type that does not fit the conventions, or a term that does not fit the serde type.
     #[error("{0}")]

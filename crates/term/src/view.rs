@@ -146,7 +146,7 @@ impl<'a> TermRef<'a> {
 
 /// The error for a view whose bytes are malformed; the view does not know its offset in the record.
 pub(crate) fn unreadable() -> Error {
-    Error::Malformed { offset: 0, reason: "a term of a view cannot be read" }
+    Error::Malformed { offset: 0, reason: "a value in the record cannot be decoded" }
 }
 
 impl<'a> From<&'a Term> for TermRef<'a> {

@@ -87,7 +87,7 @@ impl<'de> Pairs<'de> {
         if self.left == 0 {
             Ok(value)
         } else {
-            Err(Error::Shape(format!("{} pairs of a map are left over", self.left)))
+            Err(Error::Shape(format!("the map has {} more entries than the target type reads", self.left)))
         }
     }
 }
@@ -129,7 +129,7 @@ impl<'de> Variant<'de> {
         match self.content {
             Some((terms, _)) if found == expected => Ok(terms),
             _ => Err(Error::Shape(format!(
-                "the variant {:?} has {expected} values, found {found}; use a tuple of its name and its values",
+                "the enum variant {:?} takes {expected} values, but {found} were given; use a tuple of its name followed by its values",
                 self.name
             ))),
         }
@@ -159,7 +159,7 @@ impl<'de> VariantAccess<'de> for Variant<'de> {
         match self.content {
             None => Ok(()),
             Some((_, found)) => Err(Error::Shape(format!(
-                "the variant {:?} has no values, found {found}; write it as an atom",
+                "the enum variant {:?} takes no values, but {found} were given; write it as an atom",
                 self.name
             ))),
         }

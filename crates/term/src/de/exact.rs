@@ -56,7 +56,10 @@ impl<'de> EnumAccess<'de> for Tagged<'de> {
 }
 
 fn misread() -> Error {
-    Error::Shape(format!("only {} can deserialize terms exactly", std::any::type_name::<Term>()))
+    Error::Shape(format!(
+        "this lossless term encoding can only be deserialized into {}",
+        std::any::type_name::<Term>()
+    ))
 }
 
 impl<'de> VariantAccess<'de> for Tagged<'de> {

@@ -85,7 +85,5 @@ impl<'de> Deserializer<'de> for RecordDeserializer<'de> {
 }
 
 fn refusal(what: &str) -> Error {
-    Error::Shape(format!(
-        "a record is read as a struct, a tuple or a sequence, not as {what}; attributes have positions, not names"
-    ))
+    Error::Shape(format!("cannot read a record into {what}; use a plain struct, a tuple or a sequence"))
 }

@@ -17,7 +17,7 @@ pub(crate) fn untag(tag: &str, value: Tall) -> Result<Tall> {
     let height = value.height;
     Ok(match (tag, value.term) {
         (TAG_ATOM, Term::Binary(name)) => {
-            let name = String::from_utf8(name).map_err(|_| refuse("an atom's name is UTF-8"))?;
+            let name = String::from_utf8(name).map_err(|_| refuse("its value must be valid UTF-8"))?;
             Tall::flat(Term::Atom(Atom::new(name)?))
         }
         (TAG_ATOM, _) => return Err(refuse("its value must be a string")),

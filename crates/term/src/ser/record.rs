@@ -26,7 +26,7 @@ impl RecordSerializer {
 
 fn refusal(what: &str) -> Error {
     Error::Shape(format!(
-        "a record must be a struct (without `flatten`), a tuple or a sequence, not {what}; wrap it in one whose first field is the key"
+        "a record must be a struct (without `flatten`), a tuple or a sequence, not {what}; wrap the value in a struct whose first field is the key"
     ))
 }
 

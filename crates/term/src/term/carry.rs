@@ -121,7 +121,7 @@ impl<'de> Visitor<'de> for TermVisitor {
                 Term::try_atom(name).map_err(A::Error::custom)
             }
             TUPLE_VARIANT => content.tuple_variant(0, ElementsVisitor).map(Term::Tuple),
-            _ => Err(A::Error::custom("a term has no such variant")),
+            _ => Err(A::Error::custom("cannot deserialize a term from this enum variant")),
         }
     }
 }

@@ -109,7 +109,7 @@ impl Encoder {
         if count != announced {
             return Err(Error::Malformed {
                 offset: self.out.len(),
-                reason: "a term of a view cannot be read",
+                reason: "a value in the record cannot be decoded",
             });
         }
         self.close(open, count)

@@ -13,7 +13,7 @@ use crate::wire::{
 /// Checks a whole record. O(bytes), plus comparisons of adjacent map keys.
 pub(crate) fn record(bytes: &[u8]) -> Result<()> {
     let Some((&arity, body)) = bytes.split_first() else {
-        return Err(Error::Malformed { offset: 0, reason: "there are no bytes" });
+        return Err(Error::Malformed { offset: 0, reason: "the input is empty" });
     };
     if arity == 0 {
         return Err(Error::EmptyRecord);
@@ -37,7 +37,7 @@ impl Check {
         for _ in 0..count {
             rest = self.term(rest, tail, depth)?;
         }
-        if rest.is_empty() { Ok(()) } else { Err(self.at(rest, tail, "bytes are left over")) }
+        if rest.is_empty() { Ok(()) } else { Err(self.at(rest, tail, "extra bytes follow the last term")) }
     }
 
     /// Checks the term at the start of `bytes` and returns the remaining bytes.
@@ -57,7 +57,9 @@ impl Check {
         let long = "a term is not in its shortest encoding";
         match term {
             TermRef::Int(value) => canonical(own.len() == int_len(value), long)?,
-            TermRef::Float(value) => canonical(value != 0.0 || value.is_sign_positive(), "a negative zero")?,
+            TermRef::Float(value) => {
+                canonical(value != 0.0 || value.is_sign_positive(), "a float is negative zero")?
+            }
             TermRef::Atom(name) => {
                 canonical(tag != ATOM || name.len() > 31, long)?;
                 canonical(name.chars().count() <= Atom::MAX_CHARS, "an atom is too long")?;
