@@ -56,7 +56,7 @@ pub enum ExpireWhen {
     Always,
     /// When the row has no expiry.
     None,
-    /// When the row has one.
+    /// When the row has an expiry.
     Some,
     /// When the new expiry is later.
     Later,
@@ -268,7 +268,7 @@ pub enum Op<'a> {
         /// The largest allowed sum.
         max: i64,
     },
-    /// Changes a list. Outcome: that of the step.
+    /// Changes a list. The outcome depends on `step`.
     ChangeList {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
@@ -276,7 +276,7 @@ pub enum Op<'a> {
         /// The list operation.
         step: ListStep<'a>,
     },
-    /// Changes a set. Outcome: that of the step.
+    /// Changes a set. The outcome depends on `step`.
     ChangeSet {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
@@ -284,7 +284,7 @@ pub enum Op<'a> {
         /// The set operation.
         step: SetStep<'a>,
     },
-    /// Changes a sorted set. Outcome: that of the step.
+    /// Changes a sorted set. The outcome depends on `step`.
     ChangeSortedSet {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
@@ -292,7 +292,7 @@ pub enum Op<'a> {
         /// The sorted set operation.
         step: SortedSetStep<'a>,
     },
-    /// Changes a stream. Outcome: that of the step.
+    /// Changes a stream. The outcome depends on `step`.
     ChangeStream {
         /// The row's key.
         #[serde(borrow, with = "serde_bytes")]
@@ -442,10 +442,10 @@ pub enum OpError {
         sum: i64,
     },
     /// There is no row, and no initial record was given.
-    #[error("there is no such record; write it before incrementing it")]
+    #[error("the record does not exist; write it before updating it")]
     Missing,
     /// The record has no such attribute, or it is not an integer.
-    #[error("the attribute is missing or is not an integer")]
+    #[error("the attribute to increment is missing or is not an integer")]
     NotACounter,
     /// The list has no element at the position.
     #[error("the list has no element at this position")]
@@ -457,9 +457,9 @@ pub enum OpError {
     #[error("the stream has exhausted its entry IDs")]
     NoMoreIds,
     /// The stream has no such group.
-    #[error("the stream has no such group")]
+    #[error("the stream has no consumer group with this name")]
     NoGroup,
     /// The group already exists.
-    #[error("the stream already has this group")]
+    #[error("the stream already has a consumer group with this name")]
     GroupExists,
 }

@@ -146,7 +146,7 @@ impl<'a> TermRef<'a> {
 
 /// The error for a view whose bytes are malformed; the view does not know its offset in the record.
 pub(crate) fn unreadable() -> Error {
-    Error::Malformed { offset: 0, reason: "a term of a view cannot be read" }
+    Error::Malformed { offset: 0, reason: "a value in the record cannot be decoded" }
 }
 
 impl<'a> From<&'a Term> for TermRef<'a> {
@@ -196,7 +196,7 @@ impl<'a> From<&'a [u8]> for TermRef<'a> {
 }
 
 impl fmt::Debug for TermRef<'_> {
-    /// In the manner of Elixir: `{:ok, %{"a" => [1, 2.0]}, <<0, 255>>}`.
+    /// Formats the term in Elixir syntax: `{:ok, %{"a" => [1, 2.0]}, <<0, 255>>}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::Int(value) => write!(f, "{value}"),

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::encoding;
 
-/// Sorts before all map prefixes.
+/// The tree key of the metadata. It sorts before all other keys.
 pub(crate) const META_KEY: &[u8] = &[0];
 const FORMAT: u8 = 1;
 
@@ -38,7 +38,7 @@ pub(crate) struct IndexMeta {
 
 impl Meta {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        encoding::append(self, vec![FORMAT]).expect("numbers and lists of them can be encoded")
+        encoding::append(self, vec![FORMAT]).expect("encoding the metadata cannot fail")
     }
 
     /// Reads the metadata of a tree.

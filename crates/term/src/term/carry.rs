@@ -121,7 +121,7 @@ impl<'de> Visitor<'de> for TermVisitor {
                 Term::try_atom(name).map_err(A::Error::custom)
             }
             TUPLE_VARIANT => content.tuple_variant(0, ElementsVisitor).map(Term::Tuple),
-            _ => Err(A::Error::custom("a term has no such variant")),
+            _ => Err(A::Error::custom("cannot deserialize a term from this enum variant")),
         }
     }
 }
@@ -188,14 +188,14 @@ impl<'de> Deserialize<'de> for Float {
 }
 
 impl Serialize for Record {
-    /// As bytes.
+    /// Serializes the record as its encoded bytes.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(self.as_bytes())
     }
 }
 
 impl<'de> Deserialize<'de> for Record {
-    /// From bytes, checked as by [`RecordRef::parse`](crate::RecordRef::parse).
+    /// Deserializes a record from bytes, validating them like [`RecordRef::parse`](crate::RecordRef::parse).
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_byte_buf(RecordVisitor)
     }

@@ -22,8 +22,8 @@ const PREFIX: usize = 4;
 const OUTSIDE: u16 = u16::MAX;
 /// Tags are compared eight at a time.
 const TAGS_AT_ONCE: usize = 8;
-/// Distance of an extra read past the requested bytes. That data will be needed and is probably on the next
-/// cache line, so both lines are fetched in parallel.
+/// How many bytes ahead a lookup makes a dummy read. The data there will be needed and is probably on the
+/// next cache line, so the CPU fetches both lines in parallel.
 const TOUCHED: usize = 48;
 /// Size of a page excluding the slice: the reference count, the slice length and the header.
 const HEADER_BYTES: usize = 16 + size_of::<Header>();
@@ -69,7 +69,7 @@ fn rounded(bytes: usize) -> usize {
 }
 
 fn short(number: usize) -> u16 {
-    u16::try_from(number).expect("elements stand outside of the page long before it has 64 KiB")
+    u16::try_from(number).expect("page sizes and offsets stay below 64 KiB")
 }
 
 fn is_inline(field: &[u8], value: &[u8]) -> bool {
@@ -143,7 +143,7 @@ impl Page {
 
     fn outside(&self, number: u16) -> &Outside {
         let all = self.header().outside.as_deref();
-        &all.expect("an element says that it stands there")[usize::from(number)]
+        &all.expect("a page with an out-of-line element has a list of them")[usize::from(number)]
     }
 
     /// Returns the element at index `at`, which must be below `len`.
