@@ -9,7 +9,7 @@ use crate::catalog::Catalog;
 /// A completed backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupTaken {
-    /// Its name.
+    /// The name of the backup.
     pub name: String,
     /// Number of tables.
     pub tables: u64,
@@ -37,7 +37,7 @@ pub trait BackupHandler: Send + Sync {
     fn take(&self, name: Option<String>, tables: Option<Vec<String>>) -> TakingBackup;
 }
 
-/// Set once by a node that can take backups.
+/// Holds the catalog's backup handler. It is set once, by a node that can take backups.
 #[derive(Default)]
 pub(crate) struct BackupHandlerCell(std::sync::OnceLock<Arc<dyn BackupHandler>>);
 

@@ -53,8 +53,8 @@ impl Catalog {
     }
 }
 
-/// Returns one schema epoch check for each user table that `ops` write. The databases need none, because
-/// their shape never changes.
+/// Returns one schema epoch check for each user table that `ops` write. The numbered databases need no check,
+/// because their schema never changes.
 #[must_use]
 pub fn epoch_checks<'a>(epoch: u64, ops: &[TableOp<'_>]) -> Vec<Check<'a>> {
     let mut checks: Vec<Check<'a>> = Vec::new();
@@ -102,10 +102,10 @@ impl TableVersion {
         self.submit_checked(self.schema_epoch(), ops, false).await.map(drop)
     }
 
-    /// Like [`TableVersion::write_each`], but also supports remote tables and records that were prepared
-    /// earlier, as in a long import. `schema_epoch` is the value of [`TableVersion::schema_epoch`] before
-    /// they were prepared. Returns the number of records replaced. A partitioned table uses one commit per
-    /// partition.
+    /// Like [`TableVersion::write_each`], but also supports remote tables and records that were encoded
+    /// earlier, as in a long import. `schema_epoch` is the value that [`TableVersion::schema_epoch`] had
+    /// before the records were encoded. Returns the number of records replaced. A partitioned table uses one
+    /// commit per partition.
     ///
     /// # Errors
     /// Same as [`TableVersion::write_all`]. Also `Transforming` if the table's shape has changed since
@@ -146,7 +146,8 @@ impl TableVersion {
         self.submit_checked(schema_epoch, ops, true).await
     }
 
-    /// If `counts` is set, returns the number of rows replaced.
+    /// Commits `ops` unless the schema has changed since `epoch`. If `counts` is set, returns the number of
+    /// rows replaced.
     async fn submit_checked(&self, epoch: u64, ops: Vec<Op<'_>>, counts: bool) -> Result<u64, TableError> {
         let table = self.id();
         if self.is_remote() {

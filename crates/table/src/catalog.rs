@@ -83,14 +83,14 @@ pub type DefaultStorage = Option<Durability>;
 /// creating a table stays cheap with thousands of tables.
 pub(crate) type Tables = HashMap<String, Arc<Table>>;
 
-/// All tables of one group on this node.
+/// The tables that this node knows, both local and replicated.
 pub struct Catalog {
     /// The engine of this node's local tables.
     pub(crate) replica: Arc<dyn Replica>,
     groups: Groups,
     /// Whether this node belongs to any group.
     has_groups: AtomicBool,
-    /// Whether this node knows all tables of its groups.
+    /// False until this node has caught up with its replication groups after starting.
     are_groups_here: AtomicBool,
     /// Whether any table is stored on only a subset of the nodes.
     has_placeholders: AtomicBool,
@@ -108,7 +108,8 @@ pub struct Catalog {
     tables: ArcSwap<Tables>,
     /// Held while `tables` is changed.
     showing: Mutex<()>,
-    /// Held while a schema change of a group is applied to this catalog. Each group has its own thread.
+    /// Held while a group's schema change is applied to this catalog, because each group applies on its own
+    /// thread.
     following: Mutex<()>,
     /// Counts changes of `tables`.
     changes: watch::Sender<u64>,
@@ -169,7 +170,7 @@ impl Catalog {
     fn adopt(&self, id: TableId, definition: &[u8]) -> Result<(), TableError> {
         self.next_id.fetch_max(id.0 + 1, Ordering::SeqCst);
         if definition.is_empty() {
-            // Its creation never completed, so it was never acknowledged to a client.
+            // The table's creation never completed, so it was never acknowledged to a client.
             return Ok(self.store().drop_copy(id)?);
         }
         let schema: Schema = serde_json::from_slice(definition)
@@ -177,7 +178,8 @@ impl Catalog {
         let name = schema.name().to_owned();
         let copy = self.store().copy(id)?;
         self.adjust_indexes(&copy, &schema)?;
-        // A non-local placement means that the local rows were given up for a replicated table.
+        // A placement other than `Local` means that a replicated table was to replace this one, so wait for
+        // it.
         copy.await_rows(*schema.placement() != Placement::Local);
         let table = Table::new(schema, copy, self.replica.clone(), self.shared());
         if let Some(place) = self.databases.get(id.0 as usize) {
@@ -342,6 +344,8 @@ impl Catalog {
             .expect("a fixed schema that a test builds")
     }
 
+    /// Creates a numbered database in the store.
+    ///
     /// # Errors
     /// `DiscFull`, `Store`: the database was not created.
     fn make_database(&self, number: usize, schema: &Schema) -> Result<Arc<Table>, TableError> {
@@ -442,7 +446,7 @@ fn definition(schema: &Schema) -> Result<Vec<u8>, TableError> {
     serde_json::to_vec(schema).map_err(|cause| TableError::BadSchema(cause.to_string()))
 }
 
-/// The database index of a table ID. Groups number their databases the same way as nodes do.
+/// The index in `databases` for a table ID. A database has the same table number in every store.
 fn database_place(table: TableId) -> usize {
     table.number() as usize
 }
@@ -472,7 +476,7 @@ impl TableVersion {
         is_database(self.id())
     }
 
-    /// Whether this is one of `db0`…`db15` as a whole.
+    /// Whether this is one of `db0`…`db15` itself, as opposed to a partition or a user table.
     pub(crate) fn is_numbered(&self) -> bool {
         database_place(self.id()) < DATABASES
     }

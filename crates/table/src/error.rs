@@ -241,8 +241,8 @@ impl TableError {
         Self::OutcomeUnknown(StoreError::OutcomeUnknown(format!("{done}, but a later step failed: {self}")))
     }
 
-    /// Converts the error of a step that only prepares a change. Even if that step is applied later, the
-    /// change is not.
+    /// Converts the error of a step that only prepares a table change. An unknown outcome becomes a definite
+    /// failure, because the change cannot take effect even if the step is applied later.
     pub(crate) fn before_switch(self) -> Self {
         match self {
             Self::OutcomeUnknown(StoreError::OutcomeUnknown(cause)) => {
@@ -252,7 +252,8 @@ impl TableError {
         }
     }
 
-    /// Converts an error from reading `table`. The store knows tables only by number.
+    /// Converts a store error from reading `table`. Adds the table's name, because the store knows only its
+    /// number.
     pub(crate) fn reading(table: String, error: StoreError) -> Self {
         match error {
             StoreError::Loading(_) => Self::Loading { table, percent: 0 },

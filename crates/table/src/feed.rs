@@ -62,7 +62,7 @@ pub enum Event {
 
 struct Subscriber {
     queue: mpsc::Sender<Vec<Event>>,
-    /// Events up to and including this clock predate the subscription.
+    /// Events up to and including this commit clock happened before the subscription and are not delivered.
     after: u64,
     detail: Detail,
     lagged: Arc<AtomicBool>,
@@ -88,7 +88,8 @@ pub struct Subscription {
     held: Option<(Vec<Event>, Synced)>,
 }
 
-/// The engine of a table, and whether its commits are synced.
+/// Holds back events until their commits are durable. The fields are the table's replica and whether its
+/// commits require a sync.
 struct Gate(Arc<dyn Replica>, Arc<AtomicBool>);
 
 impl Gate {
@@ -121,7 +122,7 @@ impl Subscription {
         self
     }
 
-    /// Accepts the events of one commit.
+    /// Buffers the events of one commit for delivery, holding them back if the commit is not yet durable.
     fn take(&mut self, events: Vec<Event>) {
         match self.gate.as_ref().and_then(Gate::closed) {
             Some(synced) => self.held = Some((events, synced)),
@@ -141,7 +142,8 @@ impl Subscription {
             if let Some((_, synced)) = &mut self.held {
                 let durable = synced.await;
                 let (events, _) = self.held.take()?;
-                // The commit may have been lost and must not be observed, so end the subscription here.
+                // If the sync failed, the commit may be lost and must not be observed, so end the
+                // subscription.
                 durable.ok()?;
                 self.ready = events.into_iter();
             }
@@ -155,7 +157,7 @@ impl Subscription {
         }
     }
 
-    /// The next event, if one is there.
+    /// Returns the next event without waiting, or `None` if none is ready.
     pub fn try_recv(&mut self) -> Option<Event> {
         loop {
             if let Some(event) = self.ready.next() {
@@ -170,7 +172,8 @@ impl Subscription {
             }
             match self.events.try_recv() {
                 Ok(events) => self.take(events),
-                // The queue was full when the flag was set, so all that was queued before the gap has been read.
+                // The queue is empty, so every event from before the gap has been delivered. Report the gap
+                // now, if there is one.
                 Err(_) => return self.lagged.swap(false, Ordering::SeqCst).then_some(Event::Lagged),
             }
         }
@@ -183,7 +186,7 @@ impl Feed {
     }
 
     /// Adds a subscriber to a table that already publishes its commits. `clock` is called while publishing is
-    /// blocked, so earlier events are not newer than it and later events reach the subscriber.
+    /// blocked, so the subscriber receives exactly the events that are newer than the returned clock.
     pub(crate) fn subscribe(
         &self,
         table: TableId,
@@ -210,8 +213,8 @@ impl Feed {
     pub(crate) fn hand_over(&self, from: TableId, to: TableId, is_whole: bool) {
         let mut subscribers = self.subscribers.lock();
         let mut of_table = subscribers.remove(&from).unwrap_or_default();
-        // The new table may be in another store with a lower clock. None of its events predate the
-        // subscription.
+        // The new table may be in another store with a lower commit clock. All its events are newer than the
+        // subscription, so deliver them all.
         of_table.iter_mut().for_each(|subscriber| subscriber.after = 0);
         if !is_whole {
             of_table.iter().for_each(|subscriber| subscriber.lagged.store(true, Ordering::SeqCst));

@@ -61,7 +61,8 @@ pub(crate) struct Loads(Mutex<HashMap<Vec<u8>, UnderWay>>);
 /// A load that callers can wait for.
 struct UnderWay {
     answer: watch::Receiver<Answer>,
-    /// Permits caching the result while the key is unchanged.
+    /// A lease on the key. The result may be cached only if the key has not changed since the lease was
+    /// taken.
     lease: Arc<Lease>,
 }
 

@@ -31,7 +31,7 @@ pub enum State<'a> {
 /// One page of a scan.
 #[derive(Debug, Default)]
 pub struct HashScanPage {
-    /// Live rows.
+    /// The rows of this page, excluding expired ones.
     pub rows: Vec<Row>,
     /// The cursor of the next page, or `None` at the end.
     pub next: Option<u64>,

@@ -35,9 +35,9 @@ impl Default for Loads {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TableLoading {
-    /// Its name.
+    /// The name of the table.
     pub table: String,
-    /// Its progress.
+    /// How much of the table has been loaded.
     pub progress: LoadProgress,
 }
 
@@ -45,7 +45,7 @@ pub struct TableLoading {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TableDamage {
-    /// Its name.
+    /// The name of the table.
     pub table: String,
     /// A description of the damage, including the file.
     pub cause: String,

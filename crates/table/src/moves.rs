@@ -52,7 +52,7 @@ impl Moves {
         *self.main.lock() = Some(Arc::downgrade(main));
     }
 
-    /// Waits until this node has applied all table locations committed before the call.
+    /// Waits until this node has applied every table move that the cluster committed before the call.
     ///
     /// # Errors
     /// `NoQuorum`.
@@ -153,7 +153,8 @@ impl TableVersion {
         }
     }
 
-    /// Boxed because the retry may recursively follow another move.
+    /// Retries a request that a move rejected. The future is boxed because the retry may recursively follow
+    /// another move.
     fn ask_again(&self, refused: TableError, request: Request) -> Boxed<'_, Reply> {
         Box::pin(self.ask_until_moved(refused, request))
     }

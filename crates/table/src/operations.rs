@@ -37,7 +37,7 @@ fn delete_object_op<'r>(key: &'r [u8], record: RecordRef<'r>) -> Op<'r> {
 }
 
 impl TableVersion {
-    /// Checks a record and writes it by [`TableVersion::perform`] or `perform_now`.
+    /// Validates a record and writes it with `perform`, which is [`TableVersion::perform`] or `perform_now`.
     #[inline]
     fn put<R>(
         &self,
@@ -89,7 +89,8 @@ impl TableVersion {
         Ok(record)
     }
 
-    /// The operation that adds to an integer attribute, within the range of its field where the table has a Rust type.
+    /// Builds the operation that adds `by` to an integer attribute. If the table has a Rust type, the result
+    /// must fit the field's integer type.
     ///
     /// # Errors
     /// `Unsupported` in a bag; `BadRecord` if the attribute cannot be a counter.
@@ -412,7 +413,7 @@ impl TableVersion {
         Ok(place)
     }
 
-    /// Subscribes to the local rows. Returns `None` if they have just moved.
+    /// Subscribes to changes of the rows on this node. Returns `None` if the rows have just moved.
     pub(crate) fn subscribe_here(
         &self,
         detail: Detail,
@@ -444,7 +445,8 @@ impl TableVersion {
         *moved = true;
         if self.copy().is_subscribed() {
             self.store().set_subscribed(next.copy(), true);
-            // Rows that had expired but were not yet deleted were skipped by the move without an event.
+            // The move skips expired rows without sending events for them. If the sizes differ, subscribers
+            // receive `Lagged`.
             self.feed.hand_over(self.id(), next.id(), self.size() == next.size());
         }
     }

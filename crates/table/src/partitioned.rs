@@ -325,8 +325,8 @@ pub(crate) async fn commit_in_partitions(
     Ok(u64::try_from(join_writes(under_way).await?).unwrap_or(0))
 }
 
-/// A boxed `ask`. The compiler cannot tell that a partition is never itself partitioned, so it sees
-/// recursion.
+/// Calls `ask` and boxes the future. Boxing is needed because `ask` looks recursive to the compiler, although
+/// a partition is never itself partitioned.
 pub(crate) fn asking(placer: Weak<dyn Placer>, name: String, request: Request) -> Answering<Reply> {
     Box::pin(async move { ask(&placer, &name, request).await })
 }

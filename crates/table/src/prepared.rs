@@ -2,10 +2,10 @@
 
 use mnemon_term::{Record, RecordRef};
 
-/// A record or attribute position that was derived from a table's schema. If the table's shape has changed
-/// since, a write fails with `Transforming` and a transaction is retried.
+/// A record or attribute position that was derived from a table's schema. If the table's attributes have
+/// changed since, a write fails with `Transforming` and a transaction is retried.
 ///
-/// An unwrapped value is treated as prepared at the time of the write.
+/// A plain value converts into a `Prepared` that counts as derived from the schema at the time of the write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Prepared<T> {
     pub(crate) value: T,
@@ -13,8 +13,8 @@ pub struct Prepared<T> {
 }
 
 impl<T> Prepared<T> {
-    /// `schema_epoch` is the value of [`TableVersion::schema_epoch`](crate::TableVersion::schema_epoch)
-    /// before the schema was read.
+    /// Wraps `value`. `schema_epoch` is the result of calling
+    /// [`TableVersion::schema_epoch`](crate::TableVersion::schema_epoch) before reading the schema.
     #[must_use]
     pub fn new(schema_epoch: u64, value: T) -> Self {
         Self { value, schema_epoch }

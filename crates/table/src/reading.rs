@@ -51,7 +51,8 @@ pub(crate) fn lookup(
     Ok(row(view, table, key)?.map(|row| objects(&row)).unwrap_or_default())
 }
 
-/// Inlined, because an extra call keeps the CPU from fetching the next read's row early.
+/// Reads the row under a key. This is inlined, because an extra call keeps the CPU from prefetching the next
+/// read's row.
 #[inline(always)]
 fn row(view: &mut impl View, table: &TableVersion, key: &Term) -> Result<Option<Row>, TableError> {
     match *key {
@@ -152,14 +153,15 @@ pub(crate) fn select(
     loop {
         let shape = table.shape();
         let found = select_in_shape(view, table, query, shape % 2 == 1);
-        // Otherwise a transformation started or ended during the read, and attributes may have moved.
+        // Retry if a transformation started or ended during the read, because attributes may have changed
+        // position.
         if table.shape() == shape {
             return found;
         }
     }
 }
 
-/// Tests each record by the attributes of the schema that it was written under.
+/// Runs a query, testing each record against the schema that the record was written with.
 fn select_in_shape(
     view: &mut impl View,
     table: &TableVersion,

@@ -100,7 +100,8 @@ pub(crate) enum Request {
     },
     Match(Pattern),
     Select(Query),
-    /// Carries one key, or none for the first and last steps.
+    /// Finds the first, last, next or previous key. The list holds the starting key, and is empty for first
+    /// and last.
     Step(Step, Vec<Term>),
     /// Counts the rows.
     Size,
@@ -260,7 +261,7 @@ impl TableVersion {
                 Reply::OtherSchema { schema, since } => {
                     self.renew_schema(&schema, since)?;
                     if matches!(request, Request::Commit(_)) {
-                        // Its rows were encoded for the previous schema.
+                        // The commit's rows were encoded for the previous schema, so it cannot be resent.
                         return Err(TableError::Transforming(self.name()));
                     }
                 }
@@ -460,7 +461,7 @@ impl Catalog {
             }
         } else {
             match table.answer(question.request).await {
-                // The records that were read may be of either shape.
+                // A transformation ran during the read, so the records may mix the old and the new schema.
                 Ok(Reply::Records(_)) if table.shape() != shape => Reply::Refused(RemoteError::Transforming),
                 Ok(reply) => reply,
                 Err(refused) => Reply::Refused(refused.into()),

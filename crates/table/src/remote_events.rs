@@ -145,9 +145,9 @@ impl TableVersion {
         self.readers.0.lock().retain(|_, reader| is_there(reader));
     }
 
-    /// Subscribes to all partitions. The returned watch becomes true once the subscription has started; all
-    /// later writes are reported. With `tells_begin`, `Lagged` is also sent at that point, for callers that
-    /// do not wait on the watch.
+    /// Subscribes to all partitions. The returned watch becomes true once the subscription has started, and
+    /// all later writes are reported. If `tells_begin` is set, the subscriber also receives `Lagged` at that
+    /// point, for callers that do not wait on the watch.
     ///
     /// # Errors
     /// `NoTable`; `Aborted` outside of a tokio runtime.
@@ -196,7 +196,7 @@ async fn follow_all(
     drop(timeout_at(until, all_follow.recv()).await);
 }
 
-/// A partition whose changes are read.
+/// The task that forwards one partition's changes to a subscriber.
 struct Followed {
     placer: Weak<dyn Placer>,
     name: String,

@@ -31,7 +31,7 @@ const PAGES_AHEAD: usize = 4;
 pub(crate) struct Scans(Mutex<Vec<OpenScan>>);
 
 struct OpenScan {
-    /// Chosen at random by the reader.
+    /// The ID of the scan, chosen at random by the reading node.
     number: u64,
     snapshot: Snapshot,
     scan: Scan,
@@ -241,7 +241,8 @@ async fn send_pages(
     }
 }
 
-/// A random ID that identifies a requester to another node. Requests carry 63-bit numbers.
+/// A random ID that identifies a requester to another node. It has 63 bits, because requests encode numbers
+/// as `i64`.
 pub(crate) fn random_number() -> u64 {
     RandomState::new().hash_one(0) >> 1
 }

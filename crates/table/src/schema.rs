@@ -203,8 +203,8 @@ impl Schema {
         key::encode(key, self.0.kind.keying(), out);
     }
 
-    /// Appends the encoded key of a record. Appends nothing for malformed trusted bytes, which
-    /// [`check`](Self::check) rejects.
+    /// Appends the encoded key of a record. Appends nothing if the record's bytes are malformed, which
+    /// [`check`](Self::check) would reject.
     pub fn key_of(&self, record: RecordRef<'_>, out: &mut Vec<u8>) {
         if let Some(key) = record.key() {
             self.encode_key(key, out);

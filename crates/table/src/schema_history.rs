@@ -1,5 +1,5 @@
-//! The history of a table's record shapes: which schema a record was written with, and whether a
-//! transformation is running.
+//! The history of a table's record layouts, called *shapes*. A transformation changes the shape. The history
+//! shows which schema a record was written with, and whether a transformation is running.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -10,13 +10,13 @@ use crate::error::TableError;
 use crate::schema::Schema;
 use crate::table_version::TableVersion;
 
-/// Maximum number of shapes kept. Events from older shapes have long been delivered.
+/// The maximum number of schemas kept. Events for records of older schemas have long been delivered.
 const SHAPES_MAX: usize = 8;
 
 /// The schemas that records were written with, each with the commit clock after which it applied.
 pub(crate) struct SchemaHistory {
     schemas: ArcSwap<Vec<(u64, Arc<Schema>)>>,
-    /// Incremented when a rewrite starts and when it ends, so it is odd during a rewrite.
+    /// Incremented when a transformation starts and when it ends, so it is odd while one is running.
     count: AtomicU32,
     /// Whether an unreadable record has already been logged.
     warned: AtomicBool,
@@ -33,8 +33,8 @@ impl SchemaHistory {
 }
 
 impl SchemaHistory {
-    /// Starts a new history for a table whose rows moved to another store, since the two stores' clocks are
-    /// not comparable.
+    /// Starts a new history for a table whose rows moved to another store. The old history cannot be kept,
+    /// because the commit clocks of two stores are not comparable.
     pub(crate) fn elsewhere(&self, schema: Schema) -> Self {
         let count = self.count.load(Ordering::SeqCst);
         Self { count: AtomicU32::new((count + 1) | 1), ..Self::new(schema) }
@@ -52,8 +52,8 @@ impl Clone for SchemaHistory {
 }
 
 impl TableVersion {
-    /// A number that identifies the current record shape since startup, and is odd during a rewrite. If read
-    /// after a record, it is at least as new as that record.
+    /// A counter that changes whenever the table's record layout changes, and is odd while a transformation
+    /// is running. If it is read after a record, it reflects that record's layout or a later one.
     #[must_use]
     #[inline]
     pub fn shape(&self) -> u32 {
@@ -78,28 +78,29 @@ impl TableVersion {
         self.schema_history.schemas.load().last().map_or(0, |(after, _)| *after)
     }
 
-    /// Starts a new record shape. There must be no other writers during the call.
+    /// Marks the start of a transformation: records written from now on use `schema`. The caller must ensure
+    /// that nothing else writes to the table during this call.
     pub(crate) fn begin_shape(&self, schema: &Schema) {
         self.begin_shape_after(self.store().clock(), schema);
     }
 
-    /// Starts a new shape for records written after `clock`.
+    /// Marks the start of a transformation: records written after commit clock `clock` use `schema`.
     pub(crate) fn begin_shape_after(&self, clock: u64, schema: &Schema) {
         let mut schemas = Vec::clone(&self.schema_history.schemas.load());
         schemas.push((clock, Arc::new(schema.clone())));
         if schemas.len() > SHAPES_MAX {
-            // Events of the oldest shape have been delivered or dropped, and all its rows have been
-            // rewritten.
+            // Forget the oldest schema. All its rows have been rewritten, and its events have been delivered
+            // or dropped.
             schemas.remove(0);
             schemas[0].0 = 0;
         }
         self.schema_history.schemas.store(Arc::new(schemas));
         let count = self.schema_history.count.load(Ordering::SeqCst);
-        // The next odd number.
+        // Advance to the next odd number, which means that a transformation is running.
         self.schema_history.count.store((count + 1) | 1, Ordering::SeqCst);
     }
 
-    /// Records that all rows now have the shape of the current schema.
+    /// Marks the end of a transformation: all rows now use the current schema.
     pub(crate) fn end_shape(&self) {
         let count = self.schema_history.count.load(Ordering::SeqCst);
         self.schema_history.count.store(count + (count & 1), Ordering::SeqCst);

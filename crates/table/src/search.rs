@@ -102,11 +102,12 @@ impl Catalog {
     }
 }
 
-/// A state in the middle of a commit: the snapshot before it with the changes of its first operations.
+/// A view of a table partway through a commit: the snapshot before the commit, plus the changes of its first
+/// operations.
 pub(crate) struct MidCommit<'a> {
     before: AsOf<'a>,
     overlay: Overlay,
-    /// The table that held these rows before the commit.
+    /// The table that held these rows before the commit, which differs if the commit swapped tables.
     origin: TableId,
 }
 
@@ -141,8 +142,8 @@ impl<'a> MidCommit<'a> {
                 let row = self.row(table, key)?;
                 self.overlay.load(self.origin, key, row);
                 for field in fields {
-                    // This succeeds because the commit did the same. Time 0 disables expiry, which is a
-                    // separate change.
+                    // This cannot fail, because the commit applied the same operation. Time 0 disables expiry
+                    // here, since expiry is replayed as a separate change.
                     drop(self.overlay.apply(self.origin, table.kind(), &field_op(key, field), 0));
                 }
             }

@@ -29,7 +29,7 @@ pub(crate) type Shared = (Arc<Feed>, Arc<RetryQueues>, Arc<Moves>);
 
 /// A reference to the table version that a reader should use.
 pub(crate) enum TableVersionRef<'t> {
-    /// A version in the handle's chain.
+    /// A version borrowed from the table handle or one of its successors.
     Here(&'t TableVersion),
     /// An owned version, kept alive for a snapshot or a pending reply.
     Kept(Arc<Table>),
@@ -112,8 +112,8 @@ impl Table {
         store.set_schema_version(&copy, version, false);
     }
 
-    /// Like `lead_to`, for rows that arrive on this node or leave it. The old version no longer accepts
-    /// writes.
+    /// Like `lead_to`, but for a table whose replica is added to or removed from this node. The old version
+    /// already rejects writes.
     pub(crate) fn go_on_as(&self, next: Arc<Self>) {
         // A handle is redirected only once.
         let _ = self.next.set(next);

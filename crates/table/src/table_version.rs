@@ -55,7 +55,8 @@ pub struct TableVersion {
     pub(crate) retry_queues: Arc<RetryQueues>,
     /// Whether commits must be durable before they are reported. Shared by all versions of the table.
     pub(crate) synced: Arc<AtomicBool>,
-    /// Held while publishing is switched on or off. The value is true once the rows have moved away.
+    /// Held while event publishing is switched on or off. The flag is true once the rows have moved to a
+    /// newer version.
     pub(crate) subscribing: Mutex<bool>,
     /// The ID of the table's first version.
     lasting_id: TableId,
@@ -162,7 +163,7 @@ impl TableVersion {
         }
     }
 
-    /// Takes over from the previous version, whose rows were moved here as of `clock`.
+    /// Takes over the state of the previous version, whose rows were moved here at commit clock `clock`.
     pub(crate) fn begin_here(&self, before: &Self, clock: u64) {
         if let Some(origin) = &self.origin {
             // This is set only once.
@@ -179,7 +180,8 @@ impl TableVersion {
         self.origin.as_ref().map_or(0, |origin| origin.since.get().copied().unwrap_or(u64::MAX))
     }
 
-    /// Whether a snapshot sees this version: it must be of the same store and must not predate the move.
+    /// Whether a snapshot sees this version. The snapshot must belong to the same store and must not be older
+    /// than the move that created this version.
     pub(crate) fn is_seen_by(&self, snapshot: &Snapshot) -> bool {
         self.since() <= snapshot.clock() && self.store().has_opened(snapshot)
     }
@@ -237,7 +239,7 @@ impl TableVersion {
         self.copy.disc().is_some()
     }
 
-    /// The kind of its rows.
+    /// The table kind: `set`, `ordered_set` or `bag`.
     #[must_use]
     #[inline]
     pub fn kind(&self) -> Kind {
@@ -326,6 +328,8 @@ impl TableVersion {
         self.dropped.load(Ordering::SeqCst)
     }
 
+    /// Checks that the table can be read on this node.
+    ///
     /// # Errors
     /// `NoTable` after the table is dropped, `Loading` while its rows are read from disk, `Damaged` if they
     /// cannot be read.

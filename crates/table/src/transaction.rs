@@ -43,8 +43,9 @@ pub struct Transaction(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    /// The address of the transaction's store; tables of other stores are rejected. Using an address avoids contention on a shared reference count,
-    /// and the table passed to each call keeps the store alive. It starts as the local store, and the first table used determines it.
+    /// The address of the store that the transaction uses; tables of other stores are rejected. It is the
+    /// local store until the first table is used. An address avoids contention on a shared reference count,
+    /// and the table passed to each call keeps the store alive.
     store: AtomicUsize,
     /// Identifies the catalog, so that tables of other catalogs are always rejected. See [`Store::catalog_mark`].
     catalog: usize,
@@ -55,7 +56,8 @@ struct Shared {
 
 impl Transaction {
     fn begin(store: &Store, read_only: bool, deadline_ms: u64) -> Self {
-        // `Arc::default` constructs in place. Any other value would have its 500 bytes copied three times.
+        // `Arc::default` constructs the value in place, whereas `Arc::new` would copy its 500 bytes three
+        // times.
         let mut shared = Arc::<Shared>::default();
         let new = Arc::get_mut(&mut shared).expect("the Arc was just created");
         (new.catalog, new.read_only, new.deadline_ms) = (store.catalog_mark(), read_only, deadline_ms);
@@ -70,7 +72,7 @@ impl Transaction {
         self.0.store.load(Ordering::Relaxed) == address(table.store()) && !table.is_remote()
     }
 
-    /// Joins the table's group, and fetches the row if other nodes have it.
+    /// Binds the transaction to the table's replication group, and fetches the row if the table is remote.
     #[cold]
     fn prepare_row<'t>(
         &'t self,
@@ -83,7 +85,8 @@ impl Transaction {
         })
     }
 
-    /// Prepares a search by joining the table's group, unless the transaction already uses another. Rejects partitioned tables.
+    /// Before a search, binds the transaction to the table's replication group unless it already uses
+    /// another. Rejects partitioned tables.
     #[inline]
     async fn join(&self, table: &Table) -> Result<(), TableError> {
         if self.has_rows_of(table) {
@@ -93,7 +96,8 @@ impl Transaction {
         if table.partitions().is_some() { table.check_exists() } else { Ok(()) }
     }
 
-    /// Restarts an unused attempt in the table's group, after catching up with that group.
+    /// Catches up with the table's replication group, and restarts the attempt there if it has not used any
+    /// table yet.
     #[cold]
     async fn join_group(&self, table: &Table) -> Result<(), TableError> {
         if self.0.store.load(Ordering::Relaxed) == address(table.store()) {

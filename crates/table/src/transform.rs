@@ -25,7 +25,7 @@ use crate::view::{Present, Span, View, Walk};
 /// Keys that one commit of a transformation rewrites.
 const BATCH_KEYS: usize = 256;
 
-/// The source of an attribute in the new shape.
+/// Where a transformation takes the value of an attribute from.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Column {
     /// The old attribute at this position.
@@ -34,7 +34,7 @@ pub enum Column {
     Constant(Term),
 }
 
-/// A new shape of records, attribute by attribute.
+/// Maps old records to new ones, with one `Column` per new attribute.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reshape(pub Vec<Column>);
 
@@ -46,7 +46,7 @@ impl Reshape {
         Self(new.attribute_names().iter().map(column).collect())
     }
 
-    /// A record in the new shape.
+    /// Converts a record to the new attributes.
     ///
     /// # Errors
     /// `Term` when the record would be too large.
@@ -74,10 +74,10 @@ impl Reshaped {
     }
 }
 
-/// A running rewrite of a sealed table.
+/// The state of a running rewrite of a write-locked table.
 struct Rewriting<'r> {
     table: &'r Table,
-    /// The schema version that its commits must carry.
+    /// The schema version of the write lock, which the rewrite's commits must carry.
     sealed: u64,
     job: &'r Arc<SchemaJob>,
     /// The rows overwritten so far.
@@ -288,6 +288,8 @@ impl Catalog {
     }
 }
 
+/// Checks that a transformation keeps the table's name, kind, limits and storage.
+///
 /// # Errors
 /// `BadSchema`.
 fn check_frame(source: &Schema, schema: &Schema) -> Result<(), TableError> {
@@ -298,7 +300,7 @@ fn check_frame(source: &Schema, schema: &Schema) -> Result<(), TableError> {
     Err(TableError::BadSchema(cause))
 }
 
-/// All records in their new shape, checked against the new schema.
+/// Applies `change` to all records and checks the results against the new schema.
 fn reshape(
     table: &Table,
     schema: &Schema,
@@ -327,13 +329,15 @@ fn bodies(row: &Row) -> Vec<&[u8]> {
 }
 
 impl TableVersion {
+    /// Checks that `source` is still the table's schema.
+    ///
     /// # Errors
     /// `Transforming` if the table's schema has changed since `source` was read.
     pub(crate) fn check_schema_is(&self, source: &Schema) -> Result<(), TableError> {
         if **self.schema() == *source { Ok(()) } else { Err(TableError::Transforming(self.name())) }
     }
 
-    /// Returns all rows. The table must be sealed.
+    /// Returns all rows. The table must be write-locked.
     fn rows_now(&self) -> Result<Vec<Row>, TableError> {
         let mut rows: Vec<Row> = Vec::new();
         Present(self.store()).walk(self, &Span::all(), &mut |row| {
@@ -344,7 +348,7 @@ impl TableVersion {
     }
 }
 
-/// A row in its new shape, checked against the new schema.
+/// Applies `change` to the records of a row and checks the results against the new schema.
 fn mapping(
     table: &str,
     schema: &Schema,
@@ -383,8 +387,8 @@ fn reshape_one(
     Ok(record.into_bytes())
 }
 
-/// Replaces a key's records. The expiry is set explicitly, because keeping it would make a row that expired
-/// during the transformation permanent.
+/// Builds the operations that replace a key's records. They set the expiry explicitly. With `Expiry::Keep`, a
+/// row that expired during the transformation would be recreated without any expiry.
 fn rewrite_ops<'a>(
     table: &Table,
     key: &'a [u8],

@@ -43,7 +43,7 @@ pub(crate) enum Walk {
     Enough,
 }
 
-/// A state of the tables.
+/// A state of the tables that reads can run against.
 pub(crate) trait View {
     /// The row under these key bytes.
     fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError>;

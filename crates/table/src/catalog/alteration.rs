@@ -1,7 +1,7 @@
 //! Schema changes that do not rewrite records: indexes, time to live and access mode.
 //!
-//! Each change dereferences the handle once. All its steps then address the same rows, even if the table moves
-//! in between.
+//! Each change resolves the table handle only once, so that all its steps work on the same rows even if the
+//! table moves during the change.
 
 use std::sync::Arc;
 

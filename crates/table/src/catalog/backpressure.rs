@@ -21,8 +21,8 @@ async fn while_so(is_so: impl Fn() -> bool) {
 }
 
 impl Catalog {
-    /// Returns a future that waits until the log has space for a commit of `bytes` bytes, or `None` if it
-    /// already has. A commit submitted without awaiting it blocks its thread instead.
+    /// Returns a future that waits until the log has space for a commit of `bytes` bytes, or `None` if there
+    /// is enough space now. A caller that commits without awaiting the future blocks its thread instead.
     #[must_use]
     pub fn log_room(&self, bytes: usize) -> Option<impl Future<Output = ()> + Send + use<>> {
         if !self.store().is_log_crowded(bytes) {
@@ -40,8 +40,9 @@ impl Catalog {
 }
 
 impl TableVersion {
-    /// Returns a future that waits for the long commits (thousands of operations) holding this table, or
-    /// `None` if there are none. Accessing rows without awaiting it blocks the thread instead.
+    /// Returns a future that waits for the long commits (thousands of operations) that have locked this
+    /// table, or `None` if there are none. A caller that accesses rows without awaiting it blocks its thread
+    /// instead.
     #[must_use]
     pub fn after_long_commits(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
         let copy = self.shared_copy();

@@ -53,13 +53,14 @@ enum Way {
     /// The target is a reserved replicated table.
     Reserved {
         sealed: u64,
-        /// The fences on the table that this one replaces. Declared first, so that they are lifted before the
-        /// name is released.
+        /// The fences that block writes to the table being replaced. This field is declared before `name`, so
+        /// that dropping lifts the fences before it releases the name.
         fences: Option<MoveFences>,
-        /// Its placeholder, if it is in a data group.
+        /// The table's reserved placeholder in the main group, if the table is in a data group.
         name: Option<ReservedName>,
     },
-    /// The table is remote, partitioned or eventual. Writes are not blocked.
+    /// The table is remote, partitioned or eventually consistent. Other writers are not blocked during the
+    /// load.
     Elsewhere,
 }
 
@@ -82,7 +83,8 @@ impl Catalog {
             self.create_anywhere(schema).await?;
             return self.bulk_load_in_place(&name).await;
         }
-        // From here on the table is either local or replaces an unpartitioned strong table.
+        // From here on, the new table is either local or replaces an unpartitioned, strongly consistent
+        // table.
         let schema = schema.alter().version(schema.version()).consistency(Consistency::Strong).build()?;
         let schema = if schema.partitions().is_some() { schema.unpartitioned()? } else { schema };
         // A replacement keeps the placement of the existing table. A new table keeps its original placement
@@ -91,7 +93,8 @@ impl Catalog {
             there.as_ref().map_or(*schema.placement() != Placement::Local, |there| there.is_shared());
         if is_shared && self.has_groups() {
             if let Some(old) = there.as_ref().filter(|old| !old.is_remote() && old.is_write_locked()) {
-                // The lock of an abandoned in-place load would prevent the fence. This cannot lift another fence.
+                // An abandoned in-place load leaves the table write-locked, which would make fencing it fail,
+                // so unlock it first. Unlocking does not lift the fence of another move.
                 let unlocked = self.set_version(old, old.next_schema_version(), false).await;
                 unlocked.map_err(|refused| old.explain(refused).before_switch())?;
             }
@@ -101,8 +104,8 @@ impl Catalog {
         self.begin_aside(changing, schema, false).await
     }
 
-    /// Starts an aside load that moves the rows of an existing table, whose handles then refer to the new
-    /// one. The old table must not be written during the load.
+    /// Starts loading a hidden table that receives the rows of an existing table. Afterwards, handles of the
+    /// old table refer to the new one. The old table must not be written during the load.
     pub(super) async fn begin_move<'c>(
         &'c self,
         changing: MutexGuard<'c, ()>,
@@ -197,14 +200,14 @@ impl Catalog {
 }
 
 impl BulkLoad<'_> {
-    /// The table.
+    /// The table that is being loaded.
     #[must_use]
     pub fn table(&self) -> &Arc<Table> {
         &self.table
     }
 
     /// Whether the table's schema may have changed since [`Catalog::schema_epoch`] returned `schema_epoch`.
-    /// It cannot change during the load.
+    /// The schema cannot change during the load.
     #[must_use]
     pub fn has_changed_since(&self, schema_epoch: u64) -> bool {
         !self.is_elsewhere() && self.table.copy().check_epoch(schema_epoch).is_err()
@@ -216,14 +219,15 @@ impl BulkLoad<'_> {
         matches!(self.way, Way::Elsewhere)
     }
 
-    /// Attaches a reserved name, which is opened on all nodes when the load completes.
+    /// Attaches the table's reserved name, which becomes visible on all nodes when the load completes.
     pub(super) fn name_with(&mut self, reserved: ReservedName) {
         if let Way::Reserved { name, .. } = &mut self.way {
             *name = Some(reserved);
         }
     }
 
-    /// Fences the table that this one replaces when it is complete. Returns the fence for its partitions.
+    /// Blocks writes to `old`, the table that the loaded table will replace. Returns the fence to put on the
+    /// partitions of `old`.
     pub(super) async fn fence_replaced(&mut self, old: &Arc<Table>) -> Result<Fence, TableError> {
         let Way::Reserved { fences, name, .. } = &mut self.way else {
             return Err(TableError::NoTable(old.name()));
@@ -282,8 +286,7 @@ impl BulkLoad<'_> {
             *begun |= matches!(applied, Ok(_) | Err(StoreError::OutcomeUnknown(_)));
         }
         match applied {
-            // Only the holder of the sealed version can write, so a conflict means that the table was
-            // dropped.
+            // Only this load can write to the locked table, so a conflict means that the table was dropped.
             Err(StoreError::Conflict { .. } | StoreError::NoTable(_)) => {
                 Err(TableError::NoTable(self.table.name()))
             }
@@ -309,8 +312,8 @@ impl BulkLoad<'_> {
         }
     }
 
-    /// Like `finish`, but keeps the schema lock so that the caller can undo its own steps on failure. After
-    /// the decision point, `job` can no longer be cancelled.
+    /// Like `finish`, but keeps the schema lock so that the caller can undo its own steps on failure. `job`
+    /// can be cancelled until just before the table becomes visible.
     pub(super) async fn complete(&mut self, job: &Arc<SchemaJob>) -> Result<(), TableError> {
         match &self.way {
             Way::InPlace { sealed, .. } => {
@@ -324,7 +327,8 @@ impl BulkLoad<'_> {
                 job.decide()?;
                 self.open_reserved().await?;
                 self.finished = true;
-                // Once acknowledged, the client may access the table through another node.
+                // Wait for the other nodes, because the client may use the table on one of them as soon as
+                // this returns.
                 self.catalog.tell_all().await;
                 Ok(())
             }
@@ -419,7 +423,8 @@ impl Drop for BulkLoad<'_> {
             _ if self.finished => {}
             Way::Aside { .. } => self.catalog.take_back(self.table.id()),
             Way::InPlace { begun: true, .. } | Way::Elsewhere => {}
-            // This has no effect if the table has opened, which is possible after an unknown outcome.
+            // Releasing the reservation does nothing if the table is already visible, which is possible after
+            // an unknown outcome.
             Way::Reserved { .. } => {
                 drop(self.table.replica().change_guarded(GuardedChange::Release(self.table.id())))
             }

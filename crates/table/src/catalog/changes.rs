@@ -19,7 +19,7 @@ const WAITING: &str = "waiting for its turn";
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TableChange {
-    /// The table.
+    /// The name of the table.
     pub table: String,
     /// The requested change, such as `add index age`, `transform` or `storage disc`.
     pub what: String,
@@ -120,6 +120,8 @@ impl Listed<'_> {
         &self.change.job
     }
 
+    /// Checks that the change has not been cancelled.
+    ///
     /// # Errors
     /// `Cancelled`.
     pub(crate) fn check_cancelled(&self) -> Result<(), TableError> {

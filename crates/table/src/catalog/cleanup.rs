@@ -32,15 +32,16 @@ impl Catalog {
         let mut suspects = BTreeMap::new();
         for (number, name, table) in self.unreferenced_tables() {
             let Some(group) = led().find(|group| group.store().copy(table).is_ok()) else { continue };
-            // `recover` can lose entries of the main log. Rows that are merely unknown to it may be the only
-            // copy, so they stay until their name is reused in this group.
+            // Forced recovery (`recover`) can lose entries of the main group's log. A table that the main
+            // group does not know may hold the only copy of its rows. So unless the table was moved or
+            // dropped, it is kept until its name is reused in this group.
             let was_moved = group.fences().iter().any(|(fenced, _)| *fenced == table);
             if was_moved || self.places.lock().dropped.contains(&(number, name.clone())) {
                 suspects.entry(number).or_insert_with(|| (group, Vec::new())).1.push(name);
             }
         }
         for (number, (group, names)) in suspects {
-            // Other nodes keep reading the old rows until they have seen the switch.
+            // Wait for the other nodes, which keep reading the old rows until they have applied the move.
             self.tell_all().await;
             if let Err(cause) = self.drop_orphans((number, group), &names, None).await {
                 tracing::debug!(group = number, %cause, "orphaned tables could not be deleted");
@@ -77,8 +78,9 @@ impl Catalog {
         names: &[String],
         own_reservation: Option<TableId>,
     ) -> Result<(), TableError> {
-        // A table is created only after its placeholder is reserved. So the read of the main group below sees
-        // the placeholder of every table that exists at `as_of`, and the drop spares newer tables.
+        // A table is created only after its placeholder is reserved. The read of the main group below
+        // therefore sees the placeholder of every table that exists at log position `as_of`. Newer tables are
+        // not dropped.
         group.read().await?;
         let as_of = group.position();
         let find =
@@ -101,7 +103,8 @@ impl Catalog {
     }
 }
 
-/// Lifts a fence on rows if the main group has lifted the deciding fence without a switch.
+/// Lifts the fence on a table's rows if the move was aborted, that is, if the main group has lifted its own
+/// fence without switching to the new table.
 async fn lift_if_aborted(
     main: &dyn Group,
     group: &dyn Group,
@@ -117,7 +120,7 @@ async fn lift_if_aborted(
     if is_running() || main.store().copy(placeholder).is_err() {
         return Ok(());
     }
-    // The main group's log is authoritative: this fails with `NoTable` if the switch was applied.
+    // The main group's log is authoritative: this call fails with `NoTable` if the move has completed.
     main.change_guarded(GuardedChange::Unfence { table: placeholder, fence: fence.id }).await?;
     group.change_guarded(GuardedChange::Unfence { table, fence: fence.id }).await
 }

@@ -8,7 +8,7 @@ use super::Catalog;
 use crate::error::TableError;
 
 impl Catalog {
-    /// Commits so far, expiry and eviction included.
+    /// The number of commits so far, including those that expire or evict rows.
     #[must_use]
     pub fn commits(&self) -> u64 {
         let mut commits = 0;
@@ -16,8 +16,8 @@ impl Catalog {
         commits
     }
 
-    /// Returns the sync to await before reporting the current state, or `None` if every commit that must be
-    /// durable before acknowledgement already is.
+    /// Returns the log sync to await before showing the current state to a client. Returns `None` if all
+    /// commits that require a sync are already durable.
     #[must_use]
     pub fn unsynced(&self) -> Option<Synced> {
         self.store().unsynced()

@@ -14,7 +14,7 @@ use crate::error::TableError;
 use crate::table::Table;
 
 impl Catalog {
-    /// Hides the table of a placeholder that was dropped.
+    /// Removes a table from the catalog after its placeholder was dropped in the main group.
     ///
     /// This must not propose anything to a data group. The node may be replaying an old entry, and the name
     /// may belong to a newer table by now.
@@ -43,8 +43,8 @@ impl Catalog {
         }
     }
 
-    /// Whether this node drops only a table's name, because it has no replica. A database can be dropped only
-    /// if it is lost.
+    /// Whether dropping this table only removes its name, because this node has no replica. For a numbered
+    /// database, that is allowed only if all its replicas are lost.
     pub(super) fn drops_only_name(&self, name: &str) -> bool {
         match database_number(name) {
             Some(_) => self.is_lost(name),

@@ -15,7 +15,7 @@ use crate::error::TableError;
 use crate::schema::{Consistency, Placement, Schema, Storage};
 use crate::table::Table;
 
-/// Describes the table for a placeholder, with a table number that is the same on all nodes.
+/// Describes the table to create for a placeholder. Its table number is the same on all nodes.
 pub(super) fn numbered(placeholder: TableId, schema: &Schema) -> Result<NewTable, TableError> {
     let mut new = new_table(schema.name(), schema)?;
     new.number.get_or_insert(placeholder.number());
@@ -58,7 +58,8 @@ impl Catalog {
         self.open_database(database, EVENTUAL_GROUP, None).await
     }
 
-    /// Creates this node's replica of a table whose placeholder has opened, unless it already exists.
+    /// Creates this node's replica of an eventually consistent table once its placeholder is visible. Does
+    /// nothing if the replica exists.
     pub(super) fn open_eventual(&self, placeholder: TableId, schema: &Schema) {
         let Some(group) = self.eventual.get() else { return };
         let made = match numbered(placeholder, schema) {

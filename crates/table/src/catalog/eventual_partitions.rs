@@ -19,23 +19,24 @@ use crate::schema::{Placement, Schema};
 /// One replica of an eventual partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionReplica {
-    /// The name of its node.
+    /// The name of the node that holds the replica.
     pub node: String,
-    /// Changes when a node loses the partition and later regains it, because its earlier rows are stale.
+    /// Identifies the replica. A node that loses the partition and later regains it gets a new ID, because
+    /// its earlier rows are stale.
     pub id: u64,
 }
 
 /// An eventual partition as recorded in the main group.
 #[derive(Debug)]
 pub struct EventualPartition {
-    /// Its replicas, the oldest first.
+    /// The partition's replicas, oldest first.
     pub replicas: Vec<PartitionReplica>,
     pub(super) schema: Schema,
     pub(super) placeholder: TableId,
 }
 
-/// The group number for the partition with this placeholder. It never collides with a Raft group, and the
-/// partition's table is numbered like other eventual tables.
+/// Derives a partition's group number from the ID of its placeholder. The number never collides with that of
+/// a Raft group. The partition's table is numbered like other eventually consistent tables.
 pub(super) fn group_of_placeholder(placeholder: TableId) -> u32 {
     placeholder.number() * GROUPS_MAX + EVENTUAL_GROUP
 }
@@ -104,7 +105,7 @@ impl Catalog {
 }
 
 impl EventualPartition {
-    /// The name of its table.
+    /// The name of the partition's table.
     #[must_use]
     pub fn name(&self) -> &str {
         self.schema.name()

@@ -39,7 +39,8 @@ enum Outcome {
 }
 
 impl Catalog {
-    /// Fences the table for a switch in the log of `decider`, which is the main group or the table's own.
+    /// Blocks writes to a table before a move. `decider` is the group whose log will hold the switch to the
+    /// new table: the main group or the table's own group.
     ///
     /// On success the first version of `handle` holds every acknowledged write. For a partitioned table only
     /// the placeholder is fenced; the caller fences the partitions.
@@ -106,7 +107,7 @@ pub(super) fn check_current(handle: &Arc<Table>) -> Result<(), TableError> {
 }
 
 impl MoveFences {
-    /// The fence for rows outside the deciding group.
+    /// The fence to put on rows that are stored outside the group that decides the switch.
     pub(super) fn dependent(&self) -> Fence {
         Fence { id: self.id, placeholder: Some(self.deciding.1) }
     }
@@ -142,7 +143,8 @@ impl Drop for MoveFences {
         };
         match self.outcome {
             Outcome::Switched => {}
-            // This is ordered after the switch, so it has no effect if the switch is applied.
+            // The request to lift the fence follows the switch in the log, so it has no effect if the switch
+            // is applied.
             Outcome::Unknown => unfence(&self.deciding),
             Outcome::NotSwitched => [&self.deciding].into_iter().chain(&self.rows).for_each(unfence),
         }
@@ -152,7 +154,8 @@ impl Drop for MoveFences {
 impl TableVersion {
     /// Fences this partition for a move that another node runs.
     pub(crate) async fn fence_partition(&self, fence: Fence) -> Result<Reply, TableError> {
-        // The request names the partition. If it was delayed, the name may belong to a newer table.
+        // The request identifies the partition by name. If the request was delayed, that name may now belong
+        // to a newer table.
         self.moves.agreed().await?;
         if !fence.placeholder.is_some_and(|placeholder| self.moves.has_placeholder(placeholder)) {
             return Err(TableError::NoTable(self.name()));

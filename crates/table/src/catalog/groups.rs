@@ -24,7 +24,8 @@ use crate::table_version::TableVersion;
 /// The groups that this node has replicas of.
 pub(super) type Groups = ArcSwap<Vec<Arc<dyn Group>>>;
 
-/// Lets a catalog follow a group without keeping it alive.
+/// Applies a group's schema changes to the catalog. The reference is weak, so the group does not keep the
+/// catalog alive.
 struct Follower(Weak<Catalog>);
 
 impl Follower {
@@ -84,12 +85,12 @@ impl Catalog {
         self.groups.rcu(|groups| groups.iter().cloned().chain([group.clone()]).collect::<Vec<_>>());
     }
 
-    /// Records that groups and their tables are still to be added.
+    /// Marks the catalog as incomplete until its replication groups and their tables have been added.
     pub fn expect_groups(&self) {
         self.are_groups_here.store(false, Ordering::Relaxed);
     }
 
-    /// Whether groups are still to be added.
+    /// Whether the catalog is still waiting for its replication groups and their tables.
     #[must_use]
     pub fn awaits_groups(&self) -> bool {
         !self.are_groups_here.load(Ordering::Relaxed)
@@ -168,7 +169,7 @@ impl Catalog {
         let has = |group: &Arc<dyn Group>, table| group.store().copy(table).is_ok();
         let group = groups.iter().find(|group| has(group, shared)).ok_or(StoreError::NoTable(shared))?;
         match tables.find(|table| !has(group, *table)) {
-            // The table was read before its rows moved to the group.
+            // The commit was prepared for a local table whose rows have since moved to the group.
             Some(other) if self.has_left_this_node(other) => {
                 Err(StoreError::Conflict { table: other, key: None })
             }
@@ -216,9 +217,10 @@ impl Catalog {
             }
         };
         let is_named = self.is_of_all(store) || self.note_opened(schema.name(), id, placeholder);
-        // A database that returns to a group has its old ID, and its handle may still hold the dropped rows.
+        // A database that moves back to a group has its old ID, so the existing handle may still refer to the
+        // dropped rows. Ignore such a handle.
         match known.filter(|table| table.is_in_store() && !table.is_dropped()) {
-            // A snapshot has replaced its rows with those from a later move into this group.
+            // A Raft snapshot has replaced the table's rows with those of a later move into this group.
             Some(table) if !is_named => self.hide(store, &table),
             Some(table) if **table.schema() == schema => {}
             Some(table) => table.set_schema(schema),
@@ -287,8 +289,8 @@ impl TableVersion {
         Ok(())
     }
 
-    /// Whether the rows may have been copied to another group and be written there. Only the main group knows
-    /// for certain; the table's own group sees only the write lock that starts a move.
+    /// Whether the rows may have been copied to another group that now accepts writes. Only the main group
+    /// knows for certain; the table's own group sees only the write lock that starts a move.
     #[must_use]
     pub fn may_have_moved(&self) -> bool {
         self.copy().is_write_locked() && self.id().group().is_some_and(|group| group != MAIN)

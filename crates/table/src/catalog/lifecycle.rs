@@ -120,13 +120,13 @@ impl Catalog {
     pub async fn drop_table(&self, name: &str) -> Result<(), TableError> {
         check_whole(name)?;
         if self.remote_group(name).is_some() {
-            // Another node may have moved it just before.
+            // Catch up with the main group, because another node may have just moved the table.
             self.main_group(name)?.read().await?;
         }
         if self.partitioned_table(name).is_some() {
             return self.drop_partitioned(name).await;
         }
-        // A node may have started to partition it.
+        // Partitions may exist if a node has started to partition the table.
         let partitions = self.partition_placeholders(name);
         self.drop_unpartitioned(name).await?;
         self.drop_placeholders(name, partitions).await;
@@ -172,7 +172,7 @@ impl Catalog {
             CommitResult::Later(answer) => answer.await?,
         }
         in_force();
-        // Once acknowledged, the client may rely on the change on another node.
+        // Wait for the other nodes, because the client may rely on the change there as soon as this returns.
         self.tell_all().await;
         Ok(())
     }
@@ -188,12 +188,13 @@ impl Catalog {
     /// Removes a table that was never defined, even if the log is full: recovery drops tables without a
     /// definition.
     pub(super) fn take_back(&self, table: TableId) {
-        // With an asynchronous replica the creation may still be pending, and the drop is ordered after it.
+        // With an asynchronous replica, the creation may still be pending. Submit the drop anyway; it runs
+        // after the creation.
         if self.store().copy(table).is_err() && self.replica.answers_at_once() {
             return;
         }
         if let CommitResult::Ready(Err(_)) = self.replica.change_schema(&SchemaChange::Drop { table }) {
-            // The table still exists, because no other code knows its ID.
+            // This cannot fail: no other code knows the table's ID, so the table still exists.
             let _ = self.store().drop_copy(table);
         }
     }
@@ -239,9 +240,9 @@ impl Catalog {
         self.set_version(table, version, false)
     }
 
-    /// Sets a table's schema version. If `sealed`, only commits that carry this version may write. The change
-    /// applies to all later submissions and, once the result is available, to earlier ones too. A local store
-    /// completes immediately and cannot fail.
+    /// Sets a table's schema version. With `sealed`, the table is write-locked: only commits that carry this
+    /// version may write. The change applies to all commits submitted later and, once the result is
+    /// available, to those still pending. On a local store it completes immediately and cannot fail.
     pub(crate) fn set_version(
         &self,
         table: &TableVersion,

@@ -9,15 +9,15 @@ use mnemon_store::{ClockEvent, Store};
 use super::Catalog;
 use crate::table::Table;
 
-/// Maximum interval between table scans, since a group's time may be adjusted.
+/// The maximum interval between expiry checks. It is needed because a group's clock may be adjusted.
 const LOOK_EVERY_MS: u64 = 1_000;
 
 /// When the next rows expire if there are no further writes. Idle tables are not scanned before then.
 #[derive(Default)]
 pub(super) struct NextRemoval {
-    /// On the local store's clock.
+    /// The earliest expiry time, on the local store's clock.
     due_ms: AtomicU64,
-    /// In monotonic time.
+    /// The monotonic time at which the tables are checked again even if no row is due.
     look_ms: AtomicU64,
 }
 
@@ -103,7 +103,7 @@ impl Catalog {
                 names.push(table.name());
             }
         });
-        // The local handle of a database that is stored elsewhere stays locked.
+        // Skip databases that are stored on other nodes: their local handles are always write-locked.
         names.retain(|name| self.remote_group(name).is_none());
         names.sort_unstable();
         names
@@ -135,7 +135,8 @@ impl Catalog {
     /// backwards.
     pub fn follow_clock(&self, expired: usize) {
         for group in self.groups.load().iter() {
-            // The leader deletes expired rows. Whether any are left matters only when the time is about to go back.
+            // Only the group's leader deletes expired rows. Count the remaining ones only if the time may be
+            // about to step backwards.
             let store = group.store();
             let expired = if store.clock_status().is_apart { self.count_due(store) } else { 0 };
             store.follow_clock(Some(expired));

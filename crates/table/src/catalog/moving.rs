@@ -69,7 +69,7 @@ impl Catalog {
         self.moved.lock().push(Moved { clock: None, id: old.id(), table: old.clone() });
     }
 
-    /// Cancels the record of a move that did not happen.
+    /// Removes the entry that `expect_move` added, after the move has failed.
     pub(super) fn forget_move(&self, old: &Arc<Table>) {
         self.moved.lock().retain(|moved| !Arc::ptr_eq(&moved.table, old));
     }
@@ -79,7 +79,7 @@ impl Catalog {
     pub(super) fn lead_on(&self, name: &str, old: &Arc<Table>, new: &Arc<Table>) {
         // Use the clock of the new store, which may differ from the old one.
         let clock = new.store().clock();
-        // The new table has no record of earlier removals.
+        // The new table has no history of deletions, so treat any absent key as possibly deleted up to now.
         new.copy().note_removals(clock);
         new.begin_here(old, clock);
         old.hand_over_subscribers(new);

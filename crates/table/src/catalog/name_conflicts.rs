@@ -25,7 +25,7 @@ impl Catalog {
     pub(super) fn make_way(&self, store: &Store, table: TableId, name: &str) {
         let Some(group) = self.group_with(store) else { return };
         if !self.is_of_all(store) {
-            // A snapshot can turn an open database into a reserved one with the same ID.
+            // A Raft snapshot can turn a visible database back into a reserved one with the same ID.
             self.forget_opened(table);
             // Names are assigned by the main group. In a data group, a reservation only signals a
             // transformation.
@@ -55,9 +55,9 @@ impl Catalog {
             || serde_json::from_slice(&definition).is_ok_and(|schema: Schema| schema.partitions().is_some())
     }
 
-    /// Gives up an empty local database, or reports its contents. An unreadable database counts as occupied.
-    /// Its clients must wait from now on, because this node cannot know when other nodes start to see rows in
-    /// it.
+    /// Closes an empty local database so that a replicated one can replace it. If the database has keys or
+    /// cannot be read, reports it as occupied instead. Clients of a closed database must wait, because this
+    /// node cannot know when other nodes start to see rows in it.
     pub(super) fn give_up_database(&self, own: &Arc<Table>) -> Result<(), Occupied> {
         if own.is_shared() {
             return Ok(());
@@ -95,7 +95,7 @@ impl Catalog {
         }
     }
 
-    /// Restores a table that was given up as a local table.
+    /// Reopens a local table that was closed in favour of a replicated one.
     fn take_back_own(&self, own: &Arc<Table>) {
         if let Err(cause) = self.mark_given_up(own, false) {
             tracing::error!(table = own.name(), %cause, "could not mark the table as local again; after a restart this node will wait for a replicated table of this name");
@@ -104,7 +104,7 @@ impl Catalog {
         drop(self.set_version(own, own.next_schema_version(), false));
     }
 
-    /// Persists whether this local table has been given up for a replicated one.
+    /// Persists whether this local table is being replaced by a replicated one.
     pub(super) fn mark_given_up(&self, own: &Arc<Table>, given_up: bool) -> Result<(), TableError> {
         let placement = if given_up { Placement::All } else { Placement::Local };
         if *own.schema().placement() == placement {
@@ -120,7 +120,8 @@ impl Catalog {
         Ok(())
     }
 
-    /// Publishes a newly opened replicated table, replacing the local table that was given up for it.
+    /// Adds a replicated table to the catalog, replacing the local table of the same name if that was closed
+    /// for it.
     pub(super) fn take_in(&self, store: &Store, copy: Arc<TableReplica>, schema: Schema) {
         let name = schema.name().to_owned();
         let Some(group) = self.group_with(store) else { return };
@@ -145,7 +146,7 @@ impl Catalog {
             );
             return;
         }
-        // The table may have been replicated to this node and removed again before.
+        // Use the newest handle, because this node may have held and lost a replica of the table before.
         let own = own.newest_handle();
         self.replace_own(&own, &Table::after(&own, schema, copy, group.clone()));
     }
@@ -178,8 +179,8 @@ impl Catalog {
         }
     }
 
-    /// Closes the databases of a node that is about to join a cluster, so that nothing is written to ones
-    /// that the cluster replicates. Returns the non-empty local databases and all local user tables.
+    /// Closes the databases of a node that is about to join a cluster, so that clients cannot write to a
+    /// database that the cluster replicates. Returns the non-empty local databases and all local user tables.
     #[must_use]
     pub fn await_databases(&self) -> Vec<(String, Option<u64>)> {
         let mut kept = Vec::new();
@@ -195,7 +196,8 @@ impl Catalog {
         kept
     }
 
-    /// Reopens as local any tables that were given up but that no group has.
+    /// Reopens local tables that were closed in favour of a replicated table that does not exist in any
+    /// group.
     pub(super) fn open_awaited(&self) {
         let reserved = self.reserved.lock().clone();
         for own in self.tables() {

@@ -15,9 +15,9 @@ use crate::table::Table;
 #[derive(Clone, Copy)]
 pub(super) struct OpenedTable {
     pub(super) id: TableId,
-    /// The placeholder that it was created for. A table that moves back to a group opens there before the
-    /// switch, and a node that still has the placeholder from its earlier time in the group must not serve
-    /// it. `None` once the schema has changed, which happens only after the switch.
+    /// The placeholder that the table was created for. When a table moves back to a group, it exists there
+    /// before the move completes. A node that still has the placeholder from the table's earlier time in that
+    /// group must not serve it. `None` once the schema has changed, which happens only after the move.
     placeholder: Option<TableId>,
 }
 
@@ -31,8 +31,8 @@ impl Places {
 }
 
 impl Catalog {
-    /// Shows this node's replica of a table whose placeholder now names this group. Returns `false` if the
-    /// replica has no such table yet.
+    /// Adds this node's replica of a table to the catalog, now that its placeholder refers to `group`.
+    /// Returns `false` if the replica does not have the table yet.
     pub(super) fn take_in_opened(&self, name: &str, group: u32) -> bool {
         let Some(id) = self.places.lock().referenced_table(group, name) else { return false };
         let groups = self.groups.load();

@@ -181,7 +181,8 @@ impl Catalog {
     /// Drops the partitions of a table that is not partitioned. The caller must know that no other node is
     /// creating them, usually because it holds the reservation.
     pub(super) async fn drop_partitions(&self, table: &str) {
-        // In this order, the partitions of a table that opens in between are kept.
+        // List the partitions before checking the table. If a partitioned table appears between the two
+        // steps, its partitions are then kept.
         let partitions = self.partition_placeholders(table);
         if self.partitioned_table(table).is_none() {
             self.drop_placeholders(table, partitions).await;

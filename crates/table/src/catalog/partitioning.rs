@@ -82,7 +82,7 @@ impl Catalog {
         partitioned.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
     }
 
-    /// `before` is the schema version from which `schema` was derived.
+    /// Partitions the table. `before` is the schema version from which `schema` was derived.
     async fn divide_table(
         &self,
         (table, before): (&Arc<Table>, u64),
@@ -147,12 +147,12 @@ impl Catalog {
         if table.schema().version() != before {
             return Err(TableError::Transforming(table.name()));
         }
-        // Rows and changes were read through the handle, which must have led to the same replica throughout.
+        // Rows and changes were read through the handle, so check that it still refers to the same replica.
         check_current(table)?;
         listed.job().decide()?;
         if let Some(lock) = &mut lock {
-            // Sync the marker before the partitions open. After a crash, the partitions are authoritative if
-            // they opened.
+            // Durably mark the local table as replaced before the partitions become visible. After a crash,
+            // the partitions are authoritative if they became visible.
             self.mark_given_up(table, true)?;
             lock.is_given_up = true;
             self.store().all_synced().await?;
@@ -187,7 +187,7 @@ impl Catalog {
         Ok(self.store().all_synced().await?)
     }
 
-    /// Waits until this node has applied all table locations committed before the call.
+    /// Waits until this node has applied every table move that the cluster committed before the call.
     ///
     /// # Errors
     /// `NoQuorum`.

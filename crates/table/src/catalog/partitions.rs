@@ -32,8 +32,8 @@ pub(crate) const NOT_IN_PARTITIONS: &str = "it is partitioned, so it does not su
 
 /// The number of hash slots, as in Redis Cluster.
 pub const SLOTS: u16 = 16_384;
-/// Maximum number of partitions across all databases. Each uses a table number below those of ordinary
-/// tables.
+/// The maximum number of partitions across all databases. It is limited because each partition takes a table
+/// number from the range below those of user tables.
 pub const PARTITIONS_MAX: u32 = FIRST_UNNUMBERED - DATABASES as u32;
 
 /// How long to wait while another database is being partitioned.
@@ -320,7 +320,8 @@ impl Catalog {
         self.open_database(database, PARTITIONS, Some(partition_layout)).await
     }
 
-    /// Takes the cluster-wide lock for assigning partition numbers, by reserving a name that is never opened.
+    /// Takes the cluster-wide lock for assigning partition numbers. The lock is a reserved table name that
+    /// never becomes a table.
     async fn lock_numbers(&self, database: &str) -> Result<ReservedName, TableError> {
         let schema = keys_and_values(database).placement(Placement::All).build()?;
         let located = Located::new(&schema, PARTITIONS);

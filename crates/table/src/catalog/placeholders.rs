@@ -50,7 +50,7 @@ pub(super) struct Located<S> {
     /// existing data directories.
     #[serde(rename = "division", default, skip_serializing_if = "Option::is_none")]
     pub(super) partition_layout: Option<PartitionLayout>,
-    /// The node that moves the table. Another node may take over if that one has stopped.
+    /// The node that is moving the table. If it stops, another node may take over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) by: Option<String>,
     /// The replicas of an eventual partition.
@@ -278,9 +278,9 @@ impl Catalog {
         true
     }
 
-    /// Records the new location of a table whose ID in the main group changed from `old` to `new`. Returns
-    /// its schema and its group, unless that is the main group. Returns `None` if the table was and remains
-    /// in the main group.
+    /// Records a table's new location after its ID in the main group changed from `old` to `new`. Returns the
+    /// schema and the table's data group, which is `None` for the main group. The whole result is `None` if
+    /// the table was in the main group and stays there.
     pub(super) fn take_place(
         &self,
         old: TableId,
@@ -335,8 +335,8 @@ impl Catalog {
         self.places.lock().placeholders.values().filter(|of| of.group == group).count() == 1
     }
 
-    /// The placeholder that refers to the group of this replica. `None` if the table has moved since, or
-    /// needs no placeholder.
+    /// The placeholder that points to the group holding this table version. `None` if the table has moved
+    /// since, or has no placeholder.
     pub(super) fn placeholder_of(&self, table: &TableVersion) -> Option<TableId> {
         let placeholder = self.places.lock().placeholders.get(&table.name()).copied()?;
         (Some(placeholder.group) == table.id().group()).then_some(placeholder.id)

@@ -51,7 +51,8 @@ pub trait Placer: Send + Sync {
     /// The names of all reachable nodes, including this one.
     fn nodes_up(&self) -> Vec<String>;
 
-    /// Whether the named node is known not to be running. A node that is only silent may still be working.
+    /// Whether the named node is known to have stopped. An unreachable node does not count, because it may
+    /// still be running.
     fn has_stopped(&self, node: &str) -> bool;
 
     /// The names of the nodes that have the group.
@@ -63,7 +64,7 @@ pub trait Placer: Send + Sync {
 
 /// A group's number and local replica.
 pub struct GroupPlace {
-    /// Its number.
+    /// The group's number.
     pub number: u32,
     /// This node's replica, if it has one.
     pub here: Option<Arc<dyn Group>>,

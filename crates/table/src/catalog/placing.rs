@@ -88,11 +88,12 @@ impl Catalog {
             if self.partitioned_table(name).is_some() {
                 return self.unite_table(name, placement).await;
             }
-            // Another node may have transformed it just before.
+            // Catch up first, because another node may have just transformed the table.
             self.table(name)?.caught_up().await?;
             let table = self.table(name)?;
             table.check_exists()?;
-            // An unchanged list of nodes must still be applied, since some may have left the cluster.
+            // Apply a list of node names even if it is unchanged, because some of those nodes may have left
+            // the cluster.
             let is_named = matches!(placement, Placement::Nodes(_));
             if !table.is_shared() && placement == Placement::Local
                 || *table.schema().placement() == placement && !is_named
@@ -158,8 +159,8 @@ impl Catalog {
         job: &Arc<SchemaJob>,
     ) -> Result<(), TableError> {
         copy_rows(own, bulk_load, None, job).await?;
-        // Sync the marker before the table opens. After a crash, the group's table is authoritative if it
-        // opened.
+        // Durably mark the local table as replaced before the replicated one becomes visible. After a crash,
+        // the replicated table is authoritative if it became visible.
         self.mark_given_up(own, true)?;
         self.store().all_synced().await?;
         bulk_load.complete(job).await
@@ -238,7 +239,8 @@ impl Catalog {
             reserved => {
                 let mut bulk_load = reserved?;
                 if let Some(old) = &old {
-                    // This node has now applied every earlier transformation, and the reservation excludes later ones.
+                    // This node has now applied every earlier transformation, and its reservation prevents
+                    // new ones.
                     source.map_or(Ok(()), |source| old.check_schema_is(source))?;
                     bulk_load.fence_replaced(old).await?;
                 }
@@ -361,7 +363,8 @@ impl Catalog {
         placeholder: ReservedName,
     ) -> Result<BulkLoad<'c>, TableError> {
         let name = schema.name().to_owned();
-        // The placeholder keeps the group from moving with another table, but it may have moved since it was chosen.
+        // The reserved placeholder stops the group from moving from now on, but the group may have moved to
+        // other nodes since it was chosen.
         if !self.placer(&name)?.has_placement(number, schema.placement()) {
             let cause =
                 format!("the replica group chosen for table {name:?} has just moved to other nodes; retry");

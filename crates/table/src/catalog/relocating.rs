@@ -21,15 +21,15 @@ use crate::table_version::TableVersion;
 /// A change to the set of nodes that store a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CopyChange {
-    /// Adds a replica on this node.
+    /// Adds a replica on the named node.
     Add(String),
-    /// Removes the replica on this node.
+    /// Removes the replica on the named node.
     Drop(String),
     /// Moves a replica between nodes.
     Move {
         /// The node that has the replica.
         from: String,
-        /// The node that receives it.
+        /// The node that receives the replica.
         to: String,
     },
 }
@@ -75,7 +75,7 @@ impl Catalog {
     /// `BadSchema` for an invalid change, and the errors of [`place_table`](Self::place_table).
     pub async fn change_copies(self: &Arc<Self>, name: &str, change: CopyChange) -> Result<(), TableError> {
         check_whole(name)?;
-        // Another node may have changed it just before.
+        // Catch up with the main group, because another node may have just changed the placement.
         if let Ok(main) = self.main_group(name) {
             main.read().await?;
         }
@@ -111,7 +111,8 @@ impl Catalog {
         storage: Storage,
     ) -> Result<(), TableError> {
         let handle = table.newest_handle();
-        // The handle leads to the placeholder if this node loses its replica, so all steps use this version.
+        // Use one table version for all steps. If this node loses its replica, the handle is redirected to
+        // the placeholder.
         let table = handle.first_version();
         table.check_exists()?;
         let (name, own_group) = (table.name(), table.id().group().unwrap_or(MAIN));
@@ -119,7 +120,8 @@ impl Catalog {
         let schema = table.schema().alter().placement(placement.clone()).storage(storage).build()?;
         let is_kept_alike = storage == table.schema().storage();
         if own_group != MAIN && !schema.is_of_all() && is_kept_alike && self.is_alone(own_group) {
-            // Recorded first, because this node may not be a member afterwards.
+            // Record the new placement first, because this node may not be a member of the group after the
+            // move.
             let before = table.schema().placement().clone();
             self.note_placement(table, placement.clone()).await?;
             match placer.move_group(own_group, &name, &placement).await {
@@ -203,7 +205,8 @@ impl Catalog {
                 }
             }
         }
-        // Only after the handles are redirected: a waiting writer must see either the move or the new location.
+        // End the move only after the handles are redirected, so that a waiting writer sees either the
+        // running move or the new location.
         self.end_aside(&name);
         true
     }

@@ -66,8 +66,8 @@ impl Catalog {
         missing
     }
 
-    /// Returns a handle for embedding programs, whose single operations work whether the table is local or
-    /// remote.
+    /// Returns a table handle for programs that embed Mnemon. Its non-transactional operations work whether
+    /// the table is local or remote.
     ///
     /// # Errors
     /// `NoTable`, `Loading`.
@@ -147,7 +147,8 @@ impl Catalog {
         let _following = self.following.lock();
         if !leaving {
             self.places.lock().leaving.remove(&group);
-            // Tables may have been dropped, moved or replaced in the meantime, so the placeholders decide.
+            // Tables may have been dropped, moved or replaced in the meantime, so restore only those that
+            // still have a placeholder.
             for name in self.tables_of_group(group) {
                 self.take_in_opened(&name, group);
             }

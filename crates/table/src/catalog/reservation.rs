@@ -43,8 +43,8 @@ impl ReservedName {
 impl Drop for ReservedName {
     fn drop(&mut self) {
         if !self.is_open {
-            // If the outcome of `open` is unknown, this is ordered after it and has no effect on an open
-            // placeholder.
+            // If the outcome of `open` is unknown, this release follows it in the log and does nothing if
+            // `open` succeeded.
             drop(self.main.change_guarded(GuardedChange::Release(self.id)));
         }
     }
@@ -75,8 +75,8 @@ impl Catalog {
         Ok(reserved)
     }
 
-    /// Reserves the placeholder that will replace a replicated table when it has moved to `group`. Only one
-    /// node at a time can hold it.
+    /// Reserves the placeholder that will replace a replicated table once the table has moved to `group`.
+    /// Only one node at a time can hold this reservation.
     pub(super) async fn reserve_successor(
         &self,
         schema: &Schema,

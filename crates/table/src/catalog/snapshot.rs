@@ -19,7 +19,7 @@ use crate::table::Table;
 pub struct CatalogSnapshot {
     /// The snapshot of the local tables.
     snapshot: Snapshot,
-    /// The snapshot of each group, with one of its tables to identify it.
+    /// The snapshot of each replication group, paired with one of the group's tables to identify the group.
     groups: Vec<(Arc<Table>, Snapshot)>,
     time_ms: u64,
     tables: Vec<TableSnapshot>,
@@ -28,9 +28,9 @@ pub struct CatalogSnapshot {
 /// A table at a [`CatalogSnapshot`].
 #[derive(Clone, Debug)]
 pub struct TableSnapshot {
-    /// The table; it may have been dropped since.
+    /// The table, which may have been dropped since the snapshot was opened.
     pub table: Arc<Table>,
-    /// Its schema at that moment.
+    /// The table's schema when the snapshot was opened.
     pub schema: Arc<Schema>,
 }
 
@@ -87,19 +87,19 @@ impl Catalog {
 }
 
 impl CatalogSnapshot {
-    /// The commit clock.
+    /// The commit clock of the local store when the snapshot was opened.
     #[must_use]
     pub fn clock(&self) -> u64 {
         self.snapshot.clock()
     }
 
-    /// When it was opened, in milliseconds since the epoch.
+    /// When the snapshot was opened, in milliseconds since the epoch.
     #[must_use]
     pub fn time_ms(&self) -> u64 {
         self.time_ms
     }
 
-    /// The tables.
+    /// The tables in the snapshot.
     #[must_use]
     pub fn tables(&self) -> &[TableSnapshot] {
         &self.tables

@@ -32,7 +32,7 @@ pub trait StorageController: Send + Sync {
 impl Catalog {
     /// Registers the owner of the data directory. Only the first call has an effect.
     pub fn set_storage_controller(&self, controller: Weak<dyn StorageController>) {
-        // There is one directory, and its owner registers once.
+        // A node has one data directory, whose owner registers only once.
         let _ = self.controller.set(controller);
     }
 
@@ -127,6 +127,8 @@ impl Catalog {
         Ok(self.enforce(table, schema).await?)
     }
 
+    /// Returns the owner of the data directory.
+    ///
     /// # Errors
     /// `Unsupported` on a node without a data directory.
     pub(crate) fn storage_controller(&self, table: &Table) -> Result<Arc<dyn StorageController>, TableError> {

@@ -75,7 +75,7 @@ impl Catalog {
         };
         match &united {
             Ok(()) => self.drop_placeholders(&name, placeholders).await,
-            // The table stays marked as moving until the main group has applied the switch or the release.
+            // Keep the table marked as moving until the main group has either completed or aborted the merge.
             Err(TableError::OutcomeUnknown(_)) => std::mem::forget(moving),
             Err(_) => partitions.unfence().await,
         }

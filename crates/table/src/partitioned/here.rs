@@ -17,7 +17,8 @@ impl TableVersion {
         let partition = self.partition_here(key)?;
         let found = match partition.caught_up().await {
             Ok(()) => partition.dirty_lookup(key),
-            // The quorum wait has already elapsed, so do not wait again in a request.
+            // This call has already waited for a quorum, so do not fall back to a request that would wait
+            // again.
             Err(refused @ TableError::NoQuorum(_)) => return Some(Err(refused)),
             Err(refused) => Err(refused),
         };
@@ -25,8 +26,8 @@ impl TableVersion {
     }
 
     fn partition_here(&self, key: &Term) -> Option<Arc<Table>> {
-        // While partitions are being merged, other nodes may already write to the new location. A request
-        // checks for that.
+        // While partitions are being merged, other nodes may already write to the merged table. Use the
+        // normal request path then, which detects this.
         let is_settled = !self.is_dropped() && !self.moves.has(&self.name());
         let remote = self.remote.as_ref().filter(|_| is_settled)?;
         let of = remote.partitions.as_ref()?;

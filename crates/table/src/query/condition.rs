@@ -39,13 +39,13 @@ pub enum Test {
     Eq(Term),
     /// Not equal.
     Ne(Term),
-    /// Less.
+    /// Less than the term.
     Lt(Term),
-    /// Less or equal.
+    /// Less than or equal to the term.
     Le(Term),
-    /// Greater.
+    /// Greater than the term.
     Gt(Term),
-    /// Greater or equal.
+    /// Greater than or equal to the term.
     Ge(Term),
     /// Exactly equal (`=:=`), so 1 and 1.0 differ.
     Exact(Term),
@@ -53,7 +53,7 @@ pub enum Test {
     In(Vec<Term>),
     /// A binary that begins with these bytes.
     Prefix(Vec<u8>),
-    /// `true`: not `nil`; `false`: `nil`.
+    /// With `true`, the value is not `nil`. With `false`, the value is `nil`.
     Exists(bool),
 }
 

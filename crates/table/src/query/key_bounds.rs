@@ -28,8 +28,8 @@ pub(crate) struct KeyBounds {
 }
 
 impl KeyBounds {
-    /// The bounds implied by a test. It yields spans if the attribute is `ordered`, and keys if it is the
-    /// key.
+    /// The bounds implied by one test. They include value ranges if the attribute is `ordered`, and a list of
+    /// keys if the attribute is the primary key.
     pub(crate) fn of(place: u16, test: &Test, keying: Keying, ordered: bool) -> Option<Self> {
         let keys = if place == 0 { keys(test, keying) } else { None };
         let spans = if ordered { BTreeMap::from([(place, Spans::of(test))]) } else { BTreeMap::new() };

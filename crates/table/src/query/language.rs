@@ -94,7 +94,7 @@ fn list(raw: &RawValue, name: &str, schema: &Schema, level: usize) -> Result<Vec
     elements.into_iter().map(|element| conditions(element, schema, level + 1)).collect()
 }
 
-/// The tests of one attribute.
+/// Parses the tests of one attribute and appends them to `all`.
 fn tests(name: &str, raw: &RawValue, schema: &Schema, all: &mut Vec<Condition>) -> Result<(), TableError> {
     let Some(place) = schema.place_of(name) else {
         let known = schema.attribute_names().join(", ");

@@ -9,10 +9,11 @@ use super::{Condition, Test};
 use crate::error::TableError;
 use crate::schema::Schema;
 
-/// No record has an attribute at this position, so a negated test of it is always true.
+/// The position under which a condition carries an attribute name. No record has an attribute there, so a
+/// negated test of it is always true.
 const LABEL: u16 = u16::MAX;
 
-/// The names of the positions that a condition tests. A position without a name is tested as it is.
+/// The attribute name for each position that a condition tests. A position without a name is never remapped.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Names(Vec<(u16, String)>);
 

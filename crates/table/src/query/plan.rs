@@ -100,7 +100,7 @@ impl Route {
             return Self::Keys(Vec::new());
         };
         if let Some(mut keys) = key_bounds.keys {
-            // The key has spans only if the table is ordered by encoded key.
+            // Position 0 (the key) has ranges only in an `ordered_set`.
             if let Some(spans) = key_bounds.spans.get(&0) {
                 keys.retain(|key| spans.contains(key));
             }
@@ -123,7 +123,7 @@ fn rank(place: u16, spans: &Spans) -> Option<(u8, usize)> {
     Some(match (place, spans.bounded(), values) {
         (_, (false, false), _) => return None,
         (0, (true, true), _) => (0, 0),
-        // A name is one value at two positions, as an atom and as a string.
+        // An atom and the equal string occupy two positions, but count as one value.
         (_, (true, true), Some(values)) => (1, values.div_ceil(2)),
         (0, ..) => (2, 0),
         (_, (true, true), None) => (3, 0),

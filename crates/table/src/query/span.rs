@@ -15,8 +15,8 @@ use crate::query::variants::{twins, with_twins};
 /// Maximum number of spans to walk. Above it, spans with the same first byte are merged, leaving about one
 /// per type.
 const MAX_SPANS: usize = 16;
-/// Maximum number of names in a value whose atom and string forms get separate spans. For further names, one
-/// span covers both forms.
+/// An atom equals the string with the same characters, but the two sort far apart. The first `MAX_SPLIT`
+/// atoms or strings in a value get a separate span for each form. For the rest, one span covers both forms.
 const MAX_SPLIT: usize = 3;
 
 /// The half-open range `from..to`. Unbounded above if `to` is `None`.
@@ -81,8 +81,8 @@ impl Spans {
             return Self(smallvec![Span::beginning_with(encode(term.view(), Keying::Numeric))]);
         }
         let split = names.min(MAX_SPLIT);
-        // For names that are not split, the atom forms give the lower bound and the string forms the upper
-        // bound.
+        // Beyond the first `split` atoms or strings, the atom form gives the lower bound and the string form
+        // gives the upper bound.
         let end = |texts: usize, is_upper: bool| {
             let mut place = 0;
             let value = with_twins(term, Keying::Exact, &mut |own, twin| {

@@ -6,7 +6,7 @@ use mnemon_term::{Keying, MAX_DEPTH, Term, TermRef};
 use crate::query::equality::is_name;
 use crate::query::key_bounds::encode;
 
-/// This number of variants is always listed, regardless of their size.
+/// Up to this many variants are always listed, regardless of their size.
 const FEW_VARIANTS: usize = 1 << 4;
 /// Maximum number of variants listed per term.
 const MAX_VARIANTS: usize = 1 << 10;
@@ -66,7 +66,8 @@ pub(crate) fn with_twins(term: &Term, numbers: Keying, choose: &mut dyn FnMut(&T
     }
 }
 
-/// The other term that equals a number, atom or binary, if there is one.
+/// Returns the equal term of the other type, if there is one: the float for an integer, the string for an
+/// atom, and vice versa.
 fn twin(term: &Term, numbers: Keying) -> Option<Term> {
     let number = match term.view() {
         TermRef::Atom(name) => return is_name(name).then(|| name.into()),

@@ -113,19 +113,19 @@ impl Attribute {
         Self { name: name.into(), takes }
     }
 
-    /// Its name.
+    /// The attribute's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The terms that it accepts.
+    /// The type of the values that the attribute accepts.
     pub fn attribute_type(&self) -> AttributeType {
         self.takes
     }
 }
 
 impl fmt::Display for Attribute {
-    /// In the form that [`parse_attributes`] reads.
+    /// Formats the attribute in the syntax that [`parse_attributes`] reads.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.takes {
             AttributeType::Any => f.write_str(&self.name),

@@ -22,8 +22,8 @@ impl Schema {
         self.checked_key(record).map(drop)
     }
 
-    /// Checks a record and returns its key. Locating the key separately would add a third to the cost of the
-    /// check.
+    /// Checks a record and returns its key. Finding the key in a separate pass would make the check a third
+    /// slower.
     ///
     /// # Errors
     /// Same as `check`.

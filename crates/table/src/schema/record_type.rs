@@ -22,7 +22,7 @@ pub struct RecordType {
     pub name: &'static str,
     /// The field types, in attribute order.
     pub fields: Vec<FieldType>,
-    /// The positions of its fields in a record; `None` if they are in declaration order.
+    /// The positions of the type's fields in a record, or `None` if they are in declaration order.
     pub order: Option<Arc<FieldOrder>>,
     /// Decodes a record as the type and encodes it again: [`recode`] instantiated for the type.
     pub recode: fn(RecordRef<'_>, Option<&FieldOrder>) -> Result<Record, mnemon_term::Error>,
@@ -31,7 +31,7 @@ pub struct RecordType {
 /// Maps a type's fields to a table whose attributes are in a different order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldOrder {
-    /// The type's name for each attribute, in attribute order.
+    /// The Rust field name of each attribute, in attribute order.
     pub names: Vec<String>,
     /// The index of each attribute's field within the type.
     pub places: Vec<usize>,

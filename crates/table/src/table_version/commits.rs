@@ -98,8 +98,8 @@ impl TableVersion {
         (!self.retry_queues.are_any_closed()).then(|| self.submit_given(given, time_ms, op))
     }
 
-    /// Queues the operation behind the transactions that have closed its row. Returns `None` if there are
-    /// none, or if the operation would be rejected.
+    /// Queues the operation behind the transactions that have exclusive access to its row. Returns `None` if
+    /// there are none, or if the operation would be rejected.
     #[cold]
     fn submit_in_turn(&self, epoch: u64, time_ms: u64, op: &Op<'_>) -> Option<CommitResult<Answer>> {
         self.allows(op).ok()?;

@@ -76,7 +76,8 @@ impl TableVersion {
             let answer =
                 self.replica.commit_one(&self.copy, self.store().now_ms(), &delete(&row, Cause::Evicted));
             if !matches!(answer.ready(), Some(Ok((_, Ok(Outcome::Removed(Some(_))))))) {
-                // The row was written concurrently, or the table is sealed.
+                // The row was written concurrently or the table is write-locked, so return the row to the
+                // eviction policy.
                 self.copy.keep(row.key());
             } else {
                 self.evicted.fetch_add(1, Ordering::Relaxed);
@@ -90,7 +91,7 @@ impl TableVersion {
     /// Milliseconds until rows may need deleting, assuming no further writes. 0 means now, or as soon as the
     /// table is usable. O(1) if the table has not been written since the last call.
     pub(crate) fn next_removal_in(&self) -> u64 {
-        // Always call this, so that writes from now on are recorded.
+        // Call `next_due_ms` before any early return, because it also starts tracking new writes.
         let due_ms = self.copy.next_due_ms();
         let is_under_way = !self.replica.answers_at_once() && !self.removals.0.lock().is_empty();
         if is_under_way || self.copy.is_over_bounds() || !self.copy.is_open() {

@@ -1,5 +1,5 @@
-//! Row access by raw key for front ends: reads, prefetching, and checking whether an absent key existed in
-//! between.
+//! Row access by raw key for the protocol front ends: reads, prefetching, and checking whether a key was
+//! written and deleted again since a given commit.
 
 use mnemon_store::Row;
 

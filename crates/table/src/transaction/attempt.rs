@@ -40,24 +40,25 @@ pub(super) struct ScanRead {
     pub(super) seen: Vec<Seen>,
 }
 
-/// The schema of a table that the run has used.
+/// The schema version of a table that the attempt has used.
 pub(super) struct ReadSchema {
     pub(super) table: TableId,
     pub(super) version: u64,
     /// The table ID that stays the same across moves.
     pub(super) lasting: TableId,
-    /// The version belongs to a write lock, so only the lock holder may write with it.
+    /// Whether the table was write-locked at this version. Only the lock's holder may write with such a
+    /// version.
     is_write_locked: bool,
 }
 
-/// Where an inner transaction began.
+/// The state to roll back to if a nested transaction fails.
 #[derive(Clone, Copy)]
 pub(crate) struct Savepoint {
     overlay: usize,
     bag_ops: usize,
 }
 
-/// The state of one run.
+/// The state of one attempt of a transaction.
 #[derive(Default)]
 pub(crate) struct Attempt {
     pub(crate) phase: Phase,
@@ -70,7 +71,8 @@ pub(crate) struct Attempt {
     /// The earliest expiry among the rows read.
     pub(super) first_expiry: Option<u64>,
     pub(super) schemas: SmallVec<[ReadSchema; 2]>,
-    /// The clock of the last swap of each numbered database used. Validated like a schema version.
+    /// For each numbered database used, the commit clock at which its rows were last swapped with another's.
+    /// The commit checks that this is unchanged.
     pub(super) swapped: Vec<(TableId, u64)>,
     /// The snapshot of a read-only transaction.
     pub(super) snapshot: Option<Snapshot>,
@@ -84,9 +86,9 @@ impl Attempt {
     /// Starts a new attempt on the present state of a store.
     #[inline]
     pub(crate) fn begin(&mut self, store: &Store, read_only: bool, deadline_ms: u64) {
-        // Use a recent clock, because every commit writes the current one and reading it is contended. This
-        // is safe: a newer row makes the attempt read the current clock, and any other row is unchanged from
-        // that clock until now, and so also at the start of the attempt.
+        // Use a slightly stale clock, because every commit writes the current one and reading it is
+        // contended. This is safe: reading a newer row makes the attempt advance to the current clock. Any
+        // other row has not changed since the stale clock, so it had the same value when the attempt started.
         self.clock = store.recent_clock();
         if read_only {
             self.snapshot = Some(store.snapshot(deadline_ms));
@@ -113,7 +115,7 @@ impl Attempt {
                 Err(self.lose(table.id(), None))
             }
             None => {
-                // Read this after the version: see `Store::set_schema_version`.
+                // Read the lock flag after the schema version: see `Store::set_schema_version`.
                 let (is_write_locked, lasting) = (table.copy().is_write_locked(), table.lasting_id());
                 self.schemas.push(ReadSchema { table: table.id(), version, lasting, is_write_locked });
                 if table.is_database() {
@@ -140,7 +142,7 @@ impl Attempt {
         Savepoint { overlay: self.overlay.savepoint(), bag_ops: self.bag_ops.len() }
     }
 
-    /// Ends an inner transaction; `undone`: its writes are rolled back.
+    /// Ends a nested transaction, and rolls back its writes if `undone` is set.
     pub(crate) fn leave(&mut self, savepoint: Savepoint, undone: bool) {
         self.overlay.close_savepoint(savepoint.overlay, undone);
         if undone {
@@ -196,7 +198,7 @@ impl Attempt {
         Ok(())
     }
 
-    /// The row under a key as the attempt sees it; it is read, so it belongs to the read set.
+    /// Returns the row under a key as the attempt sees it, and adds the key to the read set.
     pub(crate) fn row(&mut self, table: &TableVersion, key: &[u8]) -> Result<Option<Row>, TableError> {
         AttemptView { store: table.store(), attempt: self }.row(table, key)
     }
@@ -217,19 +219,19 @@ impl Attempt {
         self.overlay.writes().map(|(entry, _)| (entry.table, Some(entry.key()))).collect()
     }
 
-    /// The rows that it has read or written, and the tables that it has scanned.
+    /// The rows that the attempt has read or written, and the tables that it has scanned.
     pub(super) fn touched(&self) -> Vec<Contested> {
         let rows = self.overlay.entries().iter().map(|entry| (entry.table, Some(Box::from(entry.key()))));
         rows.chain(self.scans.iter().map(|scan| (scan.table, None))).collect()
     }
 
-    /// Whether there are writes to a table that was sealed when it was first used.
+    /// Whether the attempt writes to a table that was write-locked when the attempt first used it.
     pub(crate) fn writes_to_locked(&self) -> bool {
         let mut sealed = self.schemas.iter().filter(|noted| noted.is_write_locked);
         sealed.any(|noted| self.overlay.writes().any(|(entry, _)| entry.table == noted.table))
     }
 
-    /// The attempt as a commit.
+    /// Builds the commit that validates the attempt's reads and applies its writes.
     pub(crate) fn commit(&self, time_ms: u64) -> Commit<'_> {
         Commit { time_ms, checks: self.checks(), ops: self.ops(), with_before: false }
     }

@@ -116,7 +116,7 @@ impl AttemptView<'_> {
         if expired { Err(self.attempt.lose(table.id(), None)) } else { Ok(()) }
     }
 
-    /// Converts a store error. If the rows moved during the attempt, it conflicts.
+    /// Converts a store error. If the table's rows moved during the attempt, the result is a conflict.
     fn refused(&mut self, table: &TableVersion, cause: StoreError) -> TableError {
         match cause {
             StoreError::NoTable(_) => self.attempt.lose(table.id(), None),
@@ -124,7 +124,7 @@ impl AttemptView<'_> {
         }
     }
 
-    /// This run's own writes inside a span, in its direction.
+    /// The rows that this attempt has written inside a span, in the span's order.
     fn own(&self, table: &TableVersion, span: &Span) -> Vec<(Vec<u8>, Row)> {
         positioned(table, span, self.attempt.overlay.written_rows(table.id()))
     }
@@ -185,12 +185,13 @@ impl AttemptView<'_> {
         Ok(())
     }
 
-    /// Whether a scan may stop early. Hashed rows have no order in which a partial scan could be validated.
+    /// Whether a scan may stop early. A scan in hash order may not, because the commit cannot validate a
+    /// partial one.
     fn may_stop(&self, table: &TableVersion, span: &Span) -> bool {
         span.source != Source::Rows || table.kind() == Kind::OrderedSet
     }
 
-    /// Narrows a scan in the read set to what has been walked.
+    /// Narrows a scan's range in the read set to the part that has been read.
     fn cover(&mut self, place: usize, scan: &Scan, span: &Span) {
         let Some(rest) = scan.rest() else { return };
         let read = &mut self.attempt.scans[place];

@@ -1,7 +1,8 @@
 //! The retry queues, for callers that build and retry their own commits, such as scripts.
 //!
-//! After its first conflict a contender queues for the rows that changed. After the second it closes them, so that other writers on this
-//! node wait. If the conflicts keep moving to other rows, it queues for their whole tables.
+//! After its first conflict, a contender queues for the rows that changed. After the second it *closes* those
+//! rows, which makes other writers on this node wait. If the conflicts keep moving to other rows, it queues
+//! for the whole tables.
 //!
 //! A contender never waits for a row while it has closed another.
 
@@ -18,11 +19,13 @@ use crate::table::Table;
 use crate::transaction::retry::ROWS_MAX;
 use crate::transaction::retry_queues::{Contested, RetryTurn, within};
 
-/// The conflicts, counted modulo [`CYCLE`], after which the rows are closed.
+/// The contender blocks other writers of its rows while its conflict count, modulo [`CYCLE`], is in this
+/// range.
 const CLOSING: Range<u32> = 2..8;
-/// Closing does not stop writers on other nodes. If it has not helped, the rows stay open for the rest of this many conflicts.
+/// The number of conflicts after which the contender tries blocking other writers again. Blocking does not
+/// stop writers on other nodes, so it is suspended for the rest of the cycle if it has not helped.
 const CYCLE: u32 = 32;
-/// Conflicts on new rows after which a contender queues for whole tables.
+/// After this many conflicts on previously uncontested rows, a contender queues for whole tables.
 const WIDENINGS_MAX: u32 = 3;
 
 /// The state of one commit that is rebuilt after each conflict. Dropping it releases its rows.
@@ -46,7 +49,8 @@ impl Contender {
         Self { catalog, longest_attempt, reads, rows, turn: None, conflicts: 0, widenings: 0 }
     }
 
-    /// Like [`Catalog::submit`], but does not wait for rows that this contender has closed.
+    /// Like [`Catalog::submit`], but does not wait for rows on which this contender itself blocks other
+    /// writers.
     ///
     /// # Errors
     /// Same as [`Catalog::submit`]. After `Conflict`, call [`Contender::conflicted`].
@@ -73,7 +77,7 @@ impl Contender {
         self.conflicts += 1;
         let closes = CLOSING.contains(&(self.conflicts % CYCLE));
         if self.add_changed_rows() || !closes || self.turn.is_none() {
-            // Releasing first lets waiting writers through, and preserves the lock order.
+            // Release the current rows first. This lets waiting writers proceed and preserves the lock order.
             self.turn = None;
             self.turn = within(self.longest_attempt, self.catalog.retry_queues.take(&self.rows)).await;
         }

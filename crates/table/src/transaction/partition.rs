@@ -94,7 +94,8 @@ impl Transaction {
 }
 
 impl Transaction {
-    /// The error for a table outside the transaction's group: `Conflict` if the table moved there during this run.
+    /// The error for a table outside the transaction's replication group. It is `Conflict` if the table moved
+    /// there during this attempt.
     #[cold]
     pub(super) fn refuse_other_group(&self, table: &Table) -> TableError {
         let refused = TableError::CrossGroup(table.name());
@@ -102,7 +103,8 @@ impl Transaction {
         if attempt.phase == Phase::Ended || table.store().catalog_mark() != self.0.catalog {
             return refused;
         }
-        // An unused run has just joined the table's group, so the table has moved since.
+        // An attempt that has used no table was just bound to this table's group, so the table must have
+        // moved since.
         if attempt.is_unused() {
             attempt.lose(table.id(), None)
         } else {
@@ -126,7 +128,7 @@ impl Attempt {
         if has_moved || was_united { self.lose(table.id(), None) } else { refused }
     }
 
-    /// Whether the run may use this partition.
+    /// Whether the attempt may use this partition.
     fn is_on(&self, partition: &str) -> bool {
         self.partition.as_ref().map_or_else(|| self.is_unused(), |read| read.name == partition)
     }

@@ -1,5 +1,5 @@
-//! Conflict handling: a transaction first retries, then queues for a turn, and finally closes its rows to
-//! other writers.
+//! Conflict handling. A transaction first simply retries. After more conflicts it queues behind other
+//! contending transactions, and finally it blocks all other writers of its rows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,18 +11,18 @@ use crate::transaction::retry_queues::{Contested, RetryQueues, RetryTurn, within
 
 /// Number of conflicts after which a transaction queues for the rows it conflicted on.
 const CONFLICTS_BEFORE_TURN: u32 = 2;
-/// Number of conflicts after which it closes all rows it has touched. This is higher because most
-/// transactions succeed without it, and closing blocks other writers.
+/// Number of conflicts after which a transaction blocks other writers of all rows that it has touched. This
+/// is a last resort, because most transactions succeed without it.
 const CONFLICTS_BEFORE_CLOSING: u32 = 5;
 /// Maximum number of rows to queue for individually. Above it, the transaction queues for whole tables.
 pub(super) const ROWS_MAX: usize = 64;
 
-/// The conflicts of one transaction.
+/// The retry state of one transaction.
 pub(super) struct Retry<'c> {
     retry_queues: &'c Arc<RetryQueues>,
     deadline_ms: u64,
-    /// Read at the first conflict, because most transactions have none and reading the clock is a noticeable
-    /// cost.
+    /// The time of the first conflict. The clock is not read earlier, because that has a noticeable cost and
+    /// most transactions never conflict.
     first_ms: Option<u64>,
     waited_ms: u64,
     conflicts: u32,
@@ -37,12 +37,12 @@ impl<'c> Retry<'c> {
         Self { retry_queues, deadline_ms, first_ms, waited_ms: 0, conflicts: 0, rows, turn }
     }
 
-    /// Whether others wait for this transaction.
+    /// Whether this transaction is at the head of the retry queues of its rows.
     pub(super) fn has_turn(&self) -> bool {
         self.turn.is_some()
     }
 
-    /// Runs the closure while holding the turn, and releases the turn at the deadline.
+    /// Runs the closure while at the head of the retry queues, and leaves the queues if the deadline passes.
     pub(super) async fn run<F: Future>(&mut self, body: F) -> F::Output {
         let mut body = std::pin::pin!(body);
         match within(self.left(), body.as_mut()).await {
@@ -90,7 +90,8 @@ impl<'c> Retry<'c> {
         Ok(())
     }
 
-    /// Waits, until the deadline at most, for a turn that also covers `rows`.
+    /// Adds `rows` to the contested rows, and waits until this transaction is at the head of all their queues
+    /// or the deadline passes.
     pub(super) async fn queue_for(&mut self, rows: BTreeSet<Contested>) {
         // Release all rows and reacquire them in order. Waiting for one row while holding another could
         // deadlock.
@@ -108,7 +109,7 @@ impl<'c> Retry<'c> {
         Duration::from_millis(self.deadline_ms.saturating_sub(self.waited_ms))
     }
 
-    /// The rows that the attempt writes and that other transactions have closed.
+    /// The rows that the attempt writes and on which other transactions block writers.
     pub(super) fn closed_to(&self, attempt: &Attempt) -> BTreeSet<Contested> {
         let written = attempt.written();
         let mut closed = self.retry_queues.closed_among(&written);

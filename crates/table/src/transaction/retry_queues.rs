@@ -1,10 +1,10 @@
 //! Retry queues. Transactions that conflict repeatedly on the same rows queue for them, so that each commits
 //! in turn.
 //!
-//! A turn does not block writers that do not queue. A transaction that still conflicts during its turn closes
-//! its rows: until it commits or passes its deadline, every other writer of those rows must queue too. Turns
-//! on several rows are acquired in row order, which prevents deadlock. While no row is closed, the cost to a
-//! writer is one memory load.
+//! The transaction at the head of a row's queue has the *turn*, which does not block writers that do not
+//! queue. A transaction that still conflicts during its turn *closes* its rows: until it commits or passes
+//! its deadline, every other writer of those rows must queue too. Turns on several rows are acquired in row
+//! order, which prevents deadlock. While no row is closed, the cost to a writer is one memory load.
 
 use std::collections::{BTreeSet, HashMap};
 use std::pin::Pin;
@@ -16,11 +16,11 @@ use mnemon_store::{Applied, Commit, Replica, StoreError, TableId};
 use parking_lot::Mutex;
 use tokio::sync::{Mutex as Queue, OwnedMutexGuard};
 
-/// A row, or with `None` all rows of a table.
+/// A row that writers contend for, as a table and a key. A key of `None` means all rows of the table.
 pub(crate) type Contested = (TableId, Option<Box<[u8]>>);
 
-/// How long a non-transactional write yields. The limit is needed because the transaction may be waiting for
-/// that write.
+/// How long a non-transactional write waits for a transaction that blocks its row. The limit is needed
+/// because the transaction may itself be waiting for that write.
 const GIVE_WAY_FOR: Duration = Duration::from_secs(1);
 
 /// Awaits `work` with a timeout. Outside a tokio runtime there is no timer, so it waits indefinitely.
@@ -31,13 +31,13 @@ pub(super) async fn within<F: Future>(limit: Duration, work: F) -> Option<F::Out
     }
 }
 
-/// A commit that waits for its turn.
+/// A commit that is waiting in the retry queues.
 pub(crate) type Queued = Pin<Box<dyn Future<Output = Result<Applied, StoreError>> + Send>>;
 
 /// The queues of a catalog's rows.
 #[derive(Default)]
 pub(crate) struct RetryQueues {
-    /// The number of closed rows.
+    /// The number of rows on which a transaction blocks other writers.
     closed: AtomicUsize,
     rows: Mutex<HashMap<Contested, Queueing>>,
 }
@@ -48,11 +48,11 @@ struct Queueing {
     queue: Arc<Queue<()>>,
     /// The number of waiters, including the holder of the turn.
     count: usize,
-    /// While the row is closed: how long a plain write waits for it.
+    /// Set while a transaction blocks other writers of the row: how long a non-transactional write waits.
     closed_for: Option<Duration>,
 }
 
-/// Turns over some rows.
+/// The head positions in the queues of some rows. Dropping this leaves the queues.
 #[derive(Default)]
 pub(crate) struct RetryTurn(Vec<Place>);
 
@@ -66,13 +66,14 @@ struct Place {
 }
 
 impl RetryQueues {
-    /// Whether any row is closed.
+    /// Whether a transaction blocks other writers of any row.
     #[inline]
     pub(crate) fn are_any_closed(&self) -> bool {
         self.closed.load(Ordering::Relaxed) > 0
     }
 
-    /// Returns the closed rows that `written` overlaps. A `None` key stands for the whole table.
+    /// Returns the rows in `written` on which a transaction blocks other writers. A `None` key stands for the
+    /// whole table.
     pub(crate) fn closed_among(&self, written: &[(TableId, Option<&[u8]>)]) -> BTreeSet<Contested> {
         let concerns = |(table, key): &Contested| {
             let mut same_table = written.iter().filter(|(written, _)| written == table);
@@ -83,13 +84,14 @@ impl RetryQueues {
         closed.filter(|row| concerns(row)).cloned().collect()
     }
 
-    /// How long a plain write waits for these rows.
+    /// How long a non-transactional write waits for these rows.
     fn give_way_for(&self, closed: &BTreeSet<Contested>) -> Duration {
         let rows = self.rows.lock();
         closed.iter().filter_map(|row| rows.get(row)?.closed_for).max().unwrap_or(GIVE_WAY_FOR)
     }
 
-    /// Waits for the turn over all of these rows. First come, first served.
+    /// Waits until the caller is at the head of the queues of all these rows. The queues are first-in,
+    /// first-out.
     pub(crate) async fn take(self: &Arc<Self>, rows: &BTreeSet<Contested>) -> RetryTurn {
         let mut turn = RetryTurn::default();
         for row in rows {
@@ -108,8 +110,8 @@ impl RetryQueues {
         (place, queueing.queue.clone())
     }
 
-    /// Submits a non-transactional commit after the transactions that have closed its rows. Returns `None` if
-    /// none of its rows is closed.
+    /// Queues a non-transactional commit behind the transactions that block writers of its rows. Returns
+    /// `None` if there are no such transactions.
     #[cold]
     pub(crate) fn submit_after(
         self: &Arc<Self>,
@@ -122,7 +124,7 @@ impl RetryQueues {
         if rows.is_empty() {
             return None;
         }
-        // Encode the commit to own it, since it borrows from a caller that does not wait.
+        // The commit borrows from the caller, which returns immediately, so encode it to get an owned copy.
         let bytes = commit.encode().ok()?;
         let (retry_queues, replica, limit) = (self.clone(), replica.clone(), self.give_way_for(&rows));
         Some(Box::pin(async move {
@@ -140,12 +142,12 @@ impl RetryQueues {
 }
 
 impl RetryTurn {
-    /// Makes other writers of these rows queue.
+    /// Closes these rows: all other writers must queue behind this transaction.
     pub(crate) fn close(&mut self) {
         self.close_for(GIVE_WAY_FOR);
     }
 
-    /// Like `close`, but plain writes wait up to `limit`.
+    /// Like `close`, but non-transactional writes wait up to `limit`.
     pub(super) fn close_for(&mut self, limit: Duration) {
         for place in self.0.iter_mut().filter(|place| !place.closes) {
             place.closes = true;

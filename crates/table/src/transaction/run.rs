@@ -38,7 +38,7 @@ enum Ending {
     /// The closure's result is final: its writes were applied, or there were none to apply.
     Done,
     Lost,
-    /// Boxed to keep the common case cheap to move.
+    /// The outcome of the commit is still pending. Boxed to keep the other variants cheap to move.
     Open(Box<Submitted>),
 }
 
@@ -71,7 +71,7 @@ impl Catalog {
         let mut retry = Retry::new(&self.retry_queues, options.deadline_ms);
         loop {
             let handle = Transaction::begin(self.store(), options.read_only, options.deadline_ms);
-            // Ends the handle even when this future is dropped while the closure waits.
+            // The guard ends the attempt even if this future is dropped while the closure is running.
             let mut attempt = EndOnDrop { handle: handle.clone(), ended: false };
             let answer =
                 if retry.has_turn() { Box::pin(retry.run(body(handle))).await } else { body(handle).await };
@@ -86,7 +86,8 @@ impl Catalog {
             if is_done {
                 return answer;
             }
-            // The result may hold a lock needed by the transaction that has the turn.
+            // Drop the result before waiting, because it may hold a lock that a transaction ahead in the
+            // queue needs.
             drop(answer);
             self.conflicts.fetch_add(1, Ordering::Relaxed);
             let (now_ms, touched) = (self.store().monotonic_ms(), attempt.handle.touched());
@@ -135,7 +136,8 @@ impl Catalog {
             Submitted::Elsewhere(committed) => {
                 return match committed?.await {
                     Ok(_) => Ok(true),
-                    // After `NoTable` the next run finds out whether the table was dropped or is no longer partitioned.
+                    // After `NoTable`, the next attempt finds out whether the table was dropped or is no
+                    // longer partitioned.
                     Err(TableError::Conflict | TableError::NoTable(_)) => Ok(false),
                     Err(TableError::Transforming(_)) => {
                         tokio::time::sleep(TRANSFORMATION_PAUSE).await;
@@ -151,7 +153,8 @@ impl Catalog {
             }
             Submitted::Closed(rows) => {
                 retry.queue_for(rows).await;
-                // If the read set changed during the wait, the next attempt already holds the turn.
+                // If the read set changed during the wait, this commit conflicts, but the next attempt is
+                // already at the head of the queues.
                 self.submit_commit(&handle.0.attempt.lock().commit(self.store().now_ms()))
             }
         };
@@ -180,7 +183,7 @@ enum Submitted {
     Elsewhere(Result<Answering<Reply>, TableError>),
     /// The attempt writes to a table that is currently write-locked.
     WriteLocked,
-    /// The attempt writes rows that other transactions have closed.
+    /// The attempt writes rows on which other transactions block writers.
     Closed(BTreeSet<Contested>),
 }
 

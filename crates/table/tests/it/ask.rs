@@ -83,7 +83,7 @@ pub(crate) fn dirtily(table: &Table, read: &Read) -> Answer {
     }
 }
 
-/// In a transaction.
+/// Reads inside a transaction.
 pub(crate) async fn within(transaction: &Transaction, table: &Table, read: &Read) -> Answer {
     match read {
         Read::One(key) => records(transaction.read(table, key).await),
@@ -192,7 +192,7 @@ fn judge_select(model: &ModelTable, query: &Query, found: &[Record]) {
     let count = expected.len().min(query.max_records().unwrap_or(usize::MAX));
     assert_eq!(found.len(), count, "the number of records of {query:?}: {found:?} of {expected:?}");
     match query.plan(model.kind, &model.indexes) {
-        // In the order of the keys.
+        // These plans return records in key order.
         Plan::Scan | Plan::Key(_) | Plan::Keys(_) | Plan::KeyRange { .. }
             if model.kind == Kind::OrderedSet =>
         {
@@ -202,7 +202,8 @@ fn judge_select(model: &ModelTable, query: &Query, found: &[Record]) {
             expected.truncate(count);
             assert_eq!(found, expected, "{query:?}");
         }
-        // In index order. A bag's key yields all its records together.
+        // An index plan returns records in index order. Bags are excluded, because a key yields all its
+        // records together.
         Plan::Index { attribute, .. } if model.kind != Kind::Bag => {
             let value = |record: &Record| {
                 let value = record.as_ref().get(usize::from(attribute)).expect("all have it");

@@ -75,7 +75,8 @@ proptest! {
         ..ProptestConfig::default()
     })]
 
-    /// Writes, reads (which warm rows) and deletes of more keys than fit.
+    /// Runs random writes, reads and deletes on more keys than the table can hold. Reads mark rows as
+    /// recently used.
     #[test]
     fn a_bounded_table_keeps_its_bound_and_tells_what_it_evicts(
         kind in kind(),

@@ -66,7 +66,7 @@ fn held_at(
     let change = move |record: RecordRef<'_>| {
         if record.get(0).and_then(TermRef::as_int) == Some(key) {
             reached.send(()).expect("the test waits");
-            // The end of the test also releases it.
+            // The end of the test also unblocks the transformation, by dropping the sender.
             let _ = gone.recv_timeout(DEADLINE);
         }
         reshape.apply(record)
@@ -153,7 +153,7 @@ async fn cancelled_at_many_moments() -> (u32, u32) {
                 catalog.transform_table("t", new, move |record| reshape.apply(record)).await
             })
         };
-        // Wait for a phase and row count that vary with each turn.
+        // Wait for a phase and row count that vary with each iteration.
         let wanted = ["computing", "writing", "indexing", "indexing"][turn as usize / 2 % 4];
         let rows = u64::from(turn * 37) % ROWS as u64;
         let is_there = || {
@@ -210,8 +210,8 @@ async fn a_record_whose_time_passes_while_it_is_transformed_does_not_live_for_ev
     assert_eq!(table.size() as i64, ROWS - ROWS / 10);
 }
 
-/// Regression: a transaction that began while a table was sealed recorded the sealed version, and could
-/// write.
+/// Regression: a transaction that began while a table was write-locked recorded the lock's schema version,
+/// and could therefore write.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transaction_that_begins_during_a_transformation_writes_after_it() {
     let (catalog, table, _) = filled(Kind::Set).await;

@@ -24,7 +24,8 @@ async fn table(kind: Kind, ttl_ms: Option<u64>) -> (Arc<Catalog>, Arc<Triple>, A
     (catalog, triple, table, time)
 }
 
-/// The commit compared all rows of a set with only the rows after a key, so it always conflicted.
+/// Regression: the commit validated a scan of all rows of a set against only the rows after a key, so the
+/// transaction always conflicted.
 #[tokio::test]
 async fn a_transaction_that_steps_through_a_set_and_writes_is_committed_at_once() {
     for kind in [Kind::Set, Kind::Bag] {
@@ -51,8 +52,8 @@ async fn a_transaction_that_steps_through_a_set_and_writes_is_committed_at_once(
     }
 }
 
-/// A transaction's own rows in a set sorted after all others, so `next` never found the ones that belong
-/// earlier.
+/// Regression: in a set, the rows written by a transaction sorted after all others, so `next` skipped some of
+/// them.
 #[tokio::test]
 async fn a_walk_of_a_set_in_a_transaction_finds_its_own_rows() {
     let (catalog, _, table, _) = table(Kind::Set, None).await;
@@ -76,7 +77,7 @@ async fn a_walk_of_a_set_in_a_transaction_finds_its_own_rows() {
     assert_eq!(answer, Ok(40));
 }
 
-/// The writes of a cancelled nested transaction were included in the outer commit.
+/// Regression: the writes of a cancelled nested transaction were included in the outer commit.
 #[tokio::test]
 async fn an_inner_transaction_that_is_dropped_leaves_no_writes() {
     let (catalog, _, table, _) = table(Kind::Set, None).await;
@@ -102,7 +103,7 @@ async fn an_inner_transaction_that_is_dropped_leaves_no_writes() {
     assert!(table.read(&Term::Int(3)).await.unwrap().is_some());
 }
 
-/// One of two rows that expire together was seen, the other not.
+/// Regression: a transaction saw only one of two rows that expired at the same time.
 #[tokio::test]
 async fn a_transaction_sees_rows_that_expire_together_expire_together() {
     for kind in [Kind::Set, Kind::OrderedSet] {
@@ -146,7 +147,7 @@ async fn a_row_that_expires_before_the_commit_has_changed() {
     triple.assert_equal();
 }
 
-/// A record created by a counter update never expired, regardless of the table's time to live.
+/// Regression: a record created by a counter update never expired, regardless of the table's time to live.
 #[tokio::test]
 async fn a_counter_expires_as_the_table_says() {
     let (_, triple, table, time) = table(Kind::Set, Some(10)).await;
@@ -159,8 +160,8 @@ async fn a_counter_expires_as_the_table_says() {
     triple.assert_equal();
 }
 
-/// The keys listed in a condition were always read in ascending order, so a reverse query with a limit
-/// returned the wrong end.
+/// Regression: the keys listed in a condition were always read in ascending order, so a reverse query with a
+/// limit returned the lowest keys instead of the highest.
 #[tokio::test]
 async fn listed_keys_of_an_ordered_set_come_in_reverse_too() {
     let (_, _, table, _) = table(Kind::OrderedSet, None).await;
@@ -177,7 +178,8 @@ async fn listed_keys_of_an_ordered_set_come_in_reverse_too() {
     }
 }
 
-/// A bag's records and its new expiry were two separate changes, so subscribers received two events.
+/// Regression: a bag's records and its new expiry were two separate changes, so subscribers received two
+/// events.
 #[tokio::test]
 async fn a_write_into_a_bag_with_a_time_to_live_is_one_event() {
     let (_catalog, triple, table, _) = table(Kind::Bag, None).await;

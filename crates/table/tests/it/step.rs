@@ -129,7 +129,7 @@ fn test() -> impl Strategy<Value = Test> {
 
 fn condition() -> impl Strategy<Value = Condition> {
     let leaf = (0..3u16, test(), key()).prop_map(|(place, test, key)| {
-        // Tests of the key compare with keys.
+        // Draw the operands of key tests from the set of keys, so that they can match.
         let test = match (place, test) {
             (0, Test::Eq(_)) => Test::Eq(key),
             (0, Test::Exact(_)) => Test::Exact(key),

@@ -76,8 +76,8 @@ async fn apply(catalog: &Catalog, table: &Table, writes: &[(i64, Option<i64>)]) 
     answer.expect("nothing was read, so nothing can have changed");
 }
 
-/// Rows that are inserted and deleted together in an otherwise empty table, so a scan sees many empty pages
-/// before the first row.
+/// Inserts and deletes several rows per commit in a nearly empty table, so that a scan passes many empty
+/// pages before the first row.
 #[test]
 fn a_scan_sees_all_or_nothing_of_a_commit() {
     let _alone = CORES.write();
@@ -121,7 +121,8 @@ fn a_scan_sees_all_or_nothing_of_a_commit() {
     }
 }
 
-/// Two keys that are absent at different times, never both while a third row says `1`.
+/// While a third row holds `1`, exactly one of two keys exists. A transaction must never see both as absent
+/// then.
 #[test]
 fn absences_of_two_moments_are_not_taken_for_one() {
     let _alone = CORES.write();
@@ -149,7 +150,7 @@ fn absences_of_two_moments_are_not_taken_for_one() {
                     let there = &there;
                     async move {
                         let mut holders = usize::from(there(&tx, one).await?.is_some());
-                        // Constant rows that make revalidation slow.
+                        // Read some unchanging rows to make revalidation slow.
                         for key in 0..BETWEEN {
                             there(&tx, key).await?;
                         }
@@ -213,8 +214,8 @@ fn hooked(kind: Kind) -> (Arc<Hook>, Arc<Catalog>, Arc<Table>) {
     (hook, catalog, table)
 }
 
-/// A removal between the revalidation of two absent rows. Each check passes, but the rows were never absent
-/// at the same time.
+/// Deletes a row while a transaction is revalidating two absent keys. Each key is absent when it is checked,
+/// but the two were never absent at the same time.
 #[tokio::test]
 async fn a_removal_while_absences_are_looked_at_again_is_noticed() {
     for kind in [Kind::Set, Kind::OrderedSet] {

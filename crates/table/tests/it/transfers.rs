@@ -53,7 +53,8 @@ impl Bank {
         Self { catalog, triple, table, done: AtomicBool::new(false) }
     }
 
-    /// Moves money, and the first account to another branch; closes an account that is empty, opens a missing one.
+    /// Transfers money between two accounts and assigns them to `branch`. An account is deleted when it
+    /// becomes empty, and created if it is missing.
     async fn transfer(&self, from: u64, to: u64, amount: i64, branch: i64) {
         let answer: Result<(), TableError> = self
             .catalog
@@ -112,7 +113,7 @@ impl Bank {
         }
     }
 
-    /// Through the index, all branches on one snapshot.
+    /// Sums the balances of all branches through the index, in one read-only transaction.
     async fn audit_branches(&self) -> i64 {
         let options = TransactionOptions { read_only: true, ..TransactionOptions::default() };
         let answer: Result<i64, TableError> = self
@@ -237,7 +238,7 @@ fn pass_token(kind: Kind, seed: &Seed) {
             answer.expect("no transaction is aborted");
         }
     };
-    // Writes nothing, so nothing is validated after the closure ends.
+    // The watcher writes nothing, so its reads are not validated after the closure ends.
     let watcher = |mut random: Random| async move {
         while !bank.done.load(Ordering::SeqCst) {
             let first = random.below(PLACES);

@@ -8,7 +8,7 @@ use mnemon_table::schema::Schema;
 use mnemon_table::{Catalog, Table, TableError, Transaction, TransactionOptions};
 use mnemon_term::{Record, RecordRef, Term, TermRef};
 
-/// The number of steps in which other writers can run during a slow transaction.
+/// How often a slow transaction yields to other writers between reading and writing a row.
 const STEPS: usize = 200;
 const SHORT: usize = 8;
 /// Each attempt advances the clock by one millisecond, so a starved transaction is aborted after this many
@@ -44,7 +44,7 @@ impl Rows {
         Arc::new(Self { catalog, table, clock, done, runs, written })
     }
 
-    /// Adds to each of these rows, slowly.
+    /// Increments each of these rows in one transaction that yields many times.
     async fn add_slowly(&self, keys: &[i64]) -> Result<(), TableError> {
         let options = TransactionOptions { deadline_ms: DEADLINE_MS, ..TransactionOptions::default() };
         let adding = self.catalog.transaction_with(options, |tx| async move {

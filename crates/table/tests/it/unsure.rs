@@ -20,7 +20,7 @@ struct Unsure {
     local: LocalReplica,
     watcher: Arc<dyn SchemaWatcher>,
     made: AtomicU32,
-    /// The next replacement is not confirmed.
+    /// If set, the next table replacement is applied but reports an unknown outcome.
     is_unsure: AtomicBool,
 }
 
