@@ -1,4 +1,5 @@
-//! The backup directory: naming, listing, and atomically turning a draft into a backup.
+//! The backup directory: naming and listing backups, and atomically renaming a temporary file (a *draft*)
+//! into a backup.
 //!
 //! Invariants: a file under its final name is complete and durable. A name supplied by a client cannot escape
 //! the directory.
@@ -65,7 +66,7 @@ impl BackupDirectory {
         &self.place
     }
 
-    /// Creates a draft that will become the backup `name`.
+    /// Creates the temporary file that will become the backup `name`.
     ///
     /// # Errors
     /// `BadName`, `Exists`, `Io`.
@@ -147,7 +148,7 @@ impl BackupDirectory {
         })
     }
 
-    /// Removes drafts left behind by crashes. No other node may be using the directory.
+    /// Removes temporary files left behind by crashes. No other node may be using the directory.
     ///
     /// # Errors
     /// `Io`.

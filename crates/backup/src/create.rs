@@ -132,7 +132,8 @@ pub(crate) async fn open_moment(catalog: &Catalog) -> CatalogSnapshot {
     catalog.moment(MOMENT_TTL_MS).await
 }
 
-/// The tables that a backup of `moment` cannot contain: only other nodes have them, or a partition is unreachable.
+/// Returns the tables that are missing from the snapshot `moment`, because only other nodes have them or a
+/// partition is unreachable.
 ///
 /// `remote` lists the remote tables from before the snapshot was opened, because one of them may have moved
 /// here since.

@@ -83,7 +83,7 @@ pub struct BackedTable {
 }
 
 impl BackedTable {
-    /// Its name.
+    /// The name of the table.
     #[must_use]
     pub fn name(&self) -> &str {
         self.schema.name()
@@ -115,7 +115,7 @@ impl Totals {
     }
 }
 
-/// Encodes a header. Also returns the salt for all other checksums.
+/// Encodes a header. Also returns its checksum, which seeds the checksums of all blocks.
 pub(crate) fn encode_header(header: &BackupHeader) -> (Vec<u8>, u32) {
     let meta = serde_json::to_vec(&header.meta).expect("a struct of strings always serializes");
     let mut bytes = Vec::with_capacity(HEADER + meta.len());
@@ -181,7 +181,8 @@ impl BlockHeader {
         bytes
     }
 
-    /// The declared length of the payload. No other field may be used before [`BlockHeader::decode`].
+    /// Reads the payload length from a block header that is not yet verified. No other field may be used
+    /// before [`BlockHeader::decode`] has verified it.
     pub(crate) fn announced(bytes: &[u8; BLOCK_HEADER]) -> u32 {
         let mut fields = Fields(bytes);
         fields.u32();

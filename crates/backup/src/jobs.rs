@@ -17,25 +17,26 @@ use crate::service::Backups;
 
 /// The maximum number of jobs in the list.
 const JOBS_MAX: usize = 64;
-/// The maximum number of concurrent jobs. At most one of them writes.
+/// The maximum number of concurrent jobs. Only verifications can run concurrently; all other jobs run one at
+/// a time.
 const RUNNING_MAX: usize = 4;
 
 /// The work that a job performs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Task {
-    /// [`Backups::create`].
+    /// Takes a backup with [`Backups::create`].
     Create {
         /// The backup's name; `None` derives it from the node name and the time.
         name: Option<String>,
-        /// The tables; `None`: all.
+        /// The tables to back up, or `None` for all tables.
         tables: Option<Vec<String>>,
     },
-    /// [`Backups::verify`].
+    /// Verifies the named backup with [`Backups::verify`].
     Verify(String),
-    /// [`Backups::restore`].
+    /// Restores the named backup with [`Backups::restore`].
     Restore(String, RestorePlan),
-    /// [`Backups::restore_at_next_start`].
+    /// Schedules a restore of the named backup with [`Backups::restore_at_next_start`].
     RestoreAtNextStart(String, RestorePlan),
 }
 
@@ -157,7 +158,7 @@ impl Backups {
     pub async fn job_ended(&self, id: u64, within: Duration) -> Option<Job> {
         let mut ended = self.jobs().ended.subscribe();
         let wait = async {
-            // The sender lives as long as this node's backups.
+            // `changed` cannot fail, because `self` owns the sender.
             while self.job(id).is_some_and(|job| job.state == JobState::Running)
                 && ended.changed().await.is_ok()
             {}
@@ -191,7 +192,8 @@ impl Task {
     }
 }
 
-/// Serializing numbers, strings and lists cannot fail.
+/// Converts a job's result to JSON. This cannot fail, because results contain only numbers, strings and
+/// lists.
 fn as_json(value: impl Serialize) -> Value {
     serde_json::to_value(value).unwrap_or(Value::Null)
 }

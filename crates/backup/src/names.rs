@@ -44,7 +44,7 @@ fn plain(node: &str) -> String {
 /// The length of [`time_text`].
 const TIME_LEN: usize = 19;
 
-/// `20261121-084255-123`, in UTC.
+/// Formats milliseconds since the epoch as `20261121-084255-123`, in UTC.
 fn time_text(ms: u64) -> String {
     let [year, month, day, hour, minute, second] = parts(ms);
     format!("{year:04}{month:02}{day:02}-{hour:02}{minute:02}{second:02}-{:03}", ms % 1_000)

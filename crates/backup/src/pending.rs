@@ -51,6 +51,8 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
+    /// Opens the data directory that holds the marker file.
+    ///
     /// # Errors
     /// `Io`.
     pub(crate) fn open(data: &Path) -> Result<Self, BackupError> {
@@ -61,6 +63,8 @@ impl Pending {
         Ok(Self { disc })
     }
 
+    /// Reads the marker file, if it exists.
+    ///
     /// # Errors
     /// `Io`; `Corrupt` if the marker file is invalid.
     pub(crate) fn read(&self) -> Result<Option<PendingRestore>, BackupError> {
@@ -86,6 +90,8 @@ impl Pending {
         }
     }
 
+    /// Writes the marker file atomically.
+    ///
     /// # Errors
     /// `Io`.
     pub(crate) fn write(&self, note: &PendingRestore) -> Result<(), BackupError> {
@@ -97,6 +103,8 @@ impl Pending {
         self.disc.rename(DRAFT, PENDING_FILE).map_err(failed())
     }
 
+    /// Removes the marker file, if it exists.
+    ///
     /// # Errors
     /// `Io`.
     pub(crate) fn remove(&self) -> Result<(), BackupError> {

@@ -268,7 +268,7 @@ pub struct RowBlock {
 }
 
 impl RowBlock {
-    /// Decodes the rows. Each can fail separately.
+    /// Decodes the rows, with a separate result for each.
     pub fn rows(&self) -> impl Iterator<Item = Result<Row, BackupError>> {
         let bad = |what: &str| corrupt(&self.file, self.table.clone(), self.offset, what);
         Entries(&self.raw).map(move |entry| {

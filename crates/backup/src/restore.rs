@@ -153,14 +153,16 @@ pub async fn restore<R: Read + Send>(
     restore_noting(catalog, open, plan, progress, &Unnoted).await
 }
 
-/// Is notified before a table becomes partially restored, and after it is complete (though not necessarily
-/// durable). The record written by `begin` must survive a crash.
+/// Records the progress of an in-place restore for crash recovery. `begin` is called before a table is
+/// modified, and what it records must survive a crash. `end` is called once the table is complete, though not
+/// necessarily durable.
 pub(crate) trait Notes: Sync {
     fn begin(&self, backup: [u8; 16], table: &str, mode: Mode) -> Result<(), BackupError>;
     fn end(&self) -> Result<(), BackupError>;
 }
 
-/// Records nothing. Used for tables that do not survive a crash, and for a restore that is repeated after one.
+/// Does not record restore progress. Used for tables that do not survive a crash, and for a restore that is
+/// being repeated after a crash.
 pub(crate) struct Unnoted;
 
 impl Notes for Unnoted {
@@ -173,7 +175,7 @@ impl Notes for Unnoted {
     }
 }
 
-/// As [`restore`].
+/// Like [`restore`], but reports each in-place restore to `notes` for crash recovery.
 pub(crate) async fn restore_noting<R: Read + Send>(
     catalog: &Catalog,
     mut open: impl FnMut() -> Result<BackupReader<R>, BackupError>,
@@ -244,7 +246,8 @@ fn decide(catalog: &Catalog, table: &BackedTable, plan: &RestorePlan) -> Result<
     }
 }
 
-/// Rejects tables of the cluster, because a restore at startup runs before the node rejoins it.
+/// Rejects a plan that restores replicated tables, because a restore at startup runs before the node rejoins
+/// the cluster.
 pub(crate) fn check_own(catalog: &Catalog, tables: &[String], plan: &RestorePlan) -> Result<(), BackupError> {
     let is_shared = |name: &&String| {
         let table = catalog.table_as_whole(name);
@@ -341,7 +344,7 @@ impl<R: Read> Run<'_, R> {
         let stop = |table: &str, cause, sealed| Stop { table: table.to_owned(), cause, sealed };
         let table = match self.reader.next_part() {
             Ok(Some(Part::Table(table))) => table,
-            // The rows and the end block of a skipped table.
+            // Ignore the rows and the end block of a skipped table.
             Ok(Some(_)) => return Ok(true),
             Ok(None) => return Ok(false),
             Err(cause) => return Err(stop("", cause, false)),
@@ -391,7 +394,8 @@ impl<R: Read> Run<'_, R> {
                 "the table was changed while the backup was being verified; retry the restore".to_owned();
             return Err(BackupError::Misfit { table: table.name().to_owned(), cause });
         }
-        // The next start could not complete a table of the cluster, and other nodes may have written to it by then.
+        // Write a restore marker only for local tables. A replicated table cannot be restored at the next
+        // start, and other nodes may have written to it by then.
         let is_own = !bulk_load.is_elsewhere() && !bulk_load.table().is_shared();
         let notes: &dyn Notes = if is_own { self.notes } else { &Unnoted };
         notes.begin(self.reader.header().id, table.name(), self.plan.mode_of(table.name()))?;
@@ -399,7 +403,8 @@ impl<R: Read> Run<'_, R> {
             bulk_load.clear().await?;
         }
         let rows = self.fill(&mut bulk_load, table, action).await?;
-        // Remove the marker before allowing writes, which a repeated restore after a restart would discard.
+        // Remove the marker before allowing writes. Otherwise a restart would repeat the restore and discard
+        // those writes.
         notes.end()?;
         bulk_load.finish().await?;
         Ok(rows)

@@ -1,6 +1,7 @@
 //! Selects the scheduled backups to remove.
 //!
-//! Invariants: only complete backups displace a complete one, and the newest backup of an existing table is never removed.
+//! Invariants: a complete backup is removed only if enough newer complete ones exist. The newest backup that
+//! contains an existing table is never removed.
 
 use std::collections::HashSet;
 

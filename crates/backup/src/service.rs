@@ -338,8 +338,8 @@ impl Backups {
         self.create(Some(name), None).await
     }
 
-    /// When the newest readable backup of this node was taken, which may be before its start. Backups dated in the future were taken with a
-    /// wrong clock and are ignored. A partial one counts here, but not for [`Backups::newest_age_ms`].
+    /// The time of this node's newest readable backup, which may predate the node's start. Backups dated in the future were taken
+    /// with a wrong clock and are ignored. Partial backups count here, but not for [`Backups::newest_age_ms`].
     ///
     /// # Errors
     /// `NoDirectory`, `Io`.

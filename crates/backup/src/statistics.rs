@@ -48,7 +48,7 @@ pub struct BackupStatistics {
     pub last: Option<BackupReport>,
     /// The time of the newest known backup, in milliseconds since the epoch. It may predate this start.
     pub newest_ms: Option<u64>,
-    /// The same time on the store's monotonic clock, from which the age is computed.
+    /// The time of the newest known backup on the store's monotonic clock, from which its age is computed.
     pub(crate) newest_since_ms: Option<u64>,
     /// Backups that were taken.
     pub taken: u64,
@@ -70,7 +70,7 @@ impl Book {
         self.0.lock().clone()
     }
 
-    /// `began_ms` is on the monotonic clock.
+    /// Records a successful backup. `began_ms` is its start time on the monotonic clock.
     pub(crate) fn taken(&self, report: &BackupReport, began_ms: u64) {
         let mut statistics = self.0.lock();
         statistics.taken += 1;

@@ -37,7 +37,7 @@ pub(super) fn put_record(
         lifetime::put_field(expires_at, &mut text);
         fields.push(text);
     }
-    // An import skips rows without any value, because spreadsheets leave such rows behind.
+    // Write a nil key as `null` if the line would otherwise be empty, because an import skips empty rows.
     if let (true, Some(key)) = (fields.iter().all(Vec::is_empty), fields.first_mut()) {
         key.extend_from_slice(b"null");
     }
@@ -264,7 +264,7 @@ mod tests {
             check(Term::from(text), T::Any, text);
         }
         reads("{ \"a\": 1 }", T::Any, Term::map([(Term::from("a"), Term::from(1))]));
-        // As released versions wrote it.
+        // Earlier releases exported such strings in quotes.
         reads("\"1E5\"", T::Any, Term::from("1E5"));
     }
 }

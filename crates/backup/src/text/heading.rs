@@ -10,7 +10,7 @@ use crate::error::BackupError;
 
 /// The delimiters that spreadsheets use, most common first.
 const DELIMITERS: [u8; 3] = [b',', b';', b'\t'];
-/// The number of rows searched for a header below a title.
+/// How many rows to search for the header if the first row is a title.
 const TITLE_ROWS: usize = 10;
 
 /// The meaning of a CSV column.
@@ -52,7 +52,8 @@ pub(super) fn read<R: BufRead>(
         best.1
     });
     rows.split_by(delimiter);
-    // With a header like `id, name`, spaces before values are ignored too, and an opening quote follows them.
+    // If the header has spaces after its delimiters, as in `id, name`, skip such spaces in all rows,
+    // including before an opening quote.
     let has_spaces =
         rows.row.fields().nth(1).is_some() && rows.row.fields().skip(1).all(|name| name.starts_with(b" "));
     rows.split_by(Style { delimiter, has_spaces });
@@ -113,6 +114,8 @@ fn column(name: &[u8], schema: &Schema) -> Option<Column> {
     if alike.next().is_some() { schema.place_of(name).map(of) } else { schema.place_of(first).map(of) }
 }
 
+/// Maps the fields of the header row to columns.
+///
 /// # Errors
 /// A message that describes the problem with the header.
 fn columns(row: &Row, schema: &Schema, ignored: &[String]) -> Result<Vec<Column>, String> {

@@ -29,6 +29,8 @@ pub(super) fn put_member(expiry: Expiry, line: &mut Vec<u8>) {
     line.extend_from_slice(format!(",\"{EXPIRES_AT}\":{text}}}").as_bytes());
 }
 
+/// Parses the expiry time in a CSV field. An empty field has none.
+///
 /// # Errors
 /// A message that describes the problem.
 pub(super) fn take_field(field: &[u8]) -> Result<Option<Expiry>, String> {

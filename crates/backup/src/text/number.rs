@@ -1,8 +1,8 @@
 //! Parses numbers as people and spreadsheets write them: `+5`, `.5`, `1,250.50`, `1250,5`.
 //!
-//! A point or a comma can be either the decimal mark or a thousands separator. The number itself decides
-//! where possible, and the file's delimiter decides for a single mark. Any remaining ambiguity is an error
-//! that names the option.
+//! A point or a comma can be either the decimal mark or a thousands separator. The digits usually show which
+//! it is. If they do not, as in `1,250`, the file's delimiter suggests the decimal mark. A number that is
+//! still ambiguous is an error, which names the option that resolves it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -52,7 +52,7 @@ impl FromStr for DecimalMark {
 pub(super) struct NumberFormat {
     /// The mark given in the options.
     pub(super) mark: Option<DecimalMark>,
-    /// The mark that the file's delimiter suggests. A tab suggests none.
+    /// The decimal mark that the file's delimiter suggests, or `None` for a tab-separated file.
     pub(super) usual: Option<DecimalMark>,
 }
 
@@ -66,6 +66,8 @@ pub(super) struct Number {
 }
 
 impl Number {
+    /// Parses a number.
+    ///
     /// # Errors
     /// A message that describes the problem.
     pub(super) fn read(text: &str, format: NumberFormat) -> Result<Self, String> {

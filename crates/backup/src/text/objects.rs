@@ -101,8 +101,9 @@ impl<R: BufRead> Objects<R> {
                         self.list = List::Begun;
                         return self.next();
                     }
-                    // An array of objects is a list of records, unless the first object is a tagged term such
-                    // as {"$tuple":[…]}. That is the key of a positional record.
+                    // An array that starts with an object is a list of records. The exception is a tagged
+                    // term such as {"$tuple":[…]}: the array is then a single record, and the term is its
+                    // key.
                     Some(b'{') => {
                         self.begins_at = self.line;
                         self.read_value(&mut Nesting::default())?;
@@ -150,7 +151,8 @@ impl<R: BufRead> Objects<R> {
         loop {
             let piece = self.input.fill_buf().map_err(BackupError::io("read", "the input"))?;
             if piece.is_empty() {
-                // Parsing the partial value gives the best error message.
+                // The input ended inside the value. Leave the error to the JSON parser, whose message is more
+                // precise.
                 return Ok(());
             }
             let is_line =
@@ -176,7 +178,7 @@ impl<R: BufRead> Objects<R> {
         }
     }
 
-    /// The error for an invalid `text`: `cause`, with the line number in the file.
+    /// Builds the error for an invalid value in `text`, adding its line number in the file to `cause`.
     pub(super) fn refused(&self, cause: String) -> BackupError {
         let Some(fault) = fault(&self.text) else { return BackupError::Line { line: self.begins_at, cause } };
         let cause = cause.rsplit_once(" at line ").map(|(cause, _)| cause.to_owned()).unwrap_or(cause);

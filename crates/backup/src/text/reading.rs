@@ -116,7 +116,7 @@ fn next_object<R: BufRead>(schema: &Schema, objects: &mut Objects<R>) -> Next {
 impl<R: BufRead> Table<R> {
     fn next(&mut self, schema: &Schema, is_database: bool) -> Next {
         while self.rows.next()? {
-            // Spreadsheets write empty rows for cells that were once used.
+            // Skip empty rows, which spreadsheets write for cells that were once used.
             if !self.rows.row.is_empty() {
                 let line = self.rows.row.line;
                 let record = self.record(schema, is_database);

@@ -11,7 +11,7 @@ use memchr::memchr2;
 use super::TEXT_BYTES_MAX;
 use crate::error::BackupError;
 
-/// A row.
+/// One row of a CSV file.
 #[derive(Debug, Default)]
 pub(super) struct Row {
     /// The line on which the row begins, from 1.
@@ -21,8 +21,8 @@ pub(super) struct Row {
     /// The end offset of each field.
     ends: Vec<usize>,
     at: Position,
-    /// The first field, from 1, whose quotes enclose a delimiter or line break and are followed by text. The
-    /// quotes may belong to two different values.
+    /// The number, from 1, of the first field with ambiguous quotes: they enclose a delimiter or line break,
+    /// and more text follows the closing quote. Such quotes may belong to two different values.
     pub(super) ambiguous_field: Option<usize>,
 }
 
@@ -112,8 +112,8 @@ impl Row {
         true
     }
 
-    /// Text follows the closing quote, so the quotes are part of the value: `"Big Al" Smith`. `written` is
-    /// the raw field so far, if it is on one line.
+    /// Handles text after a closing quote, as in `"Big Al" Smith`, by keeping the quotes as part of the
+    /// value. `written` is the raw field so far, if it is on one line.
     fn keep_quotes(&mut self, written: Option<&[u8]>, delimiter: u8) {
         match written.filter(|written| !written.contains(&delimiter)) {
             Some(written) => {

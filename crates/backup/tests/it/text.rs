@@ -184,7 +184,7 @@ async fn columns_may_come_in_any_order_and_missing_ones_are_nil() {
     );
 }
 
-/// A truncated copy ends this way. The partial record must not be imported.
+/// A truncated file can end inside quotes. The partial record must not be imported.
 #[tokio::test]
 async fn a_text_that_ends_within_quotes_is_refused_and_what_stands_before_is_there() {
     let whole = "id,name\n1,\"a, b\"\n2,\"c, \"\"d\"\"\"\n";
