@@ -40,7 +40,7 @@ pub struct Backup<R> {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Item {
-    /// Its number, from 1.
+    /// The item's position in the backup, from 1.
     pub number: u64,
     /// The index of its table in [`Backup::tables`].
     pub table: usize,
@@ -131,7 +131,7 @@ impl<R: Read> Backup<R> {
         Ok(length.is_some())
     }
 
-    /// `{log_header, backup_log, Version, …}`
+    /// Reads and checks the first item, which has the form `{log_header, backup_log, Version, …}`.
     fn read_heading(&mut self) -> Result<()> {
         let no_backup = |what: &str| MnesiaError::NotBackup(what.to_owned());
         if !self.read()? {
@@ -156,7 +156,7 @@ impl<R: Read> Backup<R> {
         Err(no_backup(&format!("its format is not one of {}", VERSIONS.join(", "))))
     }
 
-    /// Processes the item if it is a table definition. Otherwise it is the first record.
+    /// Reads the current item if it is a table definition. Returns `false` if it is the first record instead.
     fn read_table(&mut self) -> Result<bool> {
         let damaged = |what: String| MnesiaError::Damaged { offset: self.item_offset, what };
         let invalid = |cause: Error| damaged(cause.to_string());

@@ -22,7 +22,7 @@ pub enum Change {
         attribute: Option<usize>,
         /// A description of the problem. It is identical for records with the same problem.
         cause: String,
-        /// The record's key, unless that is unsupported.
+        /// The record's key, or `None` if the key itself is unsupported.
         key: Option<Term>,
     },
 }
@@ -38,7 +38,7 @@ pub(crate) fn read(
     definition: &Definition,
 ) -> Result<Option<Change>, String> {
     let first = reader.clone();
-    // A record has at least one attribute besides its key.
+    // A record has at least one attribute besides its key, so a lone key is a deletion.
     if attributes == 1 {
         return match reader.term() {
             Ok(key) => Ok(Some(Change::Delete(key))),

@@ -8,13 +8,14 @@ use mnemon_term::Term;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Definition {
-    /// Its name.
+    /// The name of the table.
     pub name: String,
     /// The table kind.
     pub kind: Kind,
     /// The storage type. It is `Disc` (RAM and disk) if the Mnesia nodes used different types.
     pub storage: Storage,
-    /// Whether any node keeps it only in RAM. A backup taken there may hold the last dump instead of the current records.
+    /// Whether any Mnesia node keeps the table only in RAM. A backup taken on such a node may hold the
+    /// table's last dump to disk instead of its current records.
     pub has_ram_copies: bool,
     /// The attributes, starting with the key. Characters that Mnemon does not allow in names are replaced with `_`.
     pub attributes: Vec<String>,
@@ -22,13 +23,13 @@ pub struct Definition {
     pub indexes: Vec<String>,
     /// Tables with a higher load order are loaded first.
     pub load_order: i32,
-    /// Whether it refuses writes.
+    /// Whether the table rejects writes.
     pub is_read_only: bool,
     /// The table that this one is a fragment of.
     pub base: Option<String>,
     /// The number of fragments, including this table.
     pub fragments: i64,
-    /// Its properties that Mnemon does not support, one message each.
+    /// The table's properties that Mnemon does not support, as one message each.
     pub unsupported: Vec<String>,
 }
 
@@ -107,7 +108,8 @@ impl Definition {
             copies.count += nodes.len();
         }
         match (key, &value) {
-            // Mnemon does not need these. For example, a write to a replicated table always needs a quorum.
+            // Mnemon does not need these properties. For example, `majority` is implied, because replicated
+            // writes always need a quorum.
             ("name" | "record_name" | "cookie" | "version" | "majority", _) => {}
             ("local_content", _) => copies.have_local_content = value.view().as_bool() == Some(true),
             ("type", Term::Atom(kind)) => {
@@ -133,7 +135,7 @@ impl Definition {
             ("access_mode", Term::Atom(mode)) => self.is_read_only = mode.as_str() == "read_only",
             (_, Term::List(none)) if none.is_empty() => {}
             ("frag_properties", _) => self.fragments(&list(key, value)?),
-            // The nodes of a storage plug-in.
+            // Any other `*_copies` property lists the nodes that use a storage plug-in.
             (_, Term::List(_)) if key.ends_with("_copies") => {
                 copies.disc |= !copies.ram;
                 self.unsupported

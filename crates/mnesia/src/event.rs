@@ -63,7 +63,8 @@ impl Events {
             let name = reader.atom().map_err(invalid)?;
             let Some(&table) = self.by_name.get(name.as_str()) else { return Ok(None) };
             return match (operation.as_str(), elements) {
-                // A clear is sent to the table's own subscribers, and a drop to the schema's subscribers.
+                // Mnesia reports clearing a table as a deletion of `{schema, Table}`, sent to the table's
+                // subscribers. A drop also carries the definition, and is sent to the schema's subscribers.
                 ("delete", 2) => {
                     self.cleared = Some(table);
                     Ok(Some(Event::Cleared(table)))
@@ -88,7 +89,8 @@ impl Events {
         Ok(change.map(|change| Event::Changed(table, change)))
     }
 
-    /// Indexes, replicas and properties may change, but the record layout may not.
+    /// Returns `Redefined` if the record layout or fragmentation has changed. Changes to indexes, replicas
+    /// and other properties are ignored.
     fn redefined(&self, table: usize, now: &Definition) -> Result<Option<Event>, String> {
         let is_same = self.tables.get(table).is_some_and(|before| {
             (before.kind, &before.attributes, &before.base, before.fragments)

@@ -17,8 +17,8 @@ const CLOSED: [u8; 4] = [99, 88, 77, 11];
 const OPENED: [u8; 4] = [6, 7, 8, 9];
 const ITEM: [u8; 4] = *b"bWLA";
 const OLD_ITEM: [u8; 4] = [12, 33, 44, 55];
-/// Items of at least this length have a checksum of their length. It is not verified, because a wrong length
-/// is detected by the missing mark of the next item.
+/// Items of at least this length carry a checksum of their length. The checksum is not verified, because a
+/// wrong length is detected anyway: the next item does not start with the expected marker bytes.
 const SUMMED_BYTES: u32 = 65_528;
 const SUM_BYTES: u64 = 16;
 
