@@ -112,7 +112,7 @@ fn next_of_listpack(all: &[u8]) -> Next<'_> {
 pub(crate) fn backwards(length: usize) -> usize {
     match length {
         0..128 => 1,
-        // As in Redis, these limits are one less than would fit.
+        // These limits match Redis's, which are one lower than the encoding would allow.
         128..16_383 => 2,
         16_383..2_097_151 => 3,
         2_097_151..268_435_455 => 4,
@@ -168,7 +168,7 @@ pub(crate) fn zipmap(mut map: &[u8]) -> Result<Vec<(&[u8], &[u8])>> {
     Ok(pairs)
 }
 
-/// `None` at the end.
+/// Reads a zipmap length. Returns `None` at the end marker.
 fn zipmap_length(map: &mut &[u8]) -> Result<Option<usize>> {
     Ok(match map.byte()? {
         0xff => None,

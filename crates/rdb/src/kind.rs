@@ -9,9 +9,9 @@ pub(crate) enum Kind {
     String,
     List,
     Set,
-    /// Scores as text.
+    /// A sorted set with scores as text.
     SortedSetText,
-    /// Scores as binary doubles.
+    /// A sorted set with scores as binary doubles.
     SortedSet,
     Hash,
     HashZipmap,

@@ -46,7 +46,7 @@ fn is_known(version: u16) -> bool {
     (1..=VERSION_MAX).contains(&version) || version == VALKEY
 }
 
-/// A value.
+/// A Redis value.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// A string.

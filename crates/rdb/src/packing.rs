@@ -86,7 +86,7 @@ impl Listpack {
     pub(crate) fn finish(mut self) -> Vec<u8> {
         self.bytes.push(0xff);
         let length = u32::try_from(self.bytes.len()).unwrap_or(u32::MAX).to_le_bytes();
-        // The maximum value means that readers must count the elements.
+        // A count of `u16::MAX` means that readers must count the elements themselves.
         let count = u16::try_from(self.count).unwrap_or(u16::MAX).to_le_bytes();
         let head = length.into_iter().chain(count);
         self.bytes.iter_mut().zip(head).for_each(|(byte, head)| *byte = head);

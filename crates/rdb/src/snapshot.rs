@@ -16,9 +16,9 @@ pub enum Item {
     Database(u64),
     /// A key with its value.
     Key {
-        /// Its name.
+        /// The key.
         key: Vec<u8>,
-        /// When it expires, in milliseconds since the epoch.
+        /// When the key expires, in milliseconds since the epoch.
         expires_at_ms: Option<u64>,
         /// The value as a `RESTORE` payload.
         payload: Vec<u8>,

@@ -20,8 +20,8 @@ const SAME_FIELDS: i64 = 2;
 const PACK_ENTRIES: usize = 100;
 const PACK_BYTES: usize = 4_096;
 
-/// Field names are stored once per listpack but copied into each entry, so a small listpack can expand
-/// greatly.
+/// The maximum size of a decoded stream. A limit is needed because field names are stored once per listpack
+/// but copied into each entry, so a small listpack can expand greatly.
 const STREAM_BYTES_MAX: usize = 1 << 30;
 
 const CUT_OFF: RdbError = RdbError::Damaged("a stream entry is truncated");
@@ -67,7 +67,7 @@ pub(crate) fn read(input: &mut &[u8], version: u8) -> Result<Stream> {
         stream.put_group(&name, group);
     }
     if version >= 4 {
-        // This state is short-lived, and Mnemon does not use it.
+        // Skip the producers' deduplication state, which is short-lived and not used by Mnemon.
         pass_producers(input)?;
     }
     Ok(stream)
@@ -83,7 +83,7 @@ fn read_pack(first: StreamId, mut pack: Elements<'_>, stream: &mut Stream, bytes
     next()?;
     for _ in 0..entries {
         let flags = next()?.number()?;
-        // Differences wrap, as they do in Redis.
+        // IDs are stored as differences from the first ID. The addition wraps, as it does in Redis.
         let id = StreamId {
             ms: first.ms.wrapping_add_signed(next()?.number()?),
             sequence: first.sequence.wrapping_add_signed(next()?.number()?),

@@ -98,7 +98,7 @@ fn decode(kind: Kind, input: &mut &[u8]) -> Result<Value> {
 
 fn list(kind: Kind, input: &mut &[u8]) -> Result<Collection> {
     let mut list = List::default();
-    // A ziplist is a single piece. The other encodings start with a count.
+    // A plain ziplist is a single node. The other encodings start with the number of nodes.
     let pieces = if kind == Kind::ListZiplist { 1 } else { input.number()? };
     for _ in 0..pieces {
         match kind {

@@ -85,7 +85,7 @@ proptest! {
     #[test]
     fn what_is_dumped_is_restored(value in values()) {
         let restored = restore(&dump(&value)).unwrap();
-        // The order of a hash depends on what was removed from it.
+        // The field order of a hash depends on its history, so accept a dump of the same length as equal.
         prop_assert!(restored == value || dump(&restored).len() == dump(&value).len());
     }
 
