@@ -173,8 +173,9 @@ impl Catalog {
             // The table's creation never completed, so it was never acknowledged to a client.
             return Ok(self.store().drop_copy(id)?);
         }
-        let schema: Schema = serde_json::from_slice(definition)
-            .map_err(|cause| TableError::BadSchema(format!("the definition of table {}: {cause}", id.0)))?;
+        let schema: Schema = serde_json::from_slice(definition).map_err(|cause| {
+            TableError::BadSchema(format!("cannot decode the stored schema of table ID {}: {cause}", id.0))
+        })?;
         let name = schema.name().to_owned();
         let copy = self.store().copy(id)?;
         self.adjust_indexes(&copy, &schema)?;

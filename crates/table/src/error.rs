@@ -12,12 +12,12 @@ pub enum TableError {
     #[error("there is no table {0:?}; create it or list the tables that exist")]
     NoTable(String),
     /// A table with this name already exists.
-    #[error("table {0:?} exists already; {how}", how = way_out_of(.0))]
+    #[error("table {0:?} already exists; {how}", how = way_out_of(.0))]
     TableExists(String),
     /// A table cannot be replicated because another node has a local table or keys under the same name.
     #[error(
-        "node {node:?} already has {what} stored locally under the name {table:?}; export it on that node \
-         and drop or clear it, or replicate it from that node instead",
+        "node {node:?} already has {what} stored locally under the name {table:?}; export that data and \
+         drop or clear it there, or replicate the table from that node instead",
         what = what_is_there(*.keys)
     )]
     Occupied {
@@ -100,7 +100,7 @@ pub enum TableError {
     #[error("the change of table {0:?} was cancelled; the table is unchanged")]
     Cancelled(String),
     /// The table has no running change to cancel.
-    #[error("no change of table {0:?} is in progress; it has already finished or was never started")]
+    #[error("table {0:?} has no running change to cancel; the change has finished or was never started")]
     NoChange(String),
     /// The table's records are being transformed, moved or restored.
     #[error("table {0:?} is being transformed, moved or restored; retry when that has finished")]
@@ -114,7 +114,7 @@ pub enum TableError {
         attribute: String,
     },
     /// The attribute has an index already.
-    #[error("table {table:?} has an index on {attribute:?} already")]
+    #[error("table {table:?} already has an index on {attribute:?}")]
     IndexExists {
         /// The table.
         table: String,
@@ -146,13 +146,13 @@ pub enum TableError {
     /// The transaction used tables from more than one replication group.
     #[error(
         "table {0:?} is not on the same nodes as the transaction's other tables; place them on the same \
-         nodes with T.PLACE (`Node::place_table` in Rust), or use separate transactions"
+         nodes with T.PLACE (in Rust, `Node::place_table`), or use separate transactions"
     )]
     CrossGroup(String),
     /// A transaction on a partitioned table used a second partition or another table.
     #[error(
         "a transaction on the partitioned table {0:?} can use only one partition and no other table; put \
-         the same {{tag}} in text keys to keep them in one partition"
+         the same hash tag, such as {{user1}}, in string keys to keep them in one partition"
     )]
     CrossPartition(String),
     /// Data that the transaction read has changed. The transaction is retried.
@@ -162,7 +162,7 @@ pub enum TableError {
     #[error("the transaction was aborted: {0}")]
     Aborted(String),
     /// A handle or cursor was used after its transaction had ended.
-    #[error("the transaction of this handle has ended; use the handle inside its closure only")]
+    #[error("the transaction has already ended; use its handle only inside the transaction's closure")]
     NoTransaction,
     /// A read-only transaction attempted a write.
     #[error("the transaction was declared read-only; use a read-write transaction to write")]
@@ -203,7 +203,7 @@ fn what_is_there(keys: Option<u64>) -> String {
 fn way_out_of(name: &str) -> &'static str {
     match database_number(name) {
         Some(_) => "the numbered databases always exist; choose another name",
-        None => "use the existing table (`open_or_create` in Rust), or choose another name",
+        None => "use the existing table (in Rust, `open_or_create`), or choose another name",
     }
 }
 
@@ -265,7 +265,7 @@ impl TableError {
     /// The error for a record whose key or index entry is too long for a disk-only table.
     pub(crate) fn key_too_long(table: &str, bytes: usize, limit: usize) -> Self {
         let cause = format!(
-            "a key of {bytes} bytes is too long; keys and index entries of disk-only tables can have at most {limit}"
+            "a key of {bytes} bytes is too long; keys and index entries of disk-only tables can have at most {limit} bytes"
         );
         Self::BadRecord { table: table.to_owned(), cause }
     }

@@ -118,9 +118,9 @@ impl Table {
         match loaded.as_deref() {
             Ok(Some(Ok(record))) => Ok(Fetched::Loaded(record.clone())),
             Ok(Some(Err(error))) => Err(error.clone()),
-            Ok(None) | Err(_) => {
-                Err(TableError::LoadFailed("the runtime stopped before the load ended".to_owned()))
-            }
+            Ok(None) | Err(_) => Err(TableError::LoadFailed(
+                "the tokio runtime shut down before the loader finished".to_owned(),
+            )),
         }
     }
 }
@@ -157,7 +157,9 @@ async fn keep(table: &Table, key: &[u8], load: Load, lease: &Lease) -> Result<Re
         Load::Ignore(record) => (record, None),
     };
     if *table.record_key(record.value.as_ref())? != *key {
-        return Err(TableError::LoadFailed("the loader returned a record with another key".to_owned()));
+        return Err(TableError::LoadFailed(
+            "the loader returned a record whose key differs from the requested key".to_owned(),
+        ));
     }
     let Some(expiry) = expiry else { return Ok(record.value) };
     match table.fill(lease, record.as_ref(), expiry).await {

@@ -76,7 +76,8 @@ impl TableVersion {
     pub(crate) fn initial_record(&self, key: &Term, attribute: u16) -> Result<Record, TableError> {
         let schema = self.schema();
         if attribute == 0 || usize::from(attribute) >= schema.arity() {
-            let cause = format!("there is no attribute {attribute} to increment");
+            let cause =
+                format!("cannot increment position {attribute}: it is the key or is not an attribute");
             return Err(TableError::BadRecord { table: self.name(), cause });
         }
         let (zero, nil) = (Term::Int(0), Term::nil());
@@ -96,7 +97,7 @@ impl TableVersion {
     /// `Unsupported` in a bag; `BadRecord` if the attribute cannot be a counter.
     pub fn counter_op(&self, key: &Term, attribute: u16, by: i64) -> Result<Op<'static>, TableError> {
         if self.kind() == Kind::Bag {
-            return Err(TableError::Unsupported { table: self.name(), cause: "a bag has no counters" });
+            return Err(TableError::Unsupported { table: self.name(), cause: "bags cannot hold counters" });
         }
         let initial = self.initial_record(key, attribute)?;
         let (schema, expires_at) = (self.schema(), self.default_expires_at());

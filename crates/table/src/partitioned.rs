@@ -97,7 +97,7 @@ impl TableVersion {
             | Request::Unfence(_)
             | Request::RowsUnder(_)
             | Request::Events { .. } => {
-                let cause = "row transfers must address a single partition";
+                let cause = "this internal request must be sent to one partition, not to the whole table";
                 Err(TableError::Unsupported { table: self.name(), cause })
             }
         };
@@ -194,7 +194,7 @@ impl TableVersion {
         let mut names = of.names().to_vec();
         match request {
             Request::Range(_) if self.kind() != Kind::OrderedSet => {
-                let cause = "only an ordered_set has ranges; use match or select instead";
+                let cause = "only an ordered_set supports key ranges; use match or select instead";
                 return Err(TableError::Unsupported { table: self.name(), cause });
             }
             Request::Range(range) => (order, limit, reverse) = (Order::Keys, range.limit, range.reverse),

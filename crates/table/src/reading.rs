@@ -110,7 +110,7 @@ pub(crate) fn range(
         let table = table.name().to_owned();
         return Err(TableError::Unsupported {
             table,
-            cause: "only an ordered_set has ranges; use match or select instead",
+            cause: "only an ordered_set supports key ranges; use match or select instead",
         });
     }
     let bound = |bound: &Bound<Term>| bound.as_ref().map(|term| table.key_bytes(term));

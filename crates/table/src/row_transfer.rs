@@ -138,7 +138,7 @@ impl TableVersion {
         }
         for op in &mut commit.ops {
             if matches!(op.op, Op::Swap { .. }) {
-                let cause = "its rows cannot be swapped with those of a table on another node";
+                let cause = "the table's rows cannot be swapped with those of a table on another node";
                 return Err(TableError::Unsupported { table: self.name(), cause });
             }
             op.table = id;
@@ -261,7 +261,7 @@ fn with_row(mut bytes: Vec<u8>, row: &Row) -> Result<Vec<u8>, StoreError> {
 /// # Errors
 /// `Encoding` if an incompatible version encoded them.
 pub(crate) fn rows_of_page(mut bytes: &[u8]) -> Result<Vec<Row>, TableError> {
-    let cut = || StoreError::Encoding("a page of rows is truncated".to_owned());
+    let cut = || StoreError::Encoding("the rows received from another node are truncated".to_owned());
     let mut rows = Vec::new();
     while !bytes.is_empty() {
         let (length, rest) = bytes.split_first_chunk().ok_or_else(cut)?;

@@ -469,7 +469,7 @@ impl TableVersion {
     ) -> Result<(i64, Record), TableError> {
         let refused = |cause| TableError::Refused { table: self.name(), cause };
         if self.kind() == Kind::Bag {
-            return Err(TableError::Unsupported { table: self.name(), cause: "a bag has no counters" });
+            return Err(TableError::Unsupported { table: self.name(), cause: "bags cannot hold counters" });
         }
         let place = usize::from(attribute);
         let record = match row.and_then(|row| objects(row).into_iter().next()) {

@@ -296,7 +296,7 @@ fn check_frame(source: &Schema, schema: &Schema) -> Result<(), TableError> {
     if schema.name() == source.name() && schema.copy_spec() == source.copy_spec() {
         return Ok(());
     }
-    let cause = "a transformation cannot change the table's name, kind, bounds or storage".to_owned();
+    let cause = "a transformation cannot change the table's name, kind, size limits or storage".to_owned();
     Err(TableError::BadSchema(cause))
 }
 

@@ -245,7 +245,7 @@ async fn in_exec_a_key_that_is_too_long_is_refused_by_itself() {
     let record = format!("[\"{}\",1]", "k".repeat(70_000));
     let write = format!("*3\r\n$7\r\nT.WRITE\r\n$1\r\nd\r\n${}\r\n{record}\r\n", record.len());
     let cause = "-BADRECORD invalid record for table \"d\": a key of 70002 bytes is too long; keys and index \
-                 entries of disk-only tables can have at most 65519\r\n";
+                 entries of disk-only tables can have at most 65519 bytes\r\n";
     say(addr, "T.CREATE d STORAGE disc_only\r\n", "+OK\r\n");
     let told = format!("+OK\r\n{}*3\r\n+OK\r\n{cause}+OK\r\n", "+QUEUED\r\n".repeat(3));
     say(addr, &format!("MULTI\r\nSET a 1\r\n{write}SET b 2\r\nEXEC\r\n"), &told);

@@ -132,18 +132,17 @@ impl Catalog {
     ) -> Result<BulkLoad<'c>, TableError> {
         let name = schema.name().to_owned();
         if database_number(&name).is_some() {
-            let cause = "the schema of the databases db0…db15 is fixed; load their rows in place";
+            let cause = "the schema of the databases db0…db15 is fixed, so they cannot be recreated; load the rows into the existing database";
             return Err(TableError::Unsupported { table: name, cause });
         }
         if !self.has_place_for(schema.storage()) {
-            let cause =
-                "it is stored on disk, but this node has no data directory; restart the node with one";
+            let cause = "the table needs disk storage, but this node has no data directory; restart the node with one";
             return Err(TableError::Unsupported { table: name, cause });
         }
         let replaces = self.tables.load().get(&name).cloned();
         if let Some(old) = &replaces {
             old.check_replaceable()?;
-            old.check_own("it is replicated; load the rows into the existing table, or drop it first")?;
+            old.check_own("a replicated table cannot be replaced; load the rows into it, or drop it first")?;
         }
         if *schema.placement() != Placement::Local {
             let cause = "a replicated table must be created before rows are loaded into it";

@@ -25,7 +25,7 @@ impl Catalog {
         for group in led() {
             for (table, fence) in group.fences() {
                 if let Err(cause) = lift_if_aborted(&**main, &**group, table, fence).await {
-                    tracing::debug!(%cause, "a fence could not be checked");
+                    tracing::debug!(%cause, "could not check whether a table move was aborted; will retry");
                 }
             }
         }
@@ -44,7 +44,7 @@ impl Catalog {
             // Wait for the other nodes, which keep reading the old rows until they have applied the move.
             self.tell_all().await;
             if let Err(cause) = self.drop_orphans((number, group), &names, None).await {
-                tracing::debug!(group = number, %cause, "orphaned tables could not be deleted");
+                tracing::debug!(group = number, %cause, "could not delete the old rows of moved or dropped tables; will retry");
             }
         }
     }

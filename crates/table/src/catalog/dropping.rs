@@ -76,7 +76,7 @@ impl Catalog {
         if let Some((number, group)) = group
             && let Err(cause) = self.drop_orphans((number, &group), std::slice::from_ref(&name), None).await
         {
-            tracing::warn!(table = name, %cause, "the table is dropped; its rows will be deleted when their nodes have a quorum");
+            tracing::warn!(table = name, %cause, "the table was dropped, but its rows remain until the nodes that store them have a quorum");
         }
         Ok(())
     }

@@ -65,7 +65,7 @@ impl Catalog {
         let made = match numbered(placeholder, schema) {
             Ok(new) => group.reserve_table(new).ready(),
             Err(cause) => {
-                tracing::error!(table = schema.name(), %cause, "could not create this node's replica of an eventual table");
+                tracing::error!(table = schema.name(), %cause, "could not create this node's replica of an eventually consistent table");
                 return;
             }
         };
@@ -73,7 +73,7 @@ impl Catalog {
             Some(Ok(copy)) => self.take_in(group.store(), copy, schema.clone()),
             Some(Err(StoreError::Exists(_))) | None => {}
             Some(Err(cause)) => {
-                tracing::error!(table = schema.name(), %cause, "could not create this node's replica of an eventual table");
+                tracing::error!(table = schema.name(), %cause, "could not create this node's replica of an eventually consistent table");
             }
         }
     }

@@ -88,7 +88,9 @@ impl Catalog {
     ) -> Result<(), TableError> {
         let name = partition.name();
         if nodes.is_empty() {
-            return Err(TableError::BadSchema(format!("partition {name:?} needs a node")));
+            return Err(TableError::BadSchema(format!(
+                "partition {name:?} must be placed on at least one node"
+            )));
         }
         let definition = located(&partition.schema, nodes, &partition.replicas).to_bytes()?;
         let define = SchemaChange::Define { table: partition.placeholder, definition };

@@ -145,7 +145,7 @@ impl Catalog {
         match event {
             Some(ClockEvent::Apart(ahead_ms)) => tracing::warn!(
                 ahead_s = seconds(ahead_ms),
-                "the system clock differs from the node's time; the node will adopt it if the difference persists for 10 s"
+                "the system clock differs from the node's time; the node will switch to the system time if the difference persists for 10 s"
             ),
             Some(ClockEvent::Together) => {
                 tracing::info!(
@@ -154,7 +154,7 @@ impl Catalog {
             }
             Some(ClockEvent::Stepped(by_ms)) => tracing::warn!(
                 by_s = seconds(by_ms),
-                "the node's time was stepped to match the system clock; existing TTLs are longer or shorter by the size of the step"
+                "the node's time jumped to match the system clock; existing keys will expire earlier or later by the same amount"
             ),
             _ => {}
         }

@@ -142,7 +142,7 @@ impl Catalog {
             tracing::error!(
                 table = name,
                 "a local table has the same name as a replicated table, and this node keeps using the \
-                 local one; export its rows, drop or clear it, and restart the node"
+                 local one; export the local table, drop or clear it, and restart the node"
             );
             return;
         }
@@ -162,7 +162,7 @@ impl Catalog {
             && let Some(Err(cause)) =
                 self.replica.change_schema(&SchemaChange::Drop { table: old.id() }).ready()
         {
-            tracing::warn!(table = new.name(), %cause, "could not delete the replaced local rows; they stay on disk until the node restarts");
+            tracing::warn!(table = new.name(), %cause, "could not delete the local rows that a replicated table has replaced; they stay on disk until the node restarts");
         }
     }
 
@@ -175,7 +175,7 @@ impl Catalog {
         let ops = vec![TableOp { table: own.id(), op: Op::Clear }];
         let commit = Commit { time_ms: self.store().now_ms(), checks: vec![check], ops, with_before: false };
         if let Some(Err(cause)) = self.replica.commit(&commit).ready() {
-            tracing::warn!(%cause, "could not delete the replaced local rows; they stay on disk until the node restarts");
+            tracing::warn!(%cause, "could not delete the local rows that a replicated table has replaced; they stay on disk until the node restarts");
         }
     }
 

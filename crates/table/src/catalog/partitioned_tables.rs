@@ -75,8 +75,8 @@ impl Catalog {
         let layout = of.partition_layout;
         let nodes = self.placer("").map_or(1, |placer| placer.all_nodes().len());
         match layout.copies {
-            1 if layout.in_ram => Some("one copy: a node that fails loses its share of the keys"),
-            1 => Some("one copy: a node's share of the keys cannot be used while it is down"),
+            1 if layout.in_ram => Some("one copy: if a node fails, the keys stored on it are lost"),
+            1 => Some("one copy: while a node is down, the keys stored on it are unavailable"),
             _ if nodes == 2 && layout.consistency == Consistency::Strong => {
                 Some("two nodes: losing one stops writes")
             }
@@ -240,7 +240,7 @@ impl Catalog {
     pub async fn drop_remains(&self, table: &str) {
         tracing::warn!(
             table,
-            "dropping leftover partitions of a table that is not partitioned; the node that created them has stopped"
+            "dropping unused partitions that were left behind when a node stopped during a table change"
         );
         self.drop_partitions(table).await;
     }

@@ -57,7 +57,7 @@ impl Catalog {
     ) -> Result<(), TableError> {
         self.check_placeable(name)?;
         if self.partitioned_table(name).is_some() {
-            let cause = "it is partitioned already; to merge its partitions, use T.PLACE table COPIES n (`Node::place_table` in Rust)";
+            let cause = "the table is partitioned already; to merge its partitions, use T.PLACE table COPIES n (in Rust, `Node::place_table`)";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let table = self.table(name)?.newest_handle();
@@ -67,7 +67,7 @@ impl Catalog {
         }
         if table.schema().storage() == Storage::DiscOnly {
             let cause = "replicated tables must use disc or ram storage; change the table's storage first with \
-                 T.STORAGE (`Catalog::change_table_storage` in Rust)";
+                 T.STORAGE (in Rust, `Catalog::change_table_storage`)";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let before = Arc::clone(&table.schema());
@@ -205,7 +205,7 @@ impl Catalog {
         let id = own.id();
         self.let_go(&own);
         if let Some(Err(cause)) = self.replica.change_schema(&SchemaChange::Drop { table: id }).ready() {
-            tracing::warn!(table = name, %cause, "could not delete the replaced local rows; they stay on disk until the node restarts");
+            tracing::warn!(table = name, %cause, "could not delete the local rows of a table that is now partitioned; they stay on disk until the node restarts");
         }
     }
 }

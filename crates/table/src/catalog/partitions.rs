@@ -26,9 +26,9 @@ use crate::schema::{AttributeType, Consistency, PARTITION, Placement, Schema, Sc
 use crate::table::Table;
 
 /// The error cause for operations that partitioned tables do not support.
-pub(crate) const NOT_IN_PARTITIONS: &str = "it is partitioned, so it does not support snapshots, searches in transactions, fetch, `dirty_` \
- operations, or changes to its schema, storage or copies. To merge its partitions, use T.PLACE NAME \
- COPIES N (`Node::place_table` in Rust)";
+pub(crate) const NOT_IN_PARTITIONS: &str = "the table is partitioned, so it does not support snapshots, searches in transactions, fetch, `dirty_` \
+ operations, or changes to its schema, storage or copies. To merge its partitions, use T.PLACE table \
+ COPIES n (in Rust, `Node::place_table`)";
 
 /// The number of hash slots, as in Redis Cluster.
 pub const SLOTS: u16 = 16_384;
@@ -280,7 +280,7 @@ impl Catalog {
         let Some(database) = database_number(name) else {
             return Err(bad(
                 "this operation partitions only db0 to db15, while they are empty; to create a partitioned \
-             table, use T.CREATE with PARTITIONS (`TableBuilder::partitioned` in Rust)"
+             table, use T.CREATE with PARTITIONS (in Rust, `TableBuilder::partitioned`)"
                     .to_owned(),
             ));
         };
@@ -293,18 +293,18 @@ impl Catalog {
         if copies == 0 || usize::from(copies) > nodes.len() {
             let (has, nodes) = (nodes.len(), nodes.join(", "));
             return Err(bad(format!(
-                "each partition needs 1 copy or more, up to one per node; the cluster has {has} nodes: {nodes}"
+                "the number of copies must be between 1 and the number of nodes; the cluster has {has} nodes: {nodes}"
             )));
         }
         let first = self.free_numbers(database, count).ok_or_else(|| {
             let used: usize = self.partitioned.load().values().map(|of| of.names.len()).sum();
             bad(format!(
-                "a database needs 1 partition or more, and all databases together can have {PARTITIONS_MAX}; {used} are in use"
+                "invalid number of partitions: a database needs at least 1, and all databases together can have at most {PARTITIONS_MAX}, of which {used} are in use"
             ))
         })?;
         let own = self.database(database).clone();
         if own.is_shared() {
-            let cause = "it is already replicated, explicitly or by the default_copies setting; partition a different database";
+            let cause = "the database is already replicated, explicitly or by the default_copies setting; partition a different database";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         if own.size() > 0 {
@@ -330,7 +330,8 @@ impl Catalog {
             match self.reserve_place(&aside("-partitions"), &located, false).await {
                 Err(TableError::TableExists(_)) if Instant::now() < until => sleep(LOOK_EVERY).await,
                 Err(TableError::TableExists(_)) => {
-                    let (table, cause) = (database.to_owned(), "another database is being partitioned");
+                    let (table, cause) =
+                        (database.to_owned(), "another database is being partitioned; retry later");
                     return Err(TableError::Unsupported { table, cause });
                 }
                 answer => return answer,
@@ -376,7 +377,7 @@ impl Catalog {
     pub(super) fn is_divided(&self, name: &str, group: u32) -> Option<TableError> {
         let cause = match database_number(name) {
             Some(_) => {
-                "it is partitioned, and its numbers of partitions and copies are fixed; select the database and use commands on its keys"
+                "the database is partitioned, so its partitions and copies cannot be changed and it cannot be used as a table; SELECT it and use key commands such as GET and SET"
             }
             None => NOT_IN_PARTITIONS,
         };

@@ -88,7 +88,7 @@ impl Catalog {
     pub(super) fn placer(&self, table: &str) -> Result<Arc<dyn Placer>, TableError> {
         self.placer.get().and_then(Weak::upgrade).ok_or_else(|| {
             let cause =
-                "this node is not in a cluster; start it with --cluster (`NodeBuilder::cluster` in Rust), or create the table without copies";
+                "this node is not in a cluster; start it with --cluster (in Rust, `NodeBuilder::cluster`), or create the table without copies";
             TableError::Unsupported { table: table.to_owned(), cause }
         })
     }
@@ -196,7 +196,7 @@ impl Catalog {
         let own = self.database(database).clone();
         let name = own.name();
         if own.is_shared() {
-            let cause = "it is already replicated, explicitly or by the default_copies setting; use a different database";
+            let cause = "the database is already replicated, explicitly or by the default_copies setting; use a different database";
             return Err(TableError::Unsupported { table: name, cause });
         }
         let schema = own.schema().alter().placement(Placement::All).build()?;

@@ -128,11 +128,11 @@ impl Catalog {
         listed.begin()?;
         let own = &own.newest_handle();
         own.check_exists()?;
-        own.check_own("another change has just replicated it; retry")?;
+        own.check_own("another request has just replicated the table; retry")?;
         let storage = if own.is_database() { Storage::Disc } else { own.schema().storage() };
         if storage == Storage::DiscOnly {
             let cause = "replicated tables must use disc or ram storage; change the table's storage first with \
-                 T.STORAGE (`Catalog::change_table_storage` in Rust)";
+                 T.STORAGE (in Rust, `Catalog::change_table_storage`)";
             return Err(TableError::Unsupported { table: own.name(), cause });
         }
         let schema = own.schema().alter().placement(placement).storage(storage);
@@ -289,7 +289,7 @@ impl Catalog {
     pub(super) fn main_group(&self, table: &str) -> Result<Arc<dyn Group>, TableError> {
         self.groups.load().first().cloned().ok_or_else(|| {
             let cause =
-                "this node is not in a cluster; start it with --cluster (`NodeBuilder::cluster` in Rust), or create the table without copies";
+                "this node is not in a cluster; start it with --cluster (in Rust, `NodeBuilder::cluster`), or create the table without copies";
             TableError::Unsupported { table: table.to_owned(), cause }
         })
     }
@@ -325,7 +325,8 @@ impl Catalog {
         by_all: bool,
     ) -> Result<BulkLoad<'c>, TableError> {
         let Some(group) = place.here else {
-            let cause = "the rows are on this node, so the placement must include this node";
+            let cause =
+                "the table's rows are on this node, so this node must be one of those that get a copy";
             return Err(TableError::Unsupported { table: schema.name().to_owned(), cause });
         };
         let name = self.reserve_place(schema.name(), &Located::new(&schema, place.number), by_all).await?;

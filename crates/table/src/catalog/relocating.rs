@@ -52,7 +52,7 @@ impl CopyChange {
             Self::Move { from, to } => (Some(from), Some(to)),
         };
         if let Some(new) = new.as_ref().filter(|new| nodes.contains(new)) {
-            return Err(format!("node {new:?} has a copy already"));
+            return Err(format!("node {new:?} already has a copy"));
         }
         if let Some(gone) = gone {
             let place = place(&nodes, &gone)?;
@@ -60,7 +60,7 @@ impl CopyChange {
         }
         nodes.extend(new);
         if nodes.is_empty() {
-            Err("it is the last copy; drop the table instead".to_owned())
+            Err("cannot remove the last copy; drop the table instead".to_owned())
         } else {
             Ok(nodes)
         }
@@ -81,7 +81,7 @@ impl Catalog {
         }
         let table = self.table(name)?;
         let Some(holders) = self.holders(&table) else {
-            let cause = "it exists only on this node; replicate it first with T.PLACE table COPIES n (`Node::place_table` in Rust)";
+            let cause = "the table exists only on this node; replicate it first with T.PLACE table COPIES n (in Rust, `Node::place_table`)";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         };
         // Use the committed placement, since the actual replicas may be ahead of it or behind it.
@@ -143,7 +143,7 @@ impl Catalog {
             return Ok(());
         }
         if place.here.is_none() && !is_kept_alike {
-            let cause = "change the storage on a node that has a copy";
+            let cause = "the storage can be changed only on a node that has a copy of the table";
             return Err(TableError::Unsupported { table: name, cause });
         }
         if place.here.is_none() {

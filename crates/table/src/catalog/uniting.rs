@@ -30,7 +30,7 @@ impl Catalog {
         }
         let table = self.table_anywhere(name)?.newest_handle();
         if table.schema().is_eventual() {
-            let cause = "the partitions of an eventual table cannot be merged; export it, and import it into a new table";
+            let cause = "the partitions of an eventually consistent table cannot be merged; export it, and import it into a new table";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let schema = table.schema().unpartitioned()?.alter().storage(table.schema().storage());

@@ -114,7 +114,7 @@ impl Condition {
         };
         *left = left.checked_sub(nodes).ok_or_else(|| {
             TableError::BadQuery(format!(
-                "it has more than {MAX_NODES} conditions and values of \"in\"; split it into several queries"
+                "the query has more than {MAX_NODES} conditions (each value in an \"in\" list counts as one); split it into several queries"
             ))
         })?;
         match self {
@@ -128,7 +128,7 @@ impl Condition {
 }
 
 pub(crate) fn too_deep() -> TableError {
-    TableError::BadQuery(format!("it is nested deeper than {MAX_NESTING} levels; flatten it"))
+    TableError::BadQuery(format!("the query is nested deeper than {MAX_NESTING} levels; flatten it"))
 }
 
 #[cfg(test)]

@@ -60,7 +60,7 @@ fn members<'j>(raw: &'j RawValue, what: &str) -> Result<Vec<(String, &'j RawValu
     let mut names: Vec<&str> = members.iter().map(|(name, _)| name.as_str()).collect();
     names.sort_unstable();
     match names.windows(2).find(|pair| pair.first() == pair.last()).and_then(|pair| pair.first()) {
-        Some(twice) => Err(bad(format!("{twice:?} is given twice in {what}; join the two with \"$and\""))),
+        Some(twice) => Err(bad(format!("{twice:?} is given twice in {what}; to apply both, use \"$and\""))),
         None => Ok(members),
     }
 }
@@ -103,14 +103,14 @@ fn tests(name: &str, raw: &RawValue, schema: &Schema, all: &mut Vec<Condition>) 
             schema.name()
         )));
     };
-    let what = format!("the test of attribute {name:?}");
+    let what = format!("the condition on attribute {name:?}");
     if !raw.get().starts_with('{') {
         all.push(Condition::On(place, Test::Eq(value(raw, &what)?)));
         return Ok(());
     }
     let members = members(raw, &what)?;
     match members.as_slice() {
-        [] => Err(bad(format!("{what} is empty; for the empty map write {{\"==\":{{}}}}"))),
+        [] => Err(bad(format!("{what} is empty; to match an empty map, write {{\"==\":{{}}}}"))),
         // A tagged value such as {"$atom":"ok"}.
         [(tag, _)] if tag.starts_with('$') => {
             all.push(Condition::On(place, Test::Eq(value(raw, &what)?)));
@@ -133,7 +133,7 @@ fn test(operator: &str, raw: &RawValue, what: &str) -> Result<Test, TableError> 
     }
     let operand = value(raw, what)?;
     let wrong = |wanted: &str, found: &Term| {
-        bad(format!("{operator:?} in {what} takes {wanted}, found {}", shortened(found.view())))
+        bad(format!("{operator:?} in {what} requires {wanted}, found {}", shortened(found.view())))
     };
     Ok(match (operator, operand) {
         ("==", term) => Test::Eq(term),

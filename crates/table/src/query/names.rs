@@ -83,7 +83,7 @@ impl Names {
         names.dedup();
         match names.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             Some([(_, one), (_, other)]) => Err(TableError::BadQuery(format!(
-                "the tests of {one:?} and {other:?} were built for different schemas; build them from the same table"
+                "the conditions on {one:?} and {other:?} were built for different schemas; build both from the same table"
             ))),
             _ => Ok(Self(names)),
         }

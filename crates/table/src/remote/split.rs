@@ -29,7 +29,7 @@ pub(crate) async fn join_writes(parts: Vec<Answering<Reply>>) -> Result<i64, Tab
         None => Ok(sum),
         Some(error) if !is_any_applied || matches!(error, TableError::OutcomeUnknown(_)) => Err(error),
         Some(error) => {
-            let cause = format!("the write was applied only in part; another partition failed with: {error}");
+            let cause = format!("the write succeeded in some partitions, but failed in another: {error}");
             Err(StoreError::OutcomeUnknown(cause).into())
         }
     }

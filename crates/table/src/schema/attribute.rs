@@ -158,7 +158,7 @@ pub fn parse_attributes(text: &str) -> Result<Vec<Attribute>, TableError> {
         };
         if name.is_empty() {
             return Err(TableError::BadSchema(format!(
-                "an attribute of {text:?} has no name; write name or name:type, separated by commas"
+                "the attribute list {text:?} has an entry without a name; write name or name:type, separated by commas"
             )));
         }
         Ok(Attribute::new(name, takes))

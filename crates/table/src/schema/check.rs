@@ -31,12 +31,14 @@ impl Schema {
         let (expected, found) = (self.arity(), record.arity());
         if expected != found {
             let names = self.attribute_names().join(", ");
-            return Err(self.refuse(format!("it has {found} attributes instead of {expected} ({names})")));
+            return Err(
+                self.refuse(format!("the record has {found} attributes instead of {expected} ({names})"))
+            );
         }
         let (mut terms, mut key) = (record.iter(), TermRef::NIL);
         for (place, attribute) in self.attributes().iter().enumerate() {
             let Some(term) = terms.next() else {
-                return Err(self.refuse(format!("its attribute {:?} cannot be read", attribute.name())));
+                return Err(self.refuse(format!("attribute {:?} cannot be decoded", attribute.name())));
             };
             if place == 0 {
                 key = term;
@@ -106,7 +108,11 @@ impl Schema {
     fn refuse_attribute(&self, attribute: &Attribute, key: bool, term: TermRef<'_>) -> TableError {
         let takes = attribute.attribute_type();
         let (role, name) = (if key { "the key" } else { "attribute" }, attribute.name());
-        self.refuse(format!("{role} {name:?} takes {takes}, found {} {}", term.kind(), shortened(term)))
+        self.refuse(format!(
+            "{role} {name:?} must be of type {takes}, found {} {}",
+            term.kind(),
+            shortened(term)
+        ))
     }
 
     fn refuse(&self, cause: String) -> TableError {
@@ -179,7 +185,8 @@ mod tests {
     #[test]
     fn only_the_key_must_not_be_nil() {
         assert!(
-            refusal(&[Term::nil(), Term::from("a")]).contains("the key \"id\" takes int, found atom nil")
+            refusal(&[Term::nil(), Term::from("a")])
+                .contains("the key \"id\" must be of type int, found atom nil")
         );
         let any = Schema::builder("t").build().unwrap();
         assert_eq!(any.check_key(&Term::nil()), Ok(()));

@@ -157,7 +157,7 @@ impl FromStr for Placement {
             _ if text.eq_ignore_ascii_case("all") => Ok(Self::All),
             _ => parse_nodes(text).ok_or_else(|| {
                 TableError::BadSchema(format!(
-                    "unknown copies {text:?}; use all (every node of the cluster), a number of nodes, \
+                    "invalid value {text:?} for copies; use all (every node of the cluster), a number of nodes, \
                      node names such as n1,n2, or local (only this node)"
                 ))
             }),

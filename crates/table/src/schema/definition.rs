@@ -100,7 +100,7 @@ fn check_attributes(definition: &Definition) -> Result<(), TableError> {
     let attributes = &definition.attributes;
     if !(1..=MAX_ARITY).contains(&attributes.len()) {
         let count = attributes.len();
-        let cause = format!("it has {count} attributes; give it 1 to {MAX_ARITY}, the key first");
+        let cause = format!("{count} attributes were given, but a table must have 1 to {MAX_ARITY}");
         return Err(bad(definition, cause));
     }
     for (place, attribute) in attributes.iter().enumerate() {
@@ -131,11 +131,11 @@ fn check_indexes(definition: &Definition) -> Result<(), TableError> {
         };
         let name = attribute.name();
         if place == 0 {
-            let cause = format!("{name:?} is the key and needs no index; leave it out");
+            let cause = format!("{name:?} is the key and needs no index; remove it from the indexes");
             return Err(bad(definition, cause));
         }
         if at > 0 && definition.indexes.get(at - 1) == Some(&place) {
-            return Err(bad(definition, format!("two indexes on {name:?}; one is enough")));
+            return Err(bad(definition, format!("two indexes are defined on {name:?}; remove one")));
         }
     }
     Ok(())
@@ -150,7 +150,7 @@ fn check_bounds(definition: &Definition) -> Result<(), TableError> {
     let evicting = bounds[1..].iter().find(|(_, bound)| bound.is_some());
     if let (Storage::DiscOnly, Some((name, _))) = (definition.storage, evicting) {
         let cause = "disk-only rows are not evicted; remove the limit, set a ttl_ms, or use storage disc";
-        return Err(bad(definition, format!("{name} with storage disc_only: {cause}")));
+        return Err(bad(definition, format!("cannot use {name} with storage disc_only: {cause}")));
     }
     for (name, bound) in bounds {
         if bound == Some(0) {
@@ -195,7 +195,9 @@ fn check_partitions(definition: &Definition) -> Result<(), TableError> {
         (count, _) if count > MAX_PARTITIONS => format!("a table can have 1 to {MAX_PARTITIONS} partitions"),
         (_, Placement::Count(_)) => return Ok(()),
         (_, other) => {
-            format!("a partitioned table cannot have copies {other}; give a number of copies per partition")
+            format!(
+                "copies {other} is not valid for a partitioned table; give a number of copies per partition"
+            )
         }
     };
     Err(bad(definition, refused))

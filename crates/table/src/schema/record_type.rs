@@ -150,7 +150,8 @@ impl Schema {
         let Some(record_type) = self.record_type() else { return Ok(record) };
         let recoded =
             (record_type.recode)(record.as_ref(), record_type.order.as_deref()).map_err(|error| {
-                let cause = format!("it is not a valid `{}`: {}", record_type.name, self.explain(&error));
+                let cause =
+                    format!("the record is not a valid `{}`: {}", record_type.name, self.explain(&error));
                 TableError::BadRecord { table: self.name().to_owned(), cause }
             })?;
         if recoded != record {

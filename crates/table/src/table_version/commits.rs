@@ -54,8 +54,7 @@ impl TableVersion {
 
     fn submit_prepared_now(&self, schema_epoch: u64, op: &Op<'_>) -> Answer {
         if !self.replica.answers_at_once() {
-            let cause =
-                "it is replicated, so writes must wait for a quorum; use the operation without `dirty_`";
+            let cause = "`dirty_` writes cannot wait for a quorum, which a replicated table requires; use the async method without the `dirty_` prefix";
             return Err(TableError::Unsupported { table: self.name(), cause });
         }
         let given = Precondition::of_epoch(schema_epoch);
@@ -179,8 +178,8 @@ impl TableVersion {
             StoreError::CrossGroup(_) => TableError::CrossGroup(self.name()),
             StoreError::Eventual(_) => TableError::eventual(&self.name()),
             StoreError::Unmergeable(_) => {
-                let cause = "it is eventually consistent, and concurrent writes to lists, sorted sets and streams do \
-                 not merge; keep them in a database with consistency strong";
+                let cause = "an eventually consistent database cannot merge concurrent writes to lists, sorted sets \
+                 or streams; keep them in a database with consistency strong";
                 TableError::Unsupported { table: self.name(), cause }
             }
             StoreError::KeyTooLong { bytes, limit, .. } => {

@@ -54,8 +54,8 @@ impl Slot {
                 for inner in pairs.iter().flat_map(|(key, value)| [key, value]) {
                     if !matches!(Self::of(inner, depth + 1)?, Self::Is(_)) {
                         return Err(TableError::BadQuery(
-                            "'_' and variables cannot appear inside a map of a pattern; match the map \
-                             with '_' and test it after reading"
+                            "'_' and variables cannot appear inside a map in a pattern; match the whole map \
+                             with '_' and filter the results afterwards"
                                 .to_owned(),
                         ));
                     }
@@ -70,7 +70,7 @@ impl Slot {
     pub(super) fn count(&self, depth: usize, left: &mut usize) -> Result<(), TableError> {
         *left = left.checked_sub(1).filter(|_| depth <= MAX_DEPTH).ok_or_else(|| {
             TableError::BadQuery(format!(
-                "a pattern has at most {MAX_NODES} slots on {MAX_DEPTH} levels; use a smaller pattern"
+                "the pattern has more than {MAX_NODES} elements or is nested deeper than {MAX_DEPTH} levels; use a smaller pattern"
             ))
         })?;
         match self {
@@ -129,7 +129,7 @@ fn special(name: &str) -> Result<Option<Slot>, TableError> {
         Some(digits) if !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()) => {
             let variable = digits.parse().map_err(|_| {
                 TableError::BadQuery(format!(
-                    "the variable '{name}' is too high; variables are '$0' to '$65535'"
+                    "the pattern variable '{name}' is out of range; use '$0' to '$65535'"
                 ))
             })?;
             Ok(Some(Slot::Var(variable)))
