@@ -53,13 +53,13 @@ pub enum BackupError {
     #[error("backup {0} already exists; choose another name")]
     Exists(String),
     /// No backup with this name exists.
-    #[error("there is no backup {0}; list the backups to see their names")]
+    #[error("there is no backup named {0}; list the backups to see their names")]
     Missing(String),
     /// Another backup or restore is in progress.
     #[error("{0} is in progress; wait for it to finish")]
     Busy(String),
     /// The node has no backup directory.
-    #[error("this node has no backup directory; start it with a data directory or with backup_dir")]
+    #[error("this node has no backup directory; start it with a data directory, or set backup_dir")]
     NoDirectory,
     /// The node cannot perform the operation.
     #[error("{0}")]
@@ -73,7 +73,9 @@ pub enum BackupError {
         table: String,
     },
     /// The backup's records do not fit the existing table.
-    #[error("the backup's records do not fit table {table:?}: {cause}; restore it with recreate, or skip it")]
+    #[error(
+        "the backup's records do not fit table {table:?}: {cause}; restore the table in mode recreate, or skip it"
+    )]
     Misfit {
         /// The table.
         table: String,
@@ -81,7 +83,7 @@ pub enum BackupError {
         cause: String,
     },
     /// A restore stopped partway. Earlier tables are restored, and later tables are unchanged.
-    #[error("the restore stopped in table {table:?}: {cause}; already restored: {}; {}", list(.done), state(.sealed))]
+    #[error("the restore failed at table {table:?}: {cause}; tables already restored: {}; {}", list(.done), state(.sealed))]
     Incomplete {
         /// The table.
         table: String,
@@ -113,9 +115,9 @@ fn in_table(table: &Option<String>) -> String {
 
 fn state(sealed: &bool) -> &'static str {
     if *sealed {
-        "the table rejects writes until it is restored again; for a local table, a node with a data directory does that at its next start"
+        "the failed table rejects writes until it is restored again (a node with a data directory does this at its next start if the table is local)"
     } else {
-        "the table is unchanged"
+        "the failed table is unchanged"
     }
 }
 

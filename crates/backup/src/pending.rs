@@ -76,7 +76,7 @@ impl Pending {
         let file = self.disc.open(PENDING_FILE).map_err(failed())?;
         let corrupt = |what: &str| crate::reader::corrupt(PENDING_FILE, None, 0, what);
         if file.len().map_err(failed())? > BYTES_MAX {
-            return Err(corrupt("it is too large to be a pending restore marker"));
+            return Err(corrupt("the file is too large to describe a scheduled restore"));
         }
         let mut bytes = Vec::new();
         crate::backup_directory::Source::new(file).read_to_end(&mut bytes).map_err(failed())?;
@@ -86,7 +86,7 @@ impl Pending {
                 let (file, found) = (PENDING_FILE.to_owned(), note.format);
                 Err(BackupError::UnknownFormat { file, found, known: FORMAT })
             }
-            Err(cause) => Err(corrupt(&format!("it is not a valid pending restore marker: {cause}"))),
+            Err(cause) => Err(corrupt(&format!("the file does not describe a scheduled restore: {cause}"))),
         }
     }
 

@@ -66,7 +66,8 @@ impl<R: Read> BackupReader<R> {
         let bad = |what: &str| corrupt(name, None, 0, what);
         let mut fixed = [0; HEADER];
         read_exact(&mut input, name, 0, None, &mut fixed)?;
-        let known = Fixed::decode(&fixed).ok_or_else(|| bad("it does not start with a backup header"))?;
+        let known =
+            Fixed::decode(&fixed).ok_or_else(|| bad("the file does not start with a backup header"))?;
         if known.format > BACKUP_FORMAT {
             return Err(BackupError::UnknownFormat {
                 file: name.to_owned(),
@@ -75,7 +76,7 @@ impl<R: Read> BackupReader<R> {
             });
         }
         if known.meta_len > META_MAX {
-            return Err(bad("its header declares an impossible length"));
+            return Err(bad("the header declares an invalid length"));
         }
         let mut meta = Vec::new();
         read_up_to(&mut input, name, u64::from(known.meta_len), &mut meta)?;
@@ -84,9 +85,9 @@ impl<R: Read> BackupReader<R> {
         }
         let salt = crc32c::crc32c_append(crc32c::crc32c(&fixed[..HEADER - 4]), &meta);
         if salt != known.checksum {
-            return Err(bad("its header fails its checksum"));
+            return Err(bad("the header's checksum does not match"));
         }
-        let parsed = serde_json::from_slice(&meta).map_err(|_| bad("its header cannot be decoded"))?;
+        let parsed = serde_json::from_slice(&meta).map_err(|_| bad("the header cannot be decoded"))?;
         let header =
             BackupHeader { clock: known.clock, created_ms: known.created_ms, id: known.id, meta: parsed };
         Ok(Self {
@@ -171,7 +172,7 @@ impl<R: Read> BackupReader<R> {
                 Ok(Some(Part::TableEnd { rows: totals.rows }))
             }
             (BlockKind::End, None) => self.end(begin, &raw).map(|()| None),
-            _ => bad(self, "a block of an unexpected type"),
+            _ => bad(self, "a block has an unexpected type"),
         }
     }
 
@@ -201,7 +202,7 @@ impl<R: Read> BackupReader<R> {
             return Err(self.corrupt(begin, "the file is cut off, or the block's length is wrong"));
         }
         let header = BlockHeader::decode(&fixed, &self.stored, self.salt)
-            .ok_or_else(|| self.corrupt(begin, "a block fails its checksum"))?;
+            .ok_or_else(|| self.corrupt(begin, "a block's checksum does not match"))?;
         if header.number != self.number {
             return Err(self.corrupt(begin, "a block is out of sequence"));
         }
@@ -213,7 +214,7 @@ impl<R: Read> BackupReader<R> {
             raw.filter(|raw| raw.len() == raw_len)
                 .ok_or_else(|| self.corrupt(begin, "a block cannot be decompressed"))?
         } else {
-            return Err(self.corrupt(begin, "a block declares an impossible length"));
+            return Err(self.corrupt(begin, "a block declares an invalid length"));
         };
         self.offset += BLOCK_HEADER as u64 + announced;
         self.number = self.number.wrapping_add(1);

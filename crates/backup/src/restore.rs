@@ -214,7 +214,7 @@ fn decide(catalog: &Catalog, table: &BackedTable, plan: &RestorePlan) -> Result<
     let present = catalog.table_as_whole(table.name()).ok();
     match present {
         Some(present) if present.is_database() != table.database => {
-            misfit("one is a numbered database and the other is not")
+            misfit("a numbered database (db0…db15) and a user table cannot replace each other")
         }
         Some(present)
             if mode != Mode::Recreate
@@ -229,7 +229,7 @@ fn decide(catalog: &Catalog, table: &BackedTable, plan: &RestorePlan) -> Result<
             let schema = present.schema().as_ref().clone();
             if schema.kind() != table.schema.kind() {
                 return misfit(&format!(
-                    "the table is a {:?}, but the backup has a {:?}",
+                    "the existing table is of kind {:?}, but the one in the backup is of kind {:?}",
                     schema.kind(),
                     table.schema.kind()
                 ));
@@ -239,7 +239,7 @@ fn decide(catalog: &Catalog, table: &BackedTable, plan: &RestorePlan) -> Result<
         _ if table.database => misfit("there is no such numbered database"),
         present => {
             if !catalog.has_place_for(table.schema.storage()) {
-                return misfit("it is stored on disk, but this node has no data directory");
+                return misfit("the table needs disk storage, but this node has no data directory");
             }
             Ok(Action::Aside { replaces: present.is_some() })
         }
@@ -255,7 +255,7 @@ pub(crate) fn check_own(catalog: &Catalog, tables: &[String], plan: &RestorePlan
     };
     tables.iter().find(is_shared).map_or(Ok(()), |name| {
         let cause = format!(
-            "table {name:?} belongs to the cluster and cannot be restored at the next start; restore it \
+            "table {name:?} is replicated and cannot be restored at the next start; restore it \
              while the nodes are running, or select other tables"
         );
         Err(BackupError::Unsupported(cause))

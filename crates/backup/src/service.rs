@@ -293,7 +293,7 @@ impl Backups {
                 if reader.header().id == note.id {
                     return Ok(reader);
                 }
-                let cause = format!("{} is not the backup that was to be restored", note.file.display());
+                let cause = format!("{} was replaced after its restore was scheduled", note.file.display());
                 Err(BackupError::Unsupported(cause))
             };
             let restored = restore_noting(&own.catalog, open, &note.plan, &turn.progress, &Unnoted).await?;

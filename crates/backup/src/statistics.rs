@@ -33,11 +33,13 @@ pub struct BackupReport {
 pub(crate) fn partial_cause(BackupReport { name, left_out, .. }: &BackupReport) -> String {
     if left_out.is_empty() {
         return format!(
-            "{name} may lack the cluster's tables, because this node has not caught up with the cluster"
+            "backup {name} may lack replicated tables, because this node has not caught up with the cluster"
         );
     }
     let tables = left_out.join(", ");
-    format!("{name} lacks {tables}: this node has no copy, or a partition is unreachable")
+    format!(
+        "backup {name} lacks {tables}: this node has no copy of these tables, or a partition is unreachable"
+    )
 }
 
 /// Counters since startup.

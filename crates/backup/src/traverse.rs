@@ -164,7 +164,9 @@ fn rewritten(
         return match answers.pop() {
             Some(Rewritten::AsItIs) => Ok(vec![row.clone()]),
             Some(Rewritten::Gone) | None => Ok(Vec::new()),
-            Some(Rewritten::Becomes(_)) => Err(misfit("db0…db15 hold values, not records".to_owned())),
+            Some(Rewritten::Becomes(_)) => {
+                Err(misfit("values of db0…db15 cannot be replaced by records".to_owned()))
+            }
         };
     }
     let mut kept: Vec<(Vec<u8>, Vec<Vec<u8>>)> = Vec::new();

@@ -103,7 +103,7 @@ impl<W: Write> BackupWriter<W> {
         self.entry = row_image::encode(row, std::mem::take(&mut self.entry))?;
         let length = u32::try_from(self.entry.len()).ok().filter(|_| self.entry.len() <= ENTRY_MAX);
         let Some(length) = length.filter(|_| self.table.is_some()) else {
-            let cause = "a row is larger than 1 GiB or is outside of a table";
+            let cause = "a row is larger than 1 GiB or was added before any table was started";
             return Err(self.refuse(io::Error::new(io::ErrorKind::InvalidInput, cause)));
         };
         if !self.block.is_empty() && self.block.len() + self.entry.len() > BLOCK_BYTES {

@@ -72,8 +72,9 @@ pub(super) fn read<R: BufRead>(
             rows.split_by(delimiter);
             if columns(&rows.row, schema, &options.ignored_columns).is_ok() {
                 let below = rows.row.line;
-                let cause =
-                    format!("this line is a title; the header is on line {below}: remove the lines above it");
+                let cause = format!(
+                    "this line is a title, and the CSV header is on line {below}; remove the lines above the header"
+                );
                 return Err(BackupError::Line { line, cause });
             }
         }
@@ -135,7 +136,7 @@ fn columns(row: &Row, schema: &Schema, ignored: &[String]) -> Result<Vec<Column>
             }
         };
         if columns.contains(&column) && !matches!(column, Column::Ignored | Column::Unnamed) {
-            return Err(format!("the column {shown:?} appears twice"));
+            return Err(format!("the column {shown:?} appears twice in the header"));
         }
         columns.push(column);
     }
@@ -155,7 +156,7 @@ fn columns(row: &Row, schema: &Schema, ignored: &[String]) -> Result<Vec<Column>
         ));
     }
     if !columns.contains(&Column::Attribute(0)) {
-        return Err(format!("the key {:?} is not among the columns", schema.attribute_names()[0]));
+        return Err(format!("the header has no column for the key {:?}", schema.attribute_names()[0]));
     }
     Ok(columns)
 }

@@ -55,7 +55,9 @@ fn take_term(term: &Term) -> Result<Option<Expiry>, String> {
 }
 
 fn refusal(found: &str) -> String {
-    format!("{EXPIRES_AT} is {found}; use milliseconds since the epoch or \"never\", or omit it")
+    format!(
+        "{EXPIRES_AT} has the invalid value {found}; use milliseconds since the epoch or \"never\", or omit it"
+    )
 }
 
 /// Parses a JSON line into a record and its expiry, if present.

@@ -42,7 +42,7 @@ impl FromStr for DecimalMark {
         match text {
             "." => Ok(Self::Point),
             "," => Ok(Self::Comma),
-            _ => Err(BackupError::Unsupported(format!("the decimal mark must be . or , but is {text:?}"))),
+            _ => Err(BackupError::Unsupported(format!("invalid decimal mark {text:?}; use \".\" or \",\""))),
         }
     }
 }
@@ -82,7 +82,7 @@ impl Number {
         };
         let mark = decimal_mark(digits, format).ok_or_else(|| {
             format!(
-                "the mark in {text:?} could be a thousands separator or a decimal mark; specify the decimal mark: --decimal . or --decimal ,"
+                "the number {text:?} is ambiguous: its point or comma could be a thousands separator or a decimal mark; specify the decimal mark with --decimal . or --decimal ,"
             )
         })?;
         let (whole, fraction) = mark.and_then(|mark| digits.split_once(mark)).unwrap_or((digits, ""));

@@ -166,7 +166,7 @@ impl<R: BufRead> Objects<R> {
                 return Ok(());
             }
             if self.text.len() > TEXT_BYTES_MAX {
-                let cause = format!("it is longer than {TEXT_BYTES_MAX} bytes");
+                let cause = format!("the record is longer than {TEXT_BYTES_MAX} bytes");
                 return Err(BackupError::Line { line: self.begins_at, cause });
             }
             if nesting.depth > 0 && self.text.len() >= 2 * checked_at {

@@ -136,7 +136,7 @@ impl<R: BufRead> Table<R> {
             let text = self.rows.row.fields().nth(number - 1).unwrap_or_default();
             let shown = String::from_utf8_lossy(text.get(..40).unwrap_or(text));
             return Err(format!(
-                "the quote that opens field {number} ({shown:?}) is not closed at the end of a field; put \
+                "field {number} ({shown:?}) starts with a quote but does not end with one; put \
                  the whole value in quotes, and double any quotes inside it"
             ));
         }
@@ -174,7 +174,7 @@ impl<R: BufRead> Table<R> {
             }
         }
         if count < self.columns.len() {
-            return Err(format!("it has fewer fields than the header: {count}, not {}", self.columns.len()));
+            return Err(format!("the row has {count} fields, but the header has {}", self.columns.len()));
         }
         let record = Record::new(&terms).map_err(|cause| cause.to_string())?;
         Ok((schema.admit(record).map_err(|cause| cause.to_string())?, expiry))

@@ -184,7 +184,8 @@ impl<R: BufRead> Rows<R> {
                 self.row.begin(self.number);
             }
             if self.line.len().max(self.row.text.len()) > TEXT_BYTES_MAX {
-                let cause = format!("the row is longer than {TEXT_BYTES_MAX} bytes; is a quote not closed?");
+                let cause =
+                    format!("the row is longer than {TEXT_BYTES_MAX} bytes; check for an unclosed quote");
                 return refuse(self.row.line, cause);
             }
             is_open = !self.row.take(&self.line, self.style);
