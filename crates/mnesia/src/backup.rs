@@ -135,15 +135,15 @@ impl<R: Read> Backup<R> {
     fn read_heading(&mut self) -> Result<()> {
         let no_backup = |what: &str| MnesiaError::NotBackup(what.to_owned());
         if !self.read()? {
-            return Err(no_backup("it is an empty log"));
+            return Err(no_backup("it is an empty Erlang disk_log"));
         }
-        let other = |_| no_backup("it is a different kind of log");
+        let other = |_| no_backup("it is another kind of Erlang disk_log");
         let unpacked = unpack(&self.item, LIMITS).map_err(other)?;
         let mut reader = Reader::new(&unpacked.body, LIMITS);
         let arity = reader.tuple().map_err(other)?;
         let kind = [reader.atom().map_err(other)?, reader.atom().map_err(other)?];
         if arity < 3 || kind.each_ref().map(|name| name.as_str()) != ["log_header", "backup_log"] {
-            return Err(no_backup("it is a different kind of log"));
+            return Err(no_backup("it is another kind of Erlang disk_log"));
         }
         // An Erlang string is a list of characters.
         let version = reader.term().map_err(other)?;
@@ -153,7 +153,7 @@ impl<R: Read> Backup<R> {
         if VERSIONS.iter().any(is_known) {
             return Ok(());
         }
-        Err(no_backup(&format!("its format is not one of {}", VERSIONS.join(", "))))
+        Err(no_backup(&format!("its format version is not one of {}", VERSIONS.join(", "))))
     }
 
     /// Reads the current item if it is a table definition. Returns `false` if it is the first record instead.

@@ -59,7 +59,7 @@ pub(crate) fn read(
                 continue;
             }
             Err(Error::Foreign { what, .. }) => what.to_string(),
-            Err(Error::TooDeep) => "a term nested too deep".to_owned(),
+            Err(Error::TooDeep) => "a term that is nested too deeply".to_owned(),
             Err(cause @ Error::TooLarge { .. }) => cause.to_string(),
             Err(cause) => return Err(cause.to_string()),
         };

@@ -58,7 +58,7 @@ impl Definition {
     pub fn decode(name: &str, properties: &[u8]) -> Result<Self, String> {
         let limits = Limits::default();
         let properties = Reader::new(properties, limits).elements();
-        let invalid = |cause| format!("the properties of table {name:?}: {cause}");
+        let invalid = |cause| format!("cannot decode the properties of table {name:?}: {cause}");
         Self::read(name, &properties.map_err(invalid)?, limits)
     }
 
@@ -72,9 +72,10 @@ impl Definition {
         let mut positions = Vec::new();
         for property in properties {
             let mut reader = Reader::new(property, limits);
-            let invalid = |cause: mnemon_etf::Error| format!("a property of table {name:?}: {cause}");
+            let invalid =
+                |cause: mnemon_etf::Error| format!("cannot decode a property of table {name:?}: {cause}");
             if reader.tuple().map_err(invalid)? != 2 {
-                return Err(format!("a property of table {name:?} is not a pair"));
+                return Err(format!("a property of table {name:?} is not a key-value tuple"));
             }
             let key = reader.atom().map_err(invalid)?;
             match reader.term() {
@@ -138,8 +139,9 @@ impl Definition {
             // Any other `*_copies` property lists the nodes that use a storage plug-in.
             (_, Term::List(_)) if key.ends_with("_copies") => {
                 copies.disc |= !copies.ram;
-                self.unsupported
-                    .push(format!("{key}: a storage plug-in; the table is stored in RAM and on disk"));
+                self.unsupported.push(format!(
+                    "{key}: storage plug-ins are not supported; the table is stored in RAM and on disk"
+                ));
             }
             _ => self.add_unsupported(key),
         }
@@ -150,8 +152,10 @@ impl Definition {
         self.unsupported.push(match key {
             "snmp" => "snmp: Mnemon has no SNMP access".to_owned(),
             "user_properties" => "user_properties: Mnemon tables have no user properties".to_owned(),
-            "storage_properties" => "storage_properties: options of ETS and Dets".to_owned(),
-            _ => format!("{key}: an unknown property"),
+            "storage_properties" => {
+                "storage_properties: ETS and Dets options do not apply to Mnemon".to_owned()
+            }
+            _ => format!("{key}: Mnemon does not know this table property"),
         });
     }
 
@@ -182,7 +186,8 @@ impl Definition {
             _ => {
                 let count = value("n_fragments").and_then(Term::as_int).unwrap_or(1);
                 self.fragments = count;
-                self.unsupported.push(format!("frag_properties: its {count} fragments become one table"));
+                self.unsupported
+                    .push(format!("frag_properties: the table's {count} fragments become one table"));
             }
         }
     }
@@ -195,7 +200,7 @@ impl Definition {
             _ => None,
         };
         let Some(place) = by_place else {
-            self.unsupported.push(format!("index {position:?}: an index plug-in"));
+            self.unsupported.push(format!("index {position:?}: index plug-ins are not supported"));
             return Ok(());
         };
         let attribute = place.checked_sub(2).and_then(|place| usize::try_from(place).ok());
@@ -240,5 +245,5 @@ fn list(key: &str, value: Term) -> Result<Vec<Term>, String> {
 
 fn unexpected_value(key: &str, found: &Term) -> String {
     let found: String = format!("{found:?}").chars().take(100).collect();
-    format!("the property {key} has the value {found}")
+    format!("the table property {key} has the unexpected value {found}")
 }

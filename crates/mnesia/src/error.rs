@@ -10,22 +10,24 @@ pub type Result<T, E = MnesiaError> = std::result::Result<T, E>;
 #[non_exhaustive]
 pub enum MnesiaError {
     /// An I/O operation failed.
-    #[error("it cannot be read: {0}")]
+    #[error("cannot read the file: {0}")]
     Io(#[from] io::Error),
     /// The file is not a Mnesia backup.
-    #[error("it is not a Mnesia backup: {0}; use a file written by mnesia:backup/1")]
+    #[error("the file is not a Mnesia backup: {0}; use a file written by mnesia:backup/1")]
     NotBackup(String),
     /// The writer did not finish the file.
-    #[error("it was not closed: the backup was interrupted or is still being written; take it again")]
+    #[error(
+        "the file was not closed: the backup was interrupted or is still being written; take a new backup"
+    )]
     NotClosed,
     /// The file ends in the middle of an item.
-    #[error("it ends at byte {offset}, in the middle of a record: the copy is incomplete")]
+    #[error("the file ends at byte {offset}, in the middle of a record: the copy is incomplete")]
     Truncated {
         /// The length of the file.
         offset: u64,
     },
     /// The file is damaged.
-    #[error("it is damaged at byte {offset}: {what}; take another backup")]
+    #[error("the file is damaged at byte {offset}: {what}; take another backup")]
     Damaged {
         /// The offset of the damaged item.
         offset: u64,

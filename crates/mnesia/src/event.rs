@@ -53,7 +53,7 @@ impl Events {
         let arity = reader.tuple().map_err(invalid)?;
         let label = reader.atom().map_err(invalid)?;
         if (label.as_str(), arity) != ("mnesia_table_event", 2) || reader.tuple().map_err(invalid)? != 3 {
-            return Err("the message is not a table event".to_owned());
+            return Err("the message from the Erlang node is not a Mnesia table event".to_owned());
         }
         let operation = reader.atom().map_err(invalid)?;
         let elements = reader.tuple().map_err(invalid)?;
@@ -76,7 +76,7 @@ impl Events {
         }
         let Some(&table) = self.by_name.get(name.as_str()) else { return Ok(None) };
         let Some(definition) = self.tables.get(table) else { return Ok(None) };
-        let wrong = |cause| format!("a record of table {:?}: {cause}", definition.name);
+        let wrong = |cause| format!("invalid record in table {:?}: {cause}", definition.name);
         let attributes = elements.saturating_sub(1);
         let change = change::read(&mut reader, attributes, definition).map_err(wrong)?;
         let change = match (operation.as_str(), change) {

@@ -69,7 +69,10 @@ impl<R: Read> Log<R> {
             ITEM if length >= SUMMED_BYTES => SUM_BYTES,
             ITEM | OLD_ITEM => 0,
             _ => {
-                return Err(MnesiaError::Damaged { offset: start, what: "no record begins here".to_owned() });
+                return Err(MnesiaError::Damaged {
+                    offset: start,
+                    what: "expected the start of a record".to_owned(),
+                });
             }
         };
         item.clear();

@@ -123,7 +123,7 @@ fn tables_of_a_mnesia_arrive_whole() {
         "sessions: snmp",
         "orders: attribute \"paid?\": renamed to \"paid_\"",
         "orders: user_properties",
-        "orders: frag_properties: its 3 fragments become one table",
+        "orders: frag_properties: the table's 3 fragments become one table",
         "no records of lost: Mnesia backs up a table in RAM as mnesia:dump_tables/1",
         "--skip-unsupported",
     ] {
