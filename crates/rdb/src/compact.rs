@@ -159,7 +159,7 @@ pub(crate) fn zipmap(mut map: &[u8]) -> Result<Vec<(&[u8], &[u8])>> {
     while let Some(length) = zipmap_length(&mut map)? {
         let (field, behind) = part(map, length)?;
         map = behind;
-        let length = zipmap_length(&mut map)?.ok_or(RdbError::Damaged("a field has no value"))?;
+        let length = zipmap_length(&mut map)?.ok_or(RdbError::Damaged("a hash field has no value"))?;
         let free = map.byte()?;
         let (value, behind) = part(map, length)?;
         map = part(behind, free.into())?.1;

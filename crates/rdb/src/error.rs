@@ -7,7 +7,7 @@ use std::io;
 #[non_exhaustive]
 pub enum RdbError {
     /// The checksum does not match, or the version is newer than supported.
-    #[error("the checksum or the version is wrong")]
+    #[error("the checksum does not match, or the RDB format version is not supported")]
     Checksum,
     /// The data is malformed.
     #[error("the data is damaged: {0}")]

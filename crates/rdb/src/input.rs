@@ -72,7 +72,7 @@ pub(crate) trait Input {
     }
 }
 
-const ENDS: RdbError = RdbError::Damaged("it is truncated");
+const ENDS: RdbError = RdbError::Damaged("the input ends unexpectedly");
 
 /// The prefix of a string or list.
 pub(crate) enum Length {

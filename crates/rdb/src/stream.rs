@@ -132,9 +132,9 @@ fn read_group(input: &mut &[u8], version: u8) -> Result<Group> {
         }
         for _ in 0..input.number()? {
             let id = raw_id(input.take_bytes(16)?)?;
-            let (given_ms, count) = given
-                .remove(&id)
-                .ok_or(RdbError::Damaged("a consumer has a pending entry that its group does not list"))?;
+            let (given_ms, count) = given.remove(&id).ok_or(RdbError::Damaged(
+                "a stream consumer has a pending entry that its group does not list",
+            ))?;
             group.pending.insert(id, Pending { consumer: name.clone(), given_ms, count });
         }
         group.consumers.insert(name, heard_ms);
@@ -142,7 +142,7 @@ fn read_group(input: &mut &[u8], version: u8) -> Result<Group> {
     if given.is_empty() {
         Ok(group)
     } else {
-        Err(RdbError::Damaged("a pending entry of a group has no consumer"))
+        Err(RdbError::Damaged("a pending entry of a stream group has no consumer"))
     }
 }
 

@@ -11,8 +11,8 @@ use crate::{Value, checksum, is_known, stream};
 
 /// Valkey's marker for a field that does not expire.
 const NO_EXPIRY: i64 = -1;
-const TWICE: RdbError = RdbError::Damaged("an element is duplicated");
-const NO_SCORE: RdbError = RdbError::Damaged("a score is not a number");
+const TWICE: RdbError = RdbError::Damaged("a set, sorted set or hash has a duplicate element");
+const NO_SCORE: RdbError = RdbError::Damaged("a sorted set score is not a number");
 const FIELD_EXPIRY: RdbError = RdbError::Unsupported("hash fields with individual expiry times");
 
 /// Decodes a `DUMP` payload: a type, the value, the version and a checksum.
@@ -26,7 +26,7 @@ pub fn restore(payload: &[u8]) -> Result<Value> {
     if !is_known(version) || checksum::of(checked) != u64::from_le_bytes(*sum) {
         return Err(RdbError::Checksum);
     }
-    let (kind, mut value) = value.split_first().ok_or(RdbError::Damaged("there is no value"))?;
+    let (kind, mut value) = value.split_first().ok_or(RdbError::Damaged("the payload contains no value"))?;
     let restored = decode(Kind::of(*kind, version)?, &mut value)?;
     if !value.is_empty() {
         return Err(RdbError::Damaged("extra bytes follow the value"));
@@ -154,7 +154,8 @@ fn score_text(input: &mut &[u8]) -> Result<f64> {
 /// Calls `each` for every pair of elements.
 fn each_pair<'a>(mut elements: Elements<'a>, mut each: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<()> {
     while let Some(first) = elements.next() {
-        let second = elements.next().ok_or(RdbError::Damaged("the last pair of elements is incomplete"))?;
+        let second =
+            elements.next().ok_or(RdbError::Damaged("a hash or sorted set has an odd number of elements"))?;
         each(&first?.bytes(), &second?.bytes())?;
     }
     Ok(())
@@ -173,7 +174,7 @@ fn hash_of(elements: Elements<'_>) -> Result<Collection> {
 }
 
 fn hash_of_expiring(mut elements: Elements<'_>) -> Result<Collection> {
-    const CUT_OFF: RdbError = RdbError::Damaged("a field has no value or no expiry");
+    const CUT_OFF: RdbError = RdbError::Damaged("a hash field has no value or no expiry time");
     let mut hash = Hash::default();
     while let Some(field) = elements.next() {
         let (value, expiry) = (elements.next().ok_or(CUT_OFF)??, elements.next().ok_or(CUT_OFF)??);
