@@ -51,6 +51,8 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
+    /// Opens the data directory that holds the marker file.
+    ///
     /// # Errors
     /// `Io`.
     pub(crate) fn open(data: &Path) -> Result<Self, BackupError> {
@@ -61,6 +63,8 @@ impl Pending {
         Ok(Self { disc })
     }
 
+    /// Reads the marker file, if it exists.
+    ///
     /// # Errors
     /// `Io`; `Corrupt` if the marker file is invalid.
     pub(crate) fn read(&self) -> Result<Option<PendingRestore>, BackupError> {
@@ -72,7 +76,7 @@ impl Pending {
         let file = self.disc.open(PENDING_FILE).map_err(failed())?;
         let corrupt = |what: &str| crate::reader::corrupt(PENDING_FILE, None, 0, what);
         if file.len().map_err(failed())? > BYTES_MAX {
-            return Err(corrupt("it is too large to be a pending restore marker"));
+            return Err(corrupt("the file is too large to describe a scheduled restore"));
         }
         let mut bytes = Vec::new();
         crate::backup_directory::Source::new(file).read_to_end(&mut bytes).map_err(failed())?;
@@ -82,10 +86,12 @@ impl Pending {
                 let (file, found) = (PENDING_FILE.to_owned(), note.format);
                 Err(BackupError::UnknownFormat { file, found, known: FORMAT })
             }
-            Err(cause) => Err(corrupt(&format!("it is not a valid pending restore marker: {cause}"))),
+            Err(cause) => Err(corrupt(&format!("the file does not describe a scheduled restore: {cause}"))),
         }
     }
 
+    /// Writes the marker file atomically.
+    ///
     /// # Errors
     /// `Io`.
     pub(crate) fn write(&self, note: &PendingRestore) -> Result<(), BackupError> {
@@ -97,6 +103,8 @@ impl Pending {
         self.disc.rename(DRAFT, PENDING_FILE).map_err(failed())
     }
 
+    /// Removes the marker file, if it exists.
+    ///
     /// # Errors
     /// `Io`.
     pub(crate) fn remove(&self) -> Result<(), BackupError> {

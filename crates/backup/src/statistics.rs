@@ -33,11 +33,13 @@ pub struct BackupReport {
 pub(crate) fn partial_cause(BackupReport { name, left_out, .. }: &BackupReport) -> String {
     if left_out.is_empty() {
         return format!(
-            "{name} may lack the cluster's tables, because this node has not caught up with the cluster"
+            "backup {name} may lack replicated tables, because this node has not caught up with the cluster"
         );
     }
     let tables = left_out.join(", ");
-    format!("{name} lacks {tables}: this node has no copy, or a partition is unreachable")
+    format!(
+        "backup {name} lacks {tables}: this node has no copy of these tables, or a partition is unreachable"
+    )
 }
 
 /// Counters since startup.
@@ -48,7 +50,7 @@ pub struct BackupStatistics {
     pub last: Option<BackupReport>,
     /// The time of the newest known backup, in milliseconds since the epoch. It may predate this start.
     pub newest_ms: Option<u64>,
-    /// The same time on the store's monotonic clock, from which the age is computed.
+    /// The time of the newest known backup on the store's monotonic clock, from which its age is computed.
     pub(crate) newest_since_ms: Option<u64>,
     /// Backups that were taken.
     pub taken: u64,
@@ -70,7 +72,7 @@ impl Book {
         self.0.lock().clone()
     }
 
-    /// `began_ms` is on the monotonic clock.
+    /// Records a successful backup. `began_ms` is its start time on the monotonic clock.
     pub(crate) fn taken(&self, report: &BackupReport, began_ms: u64) {
         let mut statistics = self.0.lock();
         statistics.taken += 1;

@@ -40,7 +40,7 @@ pub struct Backup<R> {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Item {
-    /// Its number, from 1.
+    /// The item's position in the backup, from 1.
     pub number: u64,
     /// The index of its table in [`Backup::tables`].
     pub table: usize,
@@ -131,19 +131,19 @@ impl<R: Read> Backup<R> {
         Ok(length.is_some())
     }
 
-    /// `{log_header, backup_log, Version, …}`
+    /// Reads and checks the first item, which has the form `{log_header, backup_log, Version, …}`.
     fn read_heading(&mut self) -> Result<()> {
         let no_backup = |what: &str| MnesiaError::NotBackup(what.to_owned());
         if !self.read()? {
-            return Err(no_backup("it is an empty log"));
+            return Err(no_backup("it is an empty Erlang disk_log"));
         }
-        let other = |_| no_backup("it is a different kind of log");
+        let other = |_| no_backup("it is another kind of Erlang disk_log");
         let unpacked = unpack(&self.item, LIMITS).map_err(other)?;
         let mut reader = Reader::new(&unpacked.body, LIMITS);
         let arity = reader.tuple().map_err(other)?;
         let kind = [reader.atom().map_err(other)?, reader.atom().map_err(other)?];
         if arity < 3 || kind.each_ref().map(|name| name.as_str()) != ["log_header", "backup_log"] {
-            return Err(no_backup("it is a different kind of log"));
+            return Err(no_backup("it is another kind of Erlang disk_log"));
         }
         // An Erlang string is a list of characters.
         let version = reader.term().map_err(other)?;
@@ -153,10 +153,10 @@ impl<R: Read> Backup<R> {
         if VERSIONS.iter().any(is_known) {
             return Ok(());
         }
-        Err(no_backup(&format!("its format is not one of {}", VERSIONS.join(", "))))
+        Err(no_backup(&format!("its format version is not one of {}", VERSIONS.join(", "))))
     }
 
-    /// Processes the item if it is a table definition. Otherwise it is the first record.
+    /// Reads the current item if it is a table definition. Returns `false` if it is the first record instead.
     fn read_table(&mut self) -> Result<bool> {
         let damaged = |what: String| MnesiaError::Damaged { offset: self.item_offset, what };
         let invalid = |cause: Error| damaged(cause.to_string());

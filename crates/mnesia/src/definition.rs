@@ -8,13 +8,14 @@ use mnemon_term::Term;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Definition {
-    /// Its name.
+    /// The name of the table.
     pub name: String,
     /// The table kind.
     pub kind: Kind,
     /// The storage type. It is `Disc` (RAM and disk) if the Mnesia nodes used different types.
     pub storage: Storage,
-    /// Whether any node keeps it only in RAM. A backup taken there may hold the last dump instead of the current records.
+    /// Whether any Mnesia node keeps the table only in RAM. A backup taken on such a node may hold the
+    /// table's last dump to disk instead of its current records.
     pub has_ram_copies: bool,
     /// The attributes, starting with the key. Characters that Mnemon does not allow in names are replaced with `_`.
     pub attributes: Vec<String>,
@@ -22,13 +23,13 @@ pub struct Definition {
     pub indexes: Vec<String>,
     /// Tables with a higher load order are loaded first.
     pub load_order: i32,
-    /// Whether it refuses writes.
+    /// Whether the table rejects writes.
     pub is_read_only: bool,
     /// The table that this one is a fragment of.
     pub base: Option<String>,
     /// The number of fragments, including this table.
     pub fragments: i64,
-    /// Its properties that Mnemon does not support, one message each.
+    /// The table's properties that Mnemon does not support, as one message each.
     pub unsupported: Vec<String>,
 }
 
@@ -57,7 +58,7 @@ impl Definition {
     pub fn decode(name: &str, properties: &[u8]) -> Result<Self, String> {
         let limits = Limits::default();
         let properties = Reader::new(properties, limits).elements();
-        let invalid = |cause| format!("the properties of table {name:?}: {cause}");
+        let invalid = |cause| format!("cannot decode the properties of table {name:?}: {cause}");
         Self::read(name, &properties.map_err(invalid)?, limits)
     }
 
@@ -71,9 +72,10 @@ impl Definition {
         let mut positions = Vec::new();
         for property in properties {
             let mut reader = Reader::new(property, limits);
-            let invalid = |cause: mnemon_etf::Error| format!("a property of table {name:?}: {cause}");
+            let invalid =
+                |cause: mnemon_etf::Error| format!("cannot decode a property of table {name:?}: {cause}");
             if reader.tuple().map_err(invalid)? != 2 {
-                return Err(format!("a property of table {name:?} is not a pair"));
+                return Err(format!("a property of table {name:?} is not a key-value tuple"));
             }
             let key = reader.atom().map_err(invalid)?;
             match reader.term() {
@@ -107,7 +109,8 @@ impl Definition {
             copies.count += nodes.len();
         }
         match (key, &value) {
-            // Mnemon does not need these. For example, a write to a replicated table always needs a quorum.
+            // Mnemon does not need these properties. For example, `majority` is implied, because replicated
+            // writes always need a quorum.
             ("name" | "record_name" | "cookie" | "version" | "majority", _) => {}
             ("local_content", _) => copies.have_local_content = value.view().as_bool() == Some(true),
             ("type", Term::Atom(kind)) => {
@@ -133,11 +136,12 @@ impl Definition {
             ("access_mode", Term::Atom(mode)) => self.is_read_only = mode.as_str() == "read_only",
             (_, Term::List(none)) if none.is_empty() => {}
             ("frag_properties", _) => self.fragments(&list(key, value)?),
-            // The nodes of a storage plug-in.
+            // Any other `*_copies` property lists the nodes that use a storage plug-in.
             (_, Term::List(_)) if key.ends_with("_copies") => {
                 copies.disc |= !copies.ram;
-                self.unsupported
-                    .push(format!("{key}: a storage plug-in; the table is stored in RAM and on disk"));
+                self.unsupported.push(format!(
+                    "{key}: storage plug-ins are not supported; the table is stored in RAM and on disk"
+                ));
             }
             _ => self.add_unsupported(key),
         }
@@ -148,8 +152,10 @@ impl Definition {
         self.unsupported.push(match key {
             "snmp" => "snmp: Mnemon has no SNMP access".to_owned(),
             "user_properties" => "user_properties: Mnemon tables have no user properties".to_owned(),
-            "storage_properties" => "storage_properties: options of ETS and Dets".to_owned(),
-            _ => format!("{key}: an unknown property"),
+            "storage_properties" => {
+                "storage_properties: ETS and Dets options do not apply to Mnemon".to_owned()
+            }
+            _ => format!("{key}: Mnemon does not know this table property"),
         });
     }
 
@@ -180,7 +186,8 @@ impl Definition {
             _ => {
                 let count = value("n_fragments").and_then(Term::as_int).unwrap_or(1);
                 self.fragments = count;
-                self.unsupported.push(format!("frag_properties: its {count} fragments become one table"));
+                self.unsupported
+                    .push(format!("frag_properties: the table's {count} fragments become one table"));
             }
         }
     }
@@ -193,7 +200,7 @@ impl Definition {
             _ => None,
         };
         let Some(place) = by_place else {
-            self.unsupported.push(format!("index {position:?}: an index plug-in"));
+            self.unsupported.push(format!("index {position:?}: index plug-ins are not supported"));
             return Ok(());
         };
         let attribute = place.checked_sub(2).and_then(|place| usize::try_from(place).ok());
@@ -238,5 +245,5 @@ fn list(key: &str, value: Term) -> Result<Vec<Term>, String> {
 
 fn unexpected_value(key: &str, found: &Term) -> String {
     let found: String = format!("{found:?}").chars().take(100).collect();
-    format!("the property {key} has the value {found}")
+    format!("the table property {key} has the unexpected value {found}")
 }

@@ -29,6 +29,8 @@ pub(super) fn put_member(expiry: Expiry, line: &mut Vec<u8>) {
     line.extend_from_slice(format!(",\"{EXPIRES_AT}\":{text}}}").as_bytes());
 }
 
+/// Parses the expiry time in a CSV field. An empty field has none.
+///
 /// # Errors
 /// A message that describes the problem.
 pub(super) fn take_field(field: &[u8]) -> Result<Option<Expiry>, String> {
@@ -53,7 +55,9 @@ fn take_term(term: &Term) -> Result<Option<Expiry>, String> {
 }
 
 fn refusal(found: &str) -> String {
-    format!("{EXPIRES_AT} is {found}; use milliseconds since the epoch or \"never\", or omit it")
+    format!(
+        "{EXPIRES_AT} has the invalid value {found}; use milliseconds since the epoch or \"never\", or omit it"
+    )
 }
 
 /// Parses a JSON line into a record and its expiry, if present.

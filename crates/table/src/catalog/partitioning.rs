@@ -57,7 +57,7 @@ impl Catalog {
     ) -> Result<(), TableError> {
         self.check_placeable(name)?;
         if self.partitioned_table(name).is_some() {
-            let cause = "it is partitioned already; to merge its partitions, use T.PLACE table COPIES n (`Node::place_table` in Rust)";
+            let cause = "the table is partitioned already; to merge its partitions, use T.PLACE table COPIES n (in Rust, `Node::place_table`)";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let table = self.table(name)?.newest_handle();
@@ -67,7 +67,7 @@ impl Catalog {
         }
         if table.schema().storage() == Storage::DiscOnly {
             let cause = "replicated tables must use disc or ram storage; change the table's storage first with \
-                 T.STORAGE (`Catalog::change_table_storage` in Rust)";
+                 T.STORAGE (in Rust, `Catalog::change_table_storage`)";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let before = Arc::clone(&table.schema());
@@ -82,7 +82,7 @@ impl Catalog {
         partitioned.await.unwrap_or_else(|stopped| Err(TableError::Aborted(stopped.to_string())))
     }
 
-    /// `before` is the schema version from which `schema` was derived.
+    /// Partitions the table. `before` is the schema version from which `schema` was derived.
     async fn divide_table(
         &self,
         (table, before): (&Arc<Table>, u64),
@@ -147,12 +147,12 @@ impl Catalog {
         if table.schema().version() != before {
             return Err(TableError::Transforming(table.name()));
         }
-        // Rows and changes were read through the handle, which must have led to the same replica throughout.
+        // Rows and changes were read through the handle, so check that it still refers to the same replica.
         check_current(table)?;
         listed.job().decide()?;
         if let Some(lock) = &mut lock {
-            // Sync the marker before the partitions open. After a crash, the partitions are authoritative if
-            // they opened.
+            // Durably mark the local table as replaced before the partitions become visible. After a crash,
+            // the partitions are authoritative if they became visible.
             self.mark_given_up(table, true)?;
             lock.is_given_up = true;
             self.store().all_synced().await?;
@@ -187,7 +187,7 @@ impl Catalog {
         Ok(self.store().all_synced().await?)
     }
 
-    /// Waits until this node has applied all table locations committed before the call.
+    /// Waits until this node has applied every table move that the cluster committed before the call.
     ///
     /// # Errors
     /// `NoQuorum`.
@@ -205,7 +205,7 @@ impl Catalog {
         let id = own.id();
         self.let_go(&own);
         if let Some(Err(cause)) = self.replica.change_schema(&SchemaChange::Drop { table: id }).ready() {
-            tracing::warn!(table = name, %cause, "could not delete the replaced local rows; they stay on disk until the node restarts");
+            tracing::warn!(table = name, %cause, "could not delete the local rows of a table that is now partitioned; they stay on disk until the node restarts");
         }
     }
 }

@@ -88,11 +88,12 @@ impl Catalog {
             if self.partitioned_table(name).is_some() {
                 return self.unite_table(name, placement).await;
             }
-            // Another node may have transformed it just before.
+            // Catch up first, because another node may have just transformed the table.
             self.table(name)?.caught_up().await?;
             let table = self.table(name)?;
             table.check_exists()?;
-            // An unchanged list of nodes must still be applied, since some may have left the cluster.
+            // Apply a list of node names even if it is unchanged, because some of those nodes may have left
+            // the cluster.
             let is_named = matches!(placement, Placement::Nodes(_));
             if !table.is_shared() && placement == Placement::Local
                 || *table.schema().placement() == placement && !is_named
@@ -127,11 +128,11 @@ impl Catalog {
         listed.begin()?;
         let own = &own.newest_handle();
         own.check_exists()?;
-        own.check_own("another change has just replicated it; retry")?;
+        own.check_own("another request has just replicated the table; retry")?;
         let storage = if own.is_database() { Storage::Disc } else { own.schema().storage() };
         if storage == Storage::DiscOnly {
             let cause = "replicated tables must use disc or ram storage; change the table's storage first with \
-                 T.STORAGE (`Catalog::change_table_storage` in Rust)";
+                 T.STORAGE (in Rust, `Catalog::change_table_storage`)";
             return Err(TableError::Unsupported { table: own.name(), cause });
         }
         let schema = own.schema().alter().placement(placement).storage(storage);
@@ -158,8 +159,8 @@ impl Catalog {
         job: &Arc<SchemaJob>,
     ) -> Result<(), TableError> {
         copy_rows(own, bulk_load, None, job).await?;
-        // Sync the marker before the table opens. After a crash, the group's table is authoritative if it
-        // opened.
+        // Durably mark the local table as replaced before the replicated one becomes visible. After a crash,
+        // the replicated table is authoritative if it became visible.
         self.mark_given_up(own, true)?;
         self.store().all_synced().await?;
         bulk_load.complete(job).await
@@ -238,7 +239,8 @@ impl Catalog {
             reserved => {
                 let mut bulk_load = reserved?;
                 if let Some(old) = &old {
-                    // This node has now applied every earlier transformation, and the reservation excludes later ones.
+                    // This node has now applied every earlier transformation, and its reservation prevents
+                    // new ones.
                     source.map_or(Ok(()), |source| old.check_schema_is(source))?;
                     bulk_load.fence_replaced(old).await?;
                 }
@@ -287,7 +289,7 @@ impl Catalog {
     pub(super) fn main_group(&self, table: &str) -> Result<Arc<dyn Group>, TableError> {
         self.groups.load().first().cloned().ok_or_else(|| {
             let cause =
-                "this node is not in a cluster; start it with --cluster (`NodeBuilder::cluster` in Rust), or create the table without copies";
+                "this node is not in a cluster; start it with --cluster (in Rust, `NodeBuilder::cluster`), or create the table without copies";
             TableError::Unsupported { table: table.to_owned(), cause }
         })
     }
@@ -323,7 +325,8 @@ impl Catalog {
         by_all: bool,
     ) -> Result<BulkLoad<'c>, TableError> {
         let Some(group) = place.here else {
-            let cause = "the rows are on this node, so the placement must include this node";
+            let cause =
+                "the table's rows are on this node, so this node must be one of those that get a copy";
             return Err(TableError::Unsupported { table: schema.name().to_owned(), cause });
         };
         let name = self.reserve_place(schema.name(), &Located::new(&schema, place.number), by_all).await?;
@@ -361,7 +364,8 @@ impl Catalog {
         placeholder: ReservedName,
     ) -> Result<BulkLoad<'c>, TableError> {
         let name = schema.name().to_owned();
-        // The placeholder keeps the group from moving with another table, but it may have moved since it was chosen.
+        // The reserved placeholder stops the group from moving from now on, but the group may have moved to
+        // other nodes since it was chosen.
         if !self.placer(&name)?.has_placement(number, schema.placement()) {
             let cause =
                 format!("the replica group chosen for table {name:?} has just moved to other nodes; retry");

@@ -21,15 +21,15 @@ use crate::table_version::TableVersion;
 /// A change to the set of nodes that store a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CopyChange {
-    /// Adds a replica on this node.
+    /// Adds a replica on the named node.
     Add(String),
-    /// Removes the replica on this node.
+    /// Removes the replica on the named node.
     Drop(String),
     /// Moves a replica between nodes.
     Move {
         /// The node that has the replica.
         from: String,
-        /// The node that receives it.
+        /// The node that receives the replica.
         to: String,
     },
 }
@@ -52,7 +52,7 @@ impl CopyChange {
             Self::Move { from, to } => (Some(from), Some(to)),
         };
         if let Some(new) = new.as_ref().filter(|new| nodes.contains(new)) {
-            return Err(format!("node {new:?} has a copy already"));
+            return Err(format!("node {new:?} already has a copy"));
         }
         if let Some(gone) = gone {
             let place = place(&nodes, &gone)?;
@@ -60,7 +60,7 @@ impl CopyChange {
         }
         nodes.extend(new);
         if nodes.is_empty() {
-            Err("it is the last copy; drop the table instead".to_owned())
+            Err("cannot remove the last copy; drop the table instead".to_owned())
         } else {
             Ok(nodes)
         }
@@ -75,13 +75,13 @@ impl Catalog {
     /// `BadSchema` for an invalid change, and the errors of [`place_table`](Self::place_table).
     pub async fn change_copies(self: &Arc<Self>, name: &str, change: CopyChange) -> Result<(), TableError> {
         check_whole(name)?;
-        // Another node may have changed it just before.
+        // Catch up with the main group, because another node may have just changed the placement.
         if let Ok(main) = self.main_group(name) {
             main.read().await?;
         }
         let table = self.table(name)?;
         let Some(holders) = self.holders(&table) else {
-            let cause = "it exists only on this node; replicate it first with T.PLACE table COPIES n (`Node::place_table` in Rust)";
+            let cause = "the table exists only on this node; replicate it first with T.PLACE table COPIES n (in Rust, `Node::place_table`)";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         };
         // Use the committed placement, since the actual replicas may be ahead of it or behind it.
@@ -111,7 +111,8 @@ impl Catalog {
         storage: Storage,
     ) -> Result<(), TableError> {
         let handle = table.newest_handle();
-        // The handle leads to the placeholder if this node loses its replica, so all steps use this version.
+        // Use one table version for all steps. If this node loses its replica, the handle is redirected to
+        // the placeholder.
         let table = handle.first_version();
         table.check_exists()?;
         let (name, own_group) = (table.name(), table.id().group().unwrap_or(MAIN));
@@ -119,7 +120,8 @@ impl Catalog {
         let schema = table.schema().alter().placement(placement.clone()).storage(storage).build()?;
         let is_kept_alike = storage == table.schema().storage();
         if own_group != MAIN && !schema.is_of_all() && is_kept_alike && self.is_alone(own_group) {
-            // Recorded first, because this node may not be a member afterwards.
+            // Record the new placement first, because this node may not be a member of the group after the
+            // move.
             let before = table.schema().placement().clone();
             self.note_placement(table, placement.clone()).await?;
             match placer.move_group(own_group, &name, &placement).await {
@@ -141,7 +143,7 @@ impl Catalog {
             return Ok(());
         }
         if place.here.is_none() && !is_kept_alike {
-            let cause = "change the storage on a node that has a copy";
+            let cause = "the storage can be changed only on a node that has a copy of the table";
             return Err(TableError::Unsupported { table: name, cause });
         }
         if place.here.is_none() {
@@ -203,7 +205,8 @@ impl Catalog {
                 }
             }
         }
-        // Only after the handles are redirected: a waiting writer must see either the move or the new location.
+        // End the move only after the handles are redirected, so that a waiting writer sees either the
+        // running move or the new location.
         self.end_aside(&name);
         true
     }

@@ -30,7 +30,7 @@ impl Catalog {
         }
         let table = self.table_anywhere(name)?.newest_handle();
         if table.schema().is_eventual() {
-            let cause = "the partitions of an eventual table cannot be merged; export it, and import it into a new table";
+            let cause = "the partitions of an eventually consistent table cannot be merged; export it, and import it into a new table";
             return Err(TableError::Unsupported { table: name.to_owned(), cause });
         }
         let schema = table.schema().unpartitioned()?.alter().storage(table.schema().storage());
@@ -75,7 +75,7 @@ impl Catalog {
         };
         match &united {
             Ok(()) => self.drop_placeholders(&name, placeholders).await,
-            // The table stays marked as moving until the main group has applied the switch or the release.
+            // Keep the table marked as moving until the main group has either completed or aborted the merge.
             Err(TableError::OutcomeUnknown(_)) => std::mem::forget(moving),
             Err(_) => partitions.unfence().await,
         }

@@ -39,13 +39,13 @@ pub enum Test {
     Eq(Term),
     /// Not equal.
     Ne(Term),
-    /// Less.
+    /// Less than the term.
     Lt(Term),
-    /// Less or equal.
+    /// Less than or equal to the term.
     Le(Term),
-    /// Greater.
+    /// Greater than the term.
     Gt(Term),
-    /// Greater or equal.
+    /// Greater than or equal to the term.
     Ge(Term),
     /// Exactly equal (`=:=`), so 1 and 1.0 differ.
     Exact(Term),
@@ -53,7 +53,7 @@ pub enum Test {
     In(Vec<Term>),
     /// A binary that begins with these bytes.
     Prefix(Vec<u8>),
-    /// `true`: not `nil`; `false`: `nil`.
+    /// With `true`, the value is not `nil`. With `false`, the value is `nil`.
     Exists(bool),
 }
 
@@ -114,7 +114,7 @@ impl Condition {
         };
         *left = left.checked_sub(nodes).ok_or_else(|| {
             TableError::BadQuery(format!(
-                "it has more than {MAX_NODES} conditions and values of \"in\"; split it into several queries"
+                "the query has more than {MAX_NODES} conditions (each value in an \"in\" list counts as one); split it into several queries"
             ))
         })?;
         match self {
@@ -128,7 +128,7 @@ impl Condition {
 }
 
 pub(crate) fn too_deep() -> TableError {
-    TableError::BadQuery(format!("it is nested deeper than {MAX_NESTING} levels; flatten it"))
+    TableError::BadQuery(format!("the query is nested deeper than {MAX_NESTING} levels; flatten it"))
 }
 
 #[cfg(test)]

@@ -113,19 +113,19 @@ impl Attribute {
         Self { name: name.into(), takes }
     }
 
-    /// Its name.
+    /// The attribute's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The terms that it accepts.
+    /// The type of the values that the attribute accepts.
     pub fn attribute_type(&self) -> AttributeType {
         self.takes
     }
 }
 
 impl fmt::Display for Attribute {
-    /// In the form that [`parse_attributes`] reads.
+    /// Formats the attribute in the syntax that [`parse_attributes`] reads.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.takes {
             AttributeType::Any => f.write_str(&self.name),
@@ -158,7 +158,7 @@ pub fn parse_attributes(text: &str) -> Result<Vec<Attribute>, TableError> {
         };
         if name.is_empty() {
             return Err(TableError::BadSchema(format!(
-                "an attribute of {text:?} has no name; write name or name:type, separated by commas"
+                "the attribute list {text:?} has an entry without a name; write name or name:type, separated by commas"
             )));
         }
         Ok(Attribute::new(name, takes))
