@@ -62,7 +62,7 @@ pub enum Elements {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum Answer {
-    /// Bytes that need no encoding and are the same in every protocol version.
+    /// A reply that is already encoded and is the same in every protocol version.
     Static(&'static [u8]),
     /// An integer.
     Int(i64),
@@ -117,7 +117,7 @@ impl Answer {
         Self::Reply(Reply::Error(truncated(text).into()))
     }
 
-    /// An error with a typed outcome; `text` begins with its error code.
+    /// An error that records whether the command may have been applied. `text` begins with its error code.
     pub(crate) fn failed(failure: Failure, text: impl Into<String>) -> Self {
         Self::Failed(failure, truncated(text.into()).into())
     }
@@ -149,7 +149,8 @@ impl Answer {
         }
     }
 
-    /// Whether this consists of push messages, which are sent even to a client that has turned replies off.
+    /// Whether the answer consists of push messages, which are sent even to a client that has turned replies
+    /// off.
     #[must_use]
     pub fn is_push(&self) -> bool {
         match self {
@@ -159,7 +160,8 @@ impl Answer {
         }
     }
 
-    /// Estimates the encoded size in bytes without encoding. O(parts).
+    /// Estimates the encoded size in bytes without encoding. Takes time linear in the number of nested
+    /// answers.
     #[must_use]
     pub fn weight(&self) -> usize {
         match self {

@@ -12,7 +12,7 @@ pub struct OutputLimit {
     /// The client is disconnected if more than this many bytes stay pending for
     /// [`soft_seconds`](Self::soft_seconds).
     pub soft: usize,
-    /// See [`soft`](Self::soft).
+    /// How long the pending output may stay above [`soft`](Self::soft), in seconds.
     pub soft_seconds: u64,
 }
 

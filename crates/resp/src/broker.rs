@@ -71,7 +71,7 @@ impl Broker {
         }
     }
 
-    /// Removes a subscriber, if it is there.
+    /// Removes a subscriber. Does nothing if the client is not subscribed.
     pub(crate) fn unsubscribe(&self, kind: Kind, name: &[u8], client: u64) {
         let mut subscriber_maps = self.subscriber_maps.lock();
         let book = subscriber_maps.of(kind);

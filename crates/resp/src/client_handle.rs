@@ -31,8 +31,8 @@ const OVERFLOW: u8 = 1 << 1;
 const STALLED: u8 = 1 << 2;
 /// The client was idle for too long.
 const IDLE: u8 = 1 << 3;
-/// Close the connection after replying to the commands already received. Unlike an `Order`, this aborts
-/// nothing.
+/// Close the connection after replying to the commands already received. Unlike the other flags, this one
+/// lets running commands finish.
 const LEAVE: u8 = 1 << 4;
 /// Client buffers exceeded their total limit, and this client's were the largest.
 const EVICT: u8 = 1 << 5;
@@ -83,7 +83,7 @@ pub(crate) struct ClientHandle {
     user: Mutex<Arc<str>>,
     pub(crate) database: AtomicU8,
     pub(crate) subscribed: Subscribed,
-    /// Commands queued by `MULTI`; -1: no transaction.
+    /// Number of commands queued by `MULTI`, or -1 outside a transaction.
     pub(crate) queued: AtomicI64,
     pub(crate) watched: AtomicU32,
     pub(crate) resp3: AtomicBool,
@@ -99,10 +99,11 @@ pub(crate) struct ClientHandle {
     pub(crate) stalled_since_ms: AtomicU64,
     /// Whether the client is waiting for a reply or for a pause to end.
     pub(crate) blocked: AtomicBool,
-    /// Whether the client is blocked waiting for elements, with no operation in flight that unblocking could
-    /// lose.
+    /// Whether the client is in a blocking command and can be unblocked safely. False while an attempt is
+    /// running, because that attempt may already have popped an element.
     pub(crate) may_stop_waiting: AtomicBool,
-    /// An unblock request from another client: 1 to act as on timeout, 2 to return an error.
+    /// The pending `CLIENT UNBLOCK` request: 0 for none, 1 to reply as on a timeout, 2 to reply with an
+    /// error.
     pub(crate) unblocked: AtomicU8,
     pub(crate) no_evict: AtomicBool,
     /// Size of the client's buffers in bytes. Tracked only once they are large.

@@ -3,8 +3,8 @@
 //!
 //! An idle thread sleeps until one of its sockets is ready. A wakeup costs about as much as a simple command,
 //! both for the thread and for a client on the same machine. When many clients keep a thread busy, more
-//! commands are already in flight when it runs out of work. The thread therefore rests for a few
-//! microseconds, during which it cannot be woken, and then handles the commands of several clients at once.
+//! commands are already in flight when it runs out of work. The thread therefore takes a *rest*: a sleep of a
+//! few microseconds that sockets cannot interrupt. It then handles the commands of several clients at once.
 //!
 //! Invariant: a thread rests only when more work is expected. It must have served several clients since its
 //! last rest, and these must be at most a third of its recently active clients. The others have read their
@@ -14,13 +14,13 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Duration of a rest.
+/// Duration of a rest, the short uninterruptible sleep during which commands accumulate.
 const REST: Duration = Duration::from_micros(30);
-/// Minimum number of clients served since the last rest or sleep for the thread to rest.
+/// The thread rests only if it has served at least this many clients since it last ran out of work.
 const LEAST: u64 = 4;
-/// The clients just served must be at most `1 / AMONG` of the recently active clients.
+/// The thread rests only if the clients just served are at most `1 / AMONG` of the recently active clients.
 const AMONG: u64 = 3;
-/// Length, in rests and sleeps, of the window over which recently active clients are counted.
+/// Recently active clients are counted over a window in which the thread runs out of work this many times.
 const WINDOW: u64 = 64;
 
 /// Client activity on one I/O thread. Only that thread writes it, so plain loads and stores suffice.
@@ -37,7 +37,7 @@ pub(crate) struct Coalescing {
     unresting: AtomicU64,
 }
 
-/// Keeps a thread from resting until this is dropped.
+/// A guard that disables wakeup coalescing on its thread until it is dropped.
 #[must_use]
 pub(crate) struct Unresting<'c>(&'c Coalescing);
 
@@ -61,13 +61,14 @@ impl Coalescing {
         }
     }
 
-    /// Prevents resting, because another thread is about to hand this one work.
+    /// Disables wakeup coalescing while a client waits for another thread, so that its wakeup is not delayed.
     pub(crate) fn unresting(&self) -> Unresting<'_> {
         self.unresting.fetch_add(1, Relaxed);
         Unresting(self)
     }
 
-    /// Called when the thread has run out of work and is about to sleep. Rests first if that is worthwhile.
+    /// Called when the thread has run out of work. Sleeps briefly if more commands are expected to arrive
+    /// soon.
     #[expect(
         clippy::disallowed_methods,
         reason = "the sleep is deliberate: a rest must not be interruptible"
@@ -97,7 +98,7 @@ fn add(counter: &AtomicU64) {
 
 /// Reduces the calling thread's timer slack. By default Linux adds up to 50 µs to each sleep.
 pub(crate) fn rest_precisely() {
-    // If this fails, rests just take longer.
+    // A failure is harmless: the short sleeps just take longer.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::set_current_timer_slack(std::num::NonZero::new(1));
 }
@@ -162,7 +163,7 @@ mod tests {
             seen.iter_mut().for_each(|seen| coalescing.serve(seen));
             coalescing.rest();
         }
-        // Four of fifty remain.
+        // Only four of the fifty clients stay active.
         let mut rests = 0;
         for _ in 0..10 * WINDOW {
             seen.iter_mut().take(4).for_each(|seen| coalescing.serve(seen));

@@ -41,7 +41,8 @@ use pipeline::Awaited;
 const OUTPUT_HIGH: usize = 1 << 20;
 /// Bytes read from one client before yielding to others on its thread. A long request takes many reads.
 const TURN_BYTES: usize = 1 << 20;
-/// A batch of at least this many commands takes long enough for its client to go to sleep.
+/// A batch of at least this many commands counts as a pipeline: its client has probably gone to sleep by the
+/// time it ends.
 const PIPELINE: u64 = 4;
 
 /// Yields to the connections that are ready now, so that their replies are sent together. Waking a sleeping
@@ -70,11 +71,11 @@ pub(crate) struct Connection<S> {
     messages: VecDeque<Message>,
     host: Arc<Host>,
     place: ConnectionSlot,
-    /// Whether authentication is required, in which case the parser must track this client's state.
+    /// Whether the client must authenticate. If so, the parser's limits are updated after each command.
     guarded: bool,
     timer: CommandTimer,
     limits: Limits,
-    /// The current limits, as of `epoch`.
+    /// The cached limits. They are reloaded when the server's change counter no longer equals `epoch`.
     bounds: Arc<Bounds>,
     epoch: u64,
     /// Bytes read since the last memory check.
@@ -103,11 +104,11 @@ enum Turn {
     Pause,
     /// Clients are paused by `CLIENT PAUSE`.
     Paused,
-    /// A command's reply is pending.
+    /// A command's reply is pending, for example until its commit completes.
     Later(Answering, Option<Slow>),
     /// A command is blocked until an element is available.
     Waiting(Answering),
-    /// The next command reads rows that this node may not have yet.
+    /// The next command must wait before it runs, for example until the local replica has caught up.
     Behind(CatchingUp),
     /// The last reply is slow to encode.
     Long(Answer),
@@ -215,8 +216,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                         let Some(first) = first.filter(|_| self.take_ready(&mut answers)) else {
                             return self.overflow();
                         };
-                        // These commands read rows until now, so what was durable when they started is not
-                        // sufficient.
+                        // These commands may have read rows written after the batch started, so wait for
+                        // another sync before replying.
                         self.session.touch_rows();
                         if !self.wait_until_durable(first).await? {
                             return self.say_goodbye().await;
@@ -224,7 +225,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     }
                 }
                 Turn::Long(answer) => {
-                    // The data in this reply was already durable before the preceding replies were sent.
+                    // No further sync is needed: the wait above already covered the data in this reply.
                     if self.deliver(answer).await?.is_none() {
                         return self.overflow();
                     }
@@ -270,7 +271,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                     }
                     let slow = timer.end(timing, session, args, &execution, stats, bounds);
                     match session.take_wish() {
-                        // If the receiver was dropped, the request is no longer needed.
+                        // A send error only means that the task that wanted the request bytes has ended.
                         Some(wish) => drop(wish.send(input.take(consumed))),
                         None => input.consume(consumed),
                     }

@@ -29,7 +29,7 @@ pub enum RespError {
         /// The operating system error.
         cause: io::Error,
     },
-    /// A process of the server did not start.
+    /// One of the server's supervised processes failed to start.
     #[error("the RESP server's processes did not start: {0}")]
     Process(String),
     /// An I/O thread or its runtime could not be created.

@@ -22,13 +22,13 @@ pub use reply::ForwardedReply;
 /// A command to forward to another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forwarded {
-    /// The group that has the tables.
+    /// The ID of the replication group that holds the command's tables.
     pub group: u32,
-    /// The client's selected database, or the number of a partition's table.
+    /// The client's selected database, or the number that identifies a partition of a database.
     database: u8,
     is_resp3: bool,
-    /// A table that the command accesses. Not sent; the sender uses it to detect that the table has left the
-    /// group.
+    /// A table that the command accesses. This field is not serialized; the sending node uses it to detect
+    /// that the table has moved to another group.
     pub table: Option<String>,
     /// One or more commands from one client, encoded as RESP.
     request: Vec<u8>,
@@ -79,8 +79,8 @@ impl Session {
     #[cold]
     pub(crate) fn forward(&mut self, command: &Command, args: Args<'_>) -> Option<Execution> {
         if matches!(command.name, "t.backup" | "t.conflicts" | "t.drop") {
-            // `T.BACKUP`'s first argument is a backup name, `T.CONFLICTS` reports on this node, and `T.DROP`
-            // needs only the main group.
+            // These commands always run locally: `T.BACKUP`'s first argument is not a table, `T.CONFLICTS`
+            // reports on this node, and `T.DROP` needs only the main group.
             return None;
         }
         let catalog = self.host().catalog.clone();
@@ -192,13 +192,13 @@ impl Host {
             session.answer(args).await
         };
         if session.is_on_partition() && session.database().is_remote() && first.has(flag::READONLY) {
-            // The table left this node during the read.
+            // The table moved off this node during the read, so the result may be stale.
             return None;
         }
         for args in &behind {
             if answer.is_error() {
-                // This error is more specific than `EXECABORT`; for example, it may say that the partition
-                // has just moved.
+                // Return this error instead of the less specific `EXECABORT`. For example, it may say that
+                // the partition has just moved.
                 break;
             }
             answer = session.answer(args.as_args()).await;

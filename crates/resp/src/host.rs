@@ -88,7 +88,7 @@ pub struct ClusterMap {
 pub struct ClusterNode {
     /// A stable ID of 40 hexadecimal digits.
     pub id: String,
-    /// Its host, as other nodes reach it.
+    /// The host name or IP address at which other nodes reach this node.
     pub host: String,
     /// The port for Redis Cluster clients.
     pub port: u16,
@@ -112,7 +112,7 @@ pub struct Host {
     pub(crate) slowlog: SlowLog,
     pub(crate) pause: Pause,
     pub(crate) scripts: Scripts,
-    /// Measured on the monotonic clock, like all times here. See [`Host::monotonic_ms`].
+    /// When the server started, on the monotonic clock. See [`Host::monotonic_ms`].
     pub(crate) started_ms: u64,
     pub(crate) rng: RandomSource,
     /// The time of the last heartbeat: cheap to read, and precise enough for idle times.
@@ -134,7 +134,7 @@ pub struct Host {
 }
 
 impl Host {
-    /// A host over a catalog.
+    /// Creates the shared state of a server that serves `catalog`.
     #[must_use]
     pub fn new(catalog: Arc<Catalog>, settings: Settings) -> Self {
         let (now_ms, saved_ms) = (catalog.monotonic_ms(), catalog.now_ms());
@@ -170,7 +170,7 @@ impl Host {
         }
     }
 
-    /// The counters.
+    /// The server's statistics.
     #[must_use]
     pub fn stats(&self) -> &Stats {
         &self.stats
@@ -192,8 +192,8 @@ impl Host {
         self.catalog.now_ms()
     }
 
-    /// Like `now_ms`, in microseconds but accurate to a millisecond. The sub-millisecond part never makes it
-    /// go backwards.
+    /// Like `now_ms`, in microseconds but accurate only to a millisecond. The sub-millisecond digits come
+    /// from another clock, and are adjusted so that they never make the result go backwards.
     pub(crate) fn now_us(&self) -> u64 {
         let within_ms = u64::from(self.created.elapsed().subsec_micros() % 1_000);
         let (now, last) = (self.now_ms().saturating_mul(1_000) + within_ms, self.last_us.load(Relaxed));
@@ -213,7 +213,8 @@ impl Host {
         self.heartbeat_ms.load(Relaxed)
     }
 
-    /// Bytes of all rows. O(tables), and O(shards) for those that were written since the last call.
+    /// Total memory of all rows in bytes. O(tables), plus O(shards) for each table written since the last
+    /// call.
     pub(crate) fn dataset_bytes(&self) -> u64 {
         let bytes = self.catalog.memory_bytes();
         self.peak_bytes.fetch_max(bytes, Relaxed);

@@ -28,7 +28,7 @@ const QUEUE: usize = 16_384;
 /// Interval between checks for databases whose replicas have moved to this node.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// The enabled events, and the databases that are subscribed to for them.
+/// The enabled keyspace events, and the database subscriptions that produce them.
 #[derive(Debug, Default)]
 pub(crate) struct Keyspace {
     following: Mutex<Following>,
@@ -39,7 +39,7 @@ pub(crate) struct Keyspace {
 #[derive(Debug, Default)]
 struct Following {
     events: KeyspaceEvents,
-    /// Incremented whenever events are switched on or off. Followers from an earlier epoch exit.
+    /// Incremented whenever events are switched on or off. Subscriber tasks from an earlier epoch exit.
     epoch: u64,
     tables: BTreeSet<String>,
     new: Vec<Follower>,
@@ -67,7 +67,8 @@ impl Keyspace {
 
 impl Following {
     fn follow(&mut self, database: usize, table: &Table) {
-        // A subscription made before the database was partitioned receives no further events.
+        // Track a partitioned database under another name, so that it gets a new subscription. One made
+        // before the partitioning receives no further events.
         let name = table.name() + if table.partitions().is_some() { " in partitions" } else { "" };
         if self.tables.contains(&name) {
             return;
@@ -103,7 +104,7 @@ impl Host {
         }
         for database in 0..mnemon_table::DATABASES {
             if self.catalog.partitioned(database).is_some() {
-                // All partitions, wherever they are.
+                // Subscribe to all partitions, including those on other nodes.
                 if let Ok(whole) = self.catalog.table_as_whole(&format!("db{database}")) {
                     following.follow(database, &whole);
                 }
@@ -138,7 +139,7 @@ impl Host {
 
 /// Subscribes to databases and publishes their events while enabled. Runs until the server stops.
 pub(crate) async fn tell(host: Arc<Host>) {
-    // The followers of a previous instance of this process ended with it.
+    // If this process was restarted, its earlier subscriptions have ended, so clear the record of them.
     let mut epoch = {
         let mut following = host.keyspace.following.lock();
         following.tables.clear();
@@ -170,7 +171,8 @@ impl Follower {
     /// Publishes a database's events until its table is removed or events are disabled.
     async fn run(mut self, host: Arc<Host>) {
         while let Some(event) = self.subscription.recv().await {
-            // Queued events are returned without yielding, and this thread also serves clients.
+            // Yield regularly: `recv` does not yield while events are queued, and this thread also serves
+            // clients.
             tokio::task::consume_budget().await;
             let (events, epoch) = {
                 let following = host.keyspace.following.lock();

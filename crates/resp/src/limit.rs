@@ -29,7 +29,7 @@ struct Counter {
     hits: AtomicU64,
     /// When this limit was last logged.
     told_ms: AtomicU64,
-    /// Hits since then.
+    /// Number of hits since this limit was last logged.
     untold: AtomicU64,
 }
 

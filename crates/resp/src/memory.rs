@@ -10,13 +10,15 @@ use crate::answer::Answer;
 
 const ROWS: u8 = 1;
 const MACHINE: u8 = 2;
-/// Commands of at least this many bytes are checked individually.
+/// Commands of at least this many bytes run only if there is enough free memory for the copies of their
+/// value.
 pub(crate) const LARGE: usize = 16 << 20;
-/// System memory is checked once per this many input-triggered checks of row memory.
+/// System memory is checked once per this many MiB of client input.
 const ARRIVALS: usize = 16;
-/// Copies of a value in memory during a write: the request and the row, plus two more on its way to disk.
+/// Copies of a value that are in memory at once during a write, including the one in the request.
 const COPIES: u64 = 3;
-/// The node counts as the cause of a shortage only if it holds at least `1 / OWN_PART` of its memory limit.
+/// Low system memory causes writes to be rejected only if this process uses at least `1 / OWN_PART` of its
+/// memory limit.
 const OWN_PART: u64 = 4;
 
 const OVER_MAX: Answer = Answer::error("OOM command not allowed when used memory > 'maxmemory'.");
@@ -92,8 +94,8 @@ impl MemoryWatch {
         let room_with =
             |kept| own.map_or(u64::MAX, |memory| memory.free.saturating_add(kept).saturating_sub(reserve));
         self.room.store(room_with(0), Relaxed);
-        // Small values reuse memory freed by rows. In case that is overestimated, a quarter of the reserve
-        // stays free.
+        // Count memory that the allocator has retained from deleted rows as available, because small values
+        // reuse it. That is an estimate, so stop counting it once only a quarter of the reserve is free.
         let kept = own.filter(|memory| memory.free > reserve / 4).map_or(0, |_| self.kept.load(Relaxed));
         let room = room_with(kept);
         // Hysteresis, so that the state does not flip with every deleted row.

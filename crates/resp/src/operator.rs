@@ -1,4 +1,4 @@
-//! Runs single commands for operators, who have no RESP connection, with the permissions of a user.
+//! Runs single commands on behalf of an operator who has no RESP connection, as in the web console.
 
 use std::sync::Arc;
 
@@ -9,8 +9,8 @@ use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, DecodeLimits, Reply, Version, decode};
 use crate::session::Session;
 
-/// Keyless commands that change nothing, each with its read-only subcommands; an empty list means all. Any
-/// other command counts as a change unless it is flagged read-only.
+/// Keyless commands that change nothing, each with its read-only subcommands (an empty list means all of
+/// them). A command that is not listed here counts as a change unless it has the `READONLY` flag.
 const READING: &[(&str, &[&str])] = &[
     ("acl", &[]),
     ("client", &["getname", "getredir", "help", "id", "info", "list", "trackinginfo"]),
@@ -105,7 +105,8 @@ fn reads(command: &Command, args: Args<'_>) -> bool {
         })
 }
 
-/// Whether this looks like a table name rather than a record passed in its position.
+/// Whether an argument looks like a table name. This keeps a record that was passed by mistake out of the
+/// description of a change.
 fn is_name(text: &str) -> bool {
     let fits = |char: char| char.is_alphanumeric() || "_-.:@".contains(char);
     !text.is_empty() && text.len() <= NAME_MAX && text.chars().all(fits)

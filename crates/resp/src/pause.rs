@@ -8,7 +8,7 @@ use tokio::sync::futures::Notified;
 /// The scope and end time of a pause.
 #[derive(Debug, Default)]
 pub(crate) struct Pause {
-    /// On the monotonic clock; 0 if there is no pause.
+    /// When the pause ends, on the monotonic clock; 0 if there is no pause.
     until_ms: AtomicU64,
     everything: AtomicBool,
     changed: Notify,

@@ -27,7 +27,7 @@ const KEPT_BYTES: usize = 8 << 20;
 #[derive(Debug)]
 pub(crate) struct Known {
     pub(crate) script: Script,
-    /// Whether its last run was too slow for an I/O thread.
+    /// Whether the script's last run was too slow for an I/O thread.
     pub(crate) is_long: AtomicBool,
 }
 

@@ -52,7 +52,7 @@ pub struct ServerConfig {
     pub cluster_addr: Option<SocketAddr>,
     /// Users other than `default`. Default none.
     pub users: Vec<UserSpec>,
-    /// TLS. Default none.
+    /// The TLS settings. By default TLS is disabled.
     pub tls: Option<TlsSettings>,
     /// Resource limits for clients.
     pub bounds: Bounds,
@@ -187,14 +187,15 @@ impl Server {
         let open_listeners = Mutex::new(open_listeners);
         let plan = Arc::new(Plan { host: host.clone(), limits, tls, runtimes, open_listeners, stopped });
         for given in plans {
-            // `is_serving` detects a thread that has already exited.
+            // A send fails only if the thread has already exited, which `is_serving` reports.
             drop(given.send(plan.clone()));
         }
         Ok(Self { addr, tls_addr, cluster_addr, host, stop, threads, ended, plan })
     }
 
-    /// The server's processes, as a child of a supervisor. They run on the server's own threads, whatever the system's
-    /// runtime is. A system has one server at most, as its processes have names.
+    /// The server's supervision tree, as a child specification. Its processes run on the server's own I/O
+    /// threads, not on the runtime of the process system. They have fixed registered names, so a system can
+    /// hold only one server.
     #[must_use]
     pub fn child(&self) -> ChildSpec {
         ChildSpec::supervisor("resp", self.plan.spec())
@@ -230,11 +231,12 @@ impl Server {
         &self.host
     }
 
-    /// Stops listening, answers what has arrived, closes all connections and waits for the threads, at most five seconds.
-    /// Must run inside a tokio runtime with a timer. Dropping the server does the same without waiting.
+    /// Stops listening, replies to the commands already received, closes all connections, and waits up to
+    /// five seconds for the threads. Must run inside a tokio runtime with a timer. Dropping the server does
+    /// the same without waiting.
     ///
     /// # Errors
-    /// `ShutdownTimeout`.
+    /// Returns `ShutdownTimeout` if some threads are still running after five seconds.
     pub async fn shutdown(mut self) -> Result<(), RespError> {
         self.stop.send_replace(true);
         self.plan.open_listeners.lock().clear();

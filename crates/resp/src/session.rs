@@ -80,7 +80,7 @@ pub enum Execution {
     /// The reply is pending. Later commands must wait too, so that replies stay in order. Must be awaited inside a tokio
     /// runtime.
     Later(Answering),
-    /// Like `Later`, but blocked on an element, possibly without a timeout. Drop it if the client disconnects.
+    /// Like `Later`, for a blocking command such as `BLPOP`, which may never complete. Drop it if the client disconnects.
     Waiting(Answering),
     /// The command has not run, because this node may be missing rows. Await the future, pass its result to
     /// [`Session::caught_up`], and run the command again.
@@ -142,7 +142,7 @@ pub struct Session {
     /// Whether commands need extra checks before they run. See [`Self::intercept`].
     special: bool,
     queue: Option<Box<Queue>>,
-    /// The database and client name to restore if the last transaction was rejected, and whether it was.
+    /// The database and client name to restore if the last transaction is rejected, and a flag that is set if it is.
     return_to: Option<(usize, Arc<[u8]>, Arc<AtomicBool>)>,
     watches: Watches,
     follows: Vec<Follow>,
@@ -150,7 +150,7 @@ pub struct Session {
     reply_mode: ReplyMode,
     /// The index of the last command in the command table, and the index of its subcommand.
     last: (usize, Option<usize>),
-    /// The last command did not run.
+    /// Whether the last command was rejected before it ran.
     refused: bool,
     /// The waker currently registered for this client.
     waker: Option<Waker>,
@@ -164,11 +164,11 @@ pub struct Session {
     freshness: Freshness,
     /// Whether the client accepts possibly stale local reads.
     reads_here: bool,
-    /// Whether blocking commands may block, which requires a client.
+    /// Whether commands such as `BLPOP` may block. False for a session without a client connection.
     may_wait: bool,
-    /// Whether the current command has already waited for its turn.
+    /// Whether the current command has already waited for log space or for a long commit.
     has_waited: bool,
-    /// The task waiting for the bytes of the last command.
+    /// Passes the raw bytes of the last command to the task that runs it, if it is a large write.
     wish: Option<Wish>,
     /// Whether the selected database commits asynchronously although this node is in no cluster, as happens in tests.
     is_late: bool,
@@ -334,8 +334,8 @@ impl Session {
                 if let Execution::Done(answer) = &execution
                     && answer.rejection() == Some(Rejection::DiscFull)
                 {
-                    // This error exposes no row. Earlier commits may be waiting for disk space that is freed only after a
-                    // client sees it.
+                    // A disk-full error reveals no data, so send it without waiting for a sync. Otherwise earlier commits could wait
+                    // for disk space that a client frees only after it has seen this error.
                     self.touched = touched;
                 }
                 execution
@@ -407,7 +407,7 @@ impl Session {
         self.touched = true;
     }
 
-    /// Records whether a plan accesses synced tables.
+    /// Records whether a plan accesses tables that must be synced to disk before the reply is sent.
     #[inline]
     fn touch(&mut self, plan: &Plan<'_>) {
         self.touched |= match plan {
@@ -415,7 +415,7 @@ impl Session {
             Plan::One(Target::Database, ..) | Plan::Many(Target::Database, ..) => self.database.is_synced(),
             Plan::Read(..) | Plan::Guarded(..) => self.database.is_synced(),
             Plan::One(Target::Table(table), ..) | Plan::Many(Target::Table(table), ..) => table.is_synced(),
-            // The tables are stored inside these plans, and an unnecessary wait is cheap.
+            // Assume that these plans need a sync. Their tables are not checked, because an unnecessary wait is cheap.
             Plan::Across(..) | Plan::Query(_) => true,
         };
     }
@@ -433,8 +433,7 @@ impl Session {
             plan
         };
         match plan {
-            // All rows that this node may return are local, so a read is a direct lookup with no commit and no clock
-            // reading.
+            // A read is a direct lookup in the local rows, and needs neither a commit nor the current time.
             Plan::One(Target::Database, Op::Get { key }, finish) => {
                 let row = self.database.get(&key);
                 self.lookups.note(row.is_some());

@@ -42,7 +42,7 @@ impl Entry {
 
 #[derive(Debug, Default)]
 struct Entries {
-    /// The newest first.
+    /// The entries, newest first.
     entries: VecDeque<Entry>,
     next_id: u64,
 }

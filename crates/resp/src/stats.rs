@@ -39,7 +39,8 @@ pub(crate) struct ThreadStats {
 }
 
 impl ThreadStats {
-    /// Counts one batch. Only the thread itself writes, so a load and a store are enough and cost no bus lock.
+    /// Adds to a counter. Only the owning thread writes it, so a load and a store replace the slower atomic
+    /// addition.
     pub(crate) fn count(counter: &AtomicU64, by: u64) {
         counter.store(counter.load(Relaxed).wrapping_add(by), Relaxed);
     }
@@ -142,7 +143,7 @@ impl Stats {
         totals
     }
 
-    /// The commands that were called, and how often. O(threads × commands).
+    /// The call statistics of each command that has been called. O(threads × commands).
     #[must_use]
     pub fn commands(&self) -> Vec<CommandTotals> {
         CommandCounters::sum(self.threads.iter().map(|thread| &thread.per_command))

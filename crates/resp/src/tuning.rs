@@ -14,7 +14,7 @@ use crate::bounds::Bounds;
 #[derive(Debug)]
 pub(crate) struct Tuning {
     current: ArcSwap<Bounds>,
-    /// Counts changes.
+    /// Incremented on each change, so that connections can detect that their cached limits are stale.
     epoch: AtomicU64,
     changing: Mutex<()>,
 }

@@ -23,9 +23,9 @@ const DEFAULT: &str = "default";
 #[derive(Debug, Clone)]
 pub(crate) struct User {
     name: Arc<str>,
-    /// With `None`, any password is accepted.
+    /// The SHA-256 digest of the password. With `None`, any password is accepted.
     secret: Option<[u8; 32]>,
-    /// `None`: everything is allowed.
+    /// The user's table permissions. With `None`, everything is allowed.
     grants: Option<Vec<Grant>>,
 }
 
@@ -39,7 +39,7 @@ impl User {
         &self.name
     }
 
-    /// Whether nothing is forbidden.
+    /// Whether the user has unrestricted access.
     pub(crate) fn may_do_everything(&self) -> bool {
         self.grants.is_none()
     }
@@ -114,7 +114,7 @@ impl Users {
         match self.find(name) {
             Some(user) => user.accepts(password).then_some(user),
             None => {
-                // An unknown name takes as long as a wrong password.
+                // Check the password anyway, so that timing does not reveal whether the user exists.
                 let _ = self.default_user().accepts(password);
                 None
             }

@@ -24,8 +24,7 @@ const AMONG: usize = 8;
 /// Capacity that an empty queue retains.
 pub(crate) const KEPT_ROOM: usize = 1_024;
 
-/// The queue of one thread. All threads write it, so it is kept apart from data that only its own thread
-/// writes.
+/// The wakeup queue of one I/O thread. All threads write it, so it is aligned to avoid false sharing.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub(crate) struct WakeupQueue {

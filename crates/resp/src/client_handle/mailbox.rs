@@ -89,7 +89,7 @@ impl Mailbox {
         self.0.lock().bytes
     }
 
-    /// When the size rose above the soft limit. Used by periodic checks.
+    /// The time at which the pending output rose above the soft limit; `None` if it is within the limit.
     pub(super) fn over_soft_since(&self, limit: OutputLimit, pending: usize, now_ms: u64) -> Option<u64> {
         let mut contents = self.0.lock();
         let total = contents.bytes.saturating_add(pending);

@@ -20,7 +20,7 @@ impl ClientMemory {
     /// Records the new size of a client's buffers.
     pub(crate) fn note(&self, client: &ClientHandle, bytes: usize) {
         let before = client.buffers.swap(bytes, Relaxed);
-        // If the size shrinks, the difference wraps around, and so does the addition.
+        // If the size shrinks, the subtraction wraps around, and adding the wrapped value lowers the total.
         self.0.fetch_add(bytes.wrapping_sub(before), Relaxed);
     }
 

@@ -63,7 +63,7 @@ pub(super) fn getbit<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     })
 }
 
-/// The string that was read, if there is one.
+/// Extracts the string row from the outcome of a read; `None` if the key does not exist.
 fn string(outcome: Result<Outcome, OpError>) -> Result<Option<Row>, Answer> {
     match outcome {
         Ok(Outcome::Row(Some(row))) if row.as_collection().is_some() => Err(error_reply::WRONG_TYPE),
@@ -134,7 +134,7 @@ fn decide_bitop<'a>(_: &Table, args: Args<'a>, rows: &[Option<Row>]) -> Decision
             Answer::ZERO
         });
     }
-    // Read the value back to get its length, because a finish function sees only outcomes.
+    // Read the value back, because the closure that builds the reply needs its length and sees only outcomes.
     let put = Op::Put {
         key: key.clone(),
         body: combined.into(),

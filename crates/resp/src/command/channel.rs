@@ -67,8 +67,8 @@ fn join(session: &mut Session, kind: Kind, word: &'static str, names: Args<'_>) 
     Answer::Several(names.iter().map(confirm).collect())
 }
 
-/// Subscribes to the tables behind any table event channels. All or nothing, because the command can return
-/// only one error.
+/// Subscribes to the table of each `__mnemon__:table:` channel among `channels`. If one table is invalid,
+/// none is subscribed to, because the command can return only one error.
 fn follow_tables(session: &mut Session, channels: Args<'_>) -> Result<(), Answer> {
     let tables = channels.iter().filter_map(|channel| Some((channel, table_of_channel(channel)?)));
     let found = tables.map(|(channel, name)| Ok((channel, session.followable(name)?)));

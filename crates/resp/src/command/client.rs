@@ -137,7 +137,8 @@ fn set_name(session: &mut Session, name: &[u8]) -> Answer {
     }
 }
 
-/// Library information is validated but not stored, because nothing displays it.
+/// `CLIENT SETINFO`. The library name and version are validated but not stored, because nothing displays
+/// them.
 fn set_info(attribute: &[u8], value: &[u8]) -> Answer {
     if !is("LIB-NAME", attribute) && !is("LIB-VER", attribute) {
         return error_reply::quoting("ERR Unrecognized option '", attribute, "'");

@@ -140,8 +140,8 @@ fn shard(&Range { first, last, node }: &Range<'_>) -> Reply {
     Reply::Map(vec![(Reply::StaticBulk("slots"), slots), (Reply::StaticBulk("nodes"), Reply::Array(nodes))])
 }
 
-/// One line per node. All nodes are reported as masters, because any of them may be the first choice for some
-/// slots.
+/// The reply to `CLUSTER NODES`: one line per node. All nodes are reported as masters, because any node may
+/// be the preferred one for some slots.
 fn nodes(ranges: &[Range<'_>], map: &ClusterMap) -> String {
     let line = |node: &ClusterNode| {
         let own = ranges.iter().filter(|range| range.node == node);

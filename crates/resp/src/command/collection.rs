@@ -34,7 +34,8 @@ pub(super) fn read<T: CollectionType>(
     Plan::Read(key, Box::new(move |row| of_row(row.as_ref()).map_or_else(|refusal| refusal, answer)))
 }
 
-/// Like `read`, for replies that reference the row. Replies with `absent` if there is no row.
+/// Like `read`, but the reply refers to the row instead of copying its elements. Replies with `absent` if
+/// there is no row.
 pub(super) fn read_shared<T: CollectionType>(
     key: &[u8],
     absent: Answer,
@@ -61,7 +62,7 @@ pub(super) fn read_all<'a>(
     Plan::all_on_database(context, keys.map(|key| Op::Get { key: key.into() }), finish)
 }
 
-/// The rows returned by several reads.
+/// Extracts the rows from the outcomes of several reads.
 pub(super) fn rows(outcomes: &mut Outcomes<'_>) -> Vec<Option<Row>> {
     let row = |outcome| if let Ok(Outcome::Row(row)) = outcome { row } else { None };
     outcomes.map(row).collect()

@@ -9,7 +9,8 @@ use std::path::Path;
 use crate::command::entry::{Command, Family};
 use crate::command::table::COMMANDS;
 
-/// The part that is not generated: table commands in detail, databases, transactions, events and errors.
+/// The part of the page that is not generated: table commands in detail, databases, transactions, events and
+/// errors.
 const GUIDE: &str = include_str!("docs/guide.md");
 
 /// Unsupported Redis 7.0 commands from families that are otherwise supported.

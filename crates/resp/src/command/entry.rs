@@ -11,17 +11,17 @@ use crate::session::{Execution, Session};
 
 /// Flags of commands, in the order in which `COMMAND` lists them.
 pub(crate) mod flag {
-    /// May change rows.
+    /// The command may change rows.
     pub(crate) const WRITE: u32 = 1;
-    /// Reads rows only.
+    /// The command only reads rows.
     pub(crate) const READONLY: u32 = 1 << 1;
-    /// May need memory.
+    /// The command may allocate, so it is rejected when memory is short.
     pub(crate) const DENYOOM: u32 = 1 << 2;
-    /// Administers the server.
+    /// The command administers the server.
     pub(crate) const ADMIN: u32 = 1 << 3;
-    /// Concerns channels.
+    /// The command belongs to publish/subscribe.
     pub(crate) const PUBSUB: u32 = 1 << 4;
-    /// Not for scripts.
+    /// Scripts may not call the command.
     pub(crate) const NOSCRIPT: u32 = 1 << 5;
     /// Allowed while data is loading.
     pub(crate) const LOADING: u32 = 1 << 6;
@@ -29,7 +29,7 @@ pub(crate) mod flag {
     pub(crate) const STALE: u32 = 1 << 7;
     /// Not recorded in the slow log.
     pub(crate) const SKIP_SLOWLOG: u32 = 1 << 8;
-    /// O(1) or O(log n).
+    /// The command takes O(1) or O(log n) time.
     pub(crate) const FAST: u32 = 1 << 9;
     /// Allowed before authentication.
     pub(crate) const NO_AUTH: u32 = 1 << 10;
@@ -39,7 +39,7 @@ pub(crate) mod flag {
     pub(crate) const BLOCKING: u32 = 1 << 16;
     /// Key positions depend on the arguments, such as `numkeys`.
     pub(crate) const MOVABLE_KEYS: u32 = 1 << 17;
-    /// The flags that are shown, with their names.
+    /// The flags that `COMMAND` lists, with their names.
     pub(crate) const NAMES: [(u32, &str); 14] = [
         (WRITE, "write"),
         (READONLY, "readonly"),
@@ -56,13 +56,14 @@ pub(crate) mod flag {
         (MOVABLE_KEYS, "movablekeys"),
         (ALLOW_BUSY, "allow_busy"),
     ];
-    /// Refused inside `MULTI`. Not shown.
+    /// The command is rejected inside `MULTI`. `COMMAND` does not list this flag.
     pub(crate) const NO_MULTI: u32 = 1 << 12;
-    /// Allowed to a RESP2 client that has subscriptions. Not shown.
+    /// A RESP2 client may run the command while it has subscriptions. `COMMAND` does not list this flag.
     pub(crate) const SUBSCRIBER: u32 = 1 << 13;
-    /// In the `@dangerous` category. Not shown.
+    /// The command is in the `@dangerous` ACL category. `COMMAND` does not list this flag.
     pub(crate) const DANGEROUS: u32 = 1 << 14;
-    /// Constant cost, although Redis does not flag it as fast. Timed as rarely as fast commands. Not shown.
+    /// The command has constant cost although Redis does not flag it as fast, so its latency is sampled like
+    /// that of a fast command. `COMMAND` does not list this flag.
     pub(crate) const BRISK: u32 = 1 << 15;
 }
 
@@ -128,20 +129,21 @@ impl Family {
 /// A command of two words, such as `CLIENT ID`.
 #[derive(Debug)]
 pub(crate) struct Subcommand {
-    /// Lower case.
+    /// The subcommand's name in lower case.
     pub(crate) name: &'static str,
-    /// Same as a command's arity. The command name is included in the count.
+    /// Number of arguments, including the command and subcommand names. A negative value `-n` means at least
+    /// `n`.
     pub(crate) arity: i16,
 }
 
 /// Keys whose positions depend on the arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Movable {
-    /// There are none.
+    /// All keys of the command are at fixed positions.
     None,
     /// The keys follow a `numkeys` argument at this index.
     Counted(usize),
-    /// The first half of the arguments after `STREAMS`.
+    /// The keys are the first half of the arguments after `STREAMS`.
     Streams,
     /// The destination key of `SORT … STORE`.
     Stored,
@@ -156,11 +158,12 @@ pub(crate) enum Run {
     Session(fn(&mut Session, Args<'_>) -> crate::Answer),
     /// Acts on the server. Replies immediately; inside `EXEC` it runs once the transaction has committed.
     Host(fn(&Host, Args<'_>) -> crate::Answer),
-    /// Controls the session. Never queued.
+    /// Changes the session's mode, as `EXEC` and `QUIT` do. Never queued by `MULTI`.
     Control(fn(&mut Session, Args<'_>) -> Execution),
     /// Runs a script. Inside `MULTI` it runs together with the other commands.
     Script(fn(&mut Session, Args<'_>) -> Execution),
-    /// Reads keys that depend on earlier reads, in steps that form one commit.
+    /// Runs a command, such as `SORT`, whose keys depend on the values it reads. All its steps form one
+    /// commit.
     Stepwise(fn(&mut Workspace<'_>, Args<'_>) -> crate::Answer),
     /// Changes the schema, or waits. Rejected inside `MULTI`, except for `WAIT`.
     Schema(fn(&Context<'_>, Args<'_>) -> Result<SchemaFuture, crate::Answer>),
@@ -168,7 +171,7 @@ pub(crate) enum Run {
 
 /// An entry of the command table.
 pub(crate) struct Command {
-    /// Lower case.
+    /// The command's name in lower case.
     pub(crate) name: &'static str,
     /// Number of arguments including the name. A negative value `-n` means at least `n`.
     pub(crate) arity: i16,
@@ -198,7 +201,7 @@ pub(crate) fn fits(arity: i16, count: usize) -> bool {
 }
 
 impl Run {
-    /// Whether the command runs in steps that become one commit.
+    /// Whether the command reads and writes in several steps that form one commit, as scripts and `SORT` do.
     pub(crate) fn has_steps(&self) -> bool {
         matches!(self, Self::Script(_) | Self::Stepwise(_))
     }

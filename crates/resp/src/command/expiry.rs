@@ -126,7 +126,7 @@ pub(crate) struct ValueOptions<'a> {
 }
 
 impl ValueOptions<'_> {
-    /// Whether an option names a time.
+    /// Whether `EX`, `PX`, `EXAT` or `PXAT` was given.
     pub(crate) fn has_time(&self) -> bool {
         self.time.is_some()
     }

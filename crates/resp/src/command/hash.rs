@@ -17,7 +17,7 @@ fn read(args: Args<'_>) -> Op<'_> {
     Op::Get { key: bytes(args, 1) }
 }
 
-/// The hash that was read, if there is one.
+/// Extracts the hash row from the outcome of a read; `None` if the key does not exist.
 fn found(outcome: Result<Outcome, OpError>) -> Result<Option<Row>, Answer> {
     match outcome {
         Ok(Outcome::Row(Some(row))) if hash(&row).is_none() => Err(error_reply::WRONG_TYPE),

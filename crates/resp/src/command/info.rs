@@ -115,7 +115,7 @@ fn memory(host: &Host, lines: &mut Lines) {
     if let Some(resident) = kilobytes_in("/proc/self/status", "VmRSS:") {
         lines.put("used_memory_rss", resident);
         lines.put("used_memory_rss_human", human(resident));
-        // On a small node, most of the memory is the program itself.
+        // Count the startup memory as used, because on a small node most of the memory is the program itself.
         let ratio = resident as f64 / (used + host.startup_bytes).max(1) as f64;
         lines.put("mem_fragmentation_ratio", format_args!("{ratio:.2}"));
     }
@@ -139,7 +139,8 @@ fn persistence(host: &Host, lines: &mut Lines) {
         lines.put(name, 0);
     }
     lines.put("aof_enabled", u8::from(host.catalog.has_place_for(Storage::Disc)));
-    // Every commit reaches the log within a second, which is the equivalent of a save here.
+    // Every commit reaches the log within a second, so the state of the log is reported as Redis's save
+    // status.
     let status = if host.catalog.is_log_well() { "ok" } else { "err" };
     lines.put("rdb_last_save_time", host.saved_ms() / 1000);
     lines.put("rdb_last_bgsave_status", status);
@@ -212,8 +213,8 @@ fn replication(host: &Host, lines: &mut Lines) {
     lines.put("role", "master");
     lines.put("connected_slaves", 0);
     lines.put("master_failover_state", "no-failover");
-    // Tools use this to distinguish servers. It changes on each start, because there is no shared replication
-    // history.
+    // Tools use the replication ID to distinguish servers. It changes on each start, because there is no
+    // shared replication history.
     lines.put("master_replid", &host.run_id);
     lines.put("master_repl_offset", 0);
     lines.put("second_repl_offset", -1);
@@ -247,9 +248,8 @@ fn keyspace(host: &Host, lines: &mut Lines) {
     }
 }
 
-/// The table name is written as a value, like a replica's address in Redis's `slave0:ip=…`. As a field name
-/// it could be mistaken for a server field, because clients look for `loading`, `role` and others in any
-/// section.
+/// Writes one line per table. The table name is a value, not a field name: clients look for fields such as
+/// `loading` and `role` in every section, and would mistake a table of that name for the field.
 fn tables(host: &Host, lines: &mut Lines) {
     let user_tables = host.catalog.user_tables();
     let shown = user_tables.iter().filter(|table| !table.is_database());

@@ -1,4 +1,4 @@
-//! `COMMAND`: the command table, as clients read it.
+//! `COMMAND`: describes the supported commands to clients.
 
 use crate::answer::Answer;
 use crate::command::argument::{arg, is};
@@ -65,7 +65,8 @@ fn named_entry(name: &[u8]) -> Option<Reply> {
     }
 }
 
-/// The entry of a subcommand. It has the command's keys if its arity is large enough.
+/// The `COMMAND INFO` entry of a subcommand. It inherits the command's key positions if it takes enough
+/// arguments to include a key.
 fn subentry(command: &Command, sub: &Subcommand) -> Reply {
     let keys = if has_keys(command, sub) { command.keys } else { (0, 0, 0) };
     described(command, Reply::Bulk(whole_name(command, sub)), sub.arity, keys, Vec::new())
@@ -241,7 +242,7 @@ fn keys(request: Args<'_>) -> Answer {
     Reply::Array(command.key_places(request).map(|place| Reply::bulk(arg(request, place))).collect()).into()
 }
 
-/// A filter on a command and a name, which is either its own or that of a subcommand.
+/// A `COMMAND LIST` filter. It receives a command and the name to list: the command's own or a subcommand's.
 type Wanted<'a> = Box<dyn Fn(&Command, &[u8]) -> bool + 'a>;
 
 /// `COMMAND LIST [FILTERBY MODULE name|ACLCAT category|PATTERN pattern]`

@@ -35,7 +35,7 @@ fn count(outcomes: &mut Outcomes<'_>, counts: fn(&Outcome) -> bool) -> Answer {
     Answer::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-/// The row that was read.
+/// Extracts the row from the outcome of a read.
 fn found(outcome: Result<Outcome, OpError>) -> Option<Row> {
     match outcome {
         Ok(Outcome::Row(row)) => row,

@@ -97,7 +97,7 @@ pub(super) fn lindex<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     })
 }
 
-/// The two positions of a range.
+/// Parses the `start` and `stop` arguments of a range.
 pub(super) fn range(args: Args<'_>) -> Result<(i64, i64), Answer> {
     let position = |place| integer(arg(args, place)).ok_or(error_reply::NOT_AN_INTEGER);
     Ok((position(2)?, position(3)?))
@@ -121,7 +121,7 @@ fn finish_ok(_: &Table, _: Args<'_>, outcome: Result<Outcome, OpError>) -> Answe
 /// `LSET key index element`
 pub(super) fn lset<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     let Some(position) = integer(arg(args, 2)) else {
-        // Redis checks for the list first.
+        // Redis reports a missing list before an invalid index.
         return read(arg(args, 1), |list: Option<&List>| {
             if list.is_some() { error_reply::NOT_AN_INTEGER } else { refused(OpError::Missing) }
         });

@@ -6,13 +6,13 @@ use crate::command::table::COMMANDS;
 /// Number of slots: a power of two, large enough that most names are found on the first probe.
 const SLOTS: usize = 512;
 const SHIFT: u32 = 64 - SLOTS.trailing_zeros();
-/// The longest name.
+/// Maximum length of a command name in bytes.
 const LONGEST: usize = 16;
 const EMPTY: u8 = u8::MAX;
 
 const _: () = assert!(COMMANDS.len() < EMPTY as usize, "an index must fit a byte");
 
-/// Names packed into integers: upper case in the low bytes, padded with zeros.
+/// The command names in upper case, each packed into a little-endian integer and padded with zeros.
 static NAMES: [u128; COMMANDS.len()] = names();
 static INDEX: [u8; SLOTS] = index();
 
@@ -47,7 +47,7 @@ const fn index() -> [u8; SLOTS] {
 }
 
 /// Packs a name into an integer using two overlapping word reads. A loop over the bytes would cost as much as
-/// reading the row.
+/// the row lookup of a `GET`.
 #[inline]
 const fn pack(name: &[u8]) -> u128 {
     let len = name.len();
@@ -69,11 +69,12 @@ const fn pack(name: &[u8]) -> u128 {
 /// Converts sixteen bytes to upper case at once (SWAR).
 #[inline]
 const fn upper_case(bytes: u128) -> u128 {
-    /// The same byte sixteen times.
+    /// Repeats a byte in all sixteen positions.
     const fn each(byte: u8) -> u128 {
         u128::from_le_bytes([byte; 16])
     }
-    // Each sum sets a byte's top bit if the byte is at least that letter. No sum carries into the next byte.
+    // Adding `0x80 - bound` sets a byte's top bit if the byte is at least `bound`. No sum carries into the
+    // next byte.
     let low = bytes & each(0x7f);
     let from_a = low + each(0x80 - b'a');
     let past_z = low + each(0x80 - b'z' - 1);

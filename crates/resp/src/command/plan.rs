@@ -21,7 +21,8 @@ pub(crate) struct Context<'s> {
     pub(crate) database: &'s Arc<Table>,
     /// The source of random numbers.
     pub(crate) rng: &'s RandomSource,
-    /// The schema epoch from before the planner first read a table's schema. Databases have no schema.
+    /// The catalog's schema epoch just before the command first looked up a table, so that the commit can
+    /// detect a schema change since then. It stays `u64::MAX` if no table is looked up.
     pub(crate) schema_epoch: Cell<u64>,
 }
 
@@ -62,7 +63,8 @@ pub(crate) enum Plan<'a> {
     Answered(Answer),
     /// One operation.
     One(Target, Op<'a>, FinishOne),
-    /// A read of one row in the selected database, for replies that need state beyond the arguments.
+    /// A read of one row in the selected database. Unlike in `One`, a closure builds the reply, so it can
+    /// capture parsed options.
     Read(&'a [u8], FinishRead),
     /// Operations that must be applied together.
     Many(Target, Vec<TableOp<'a>>, FinishMany),
@@ -75,7 +77,7 @@ pub(crate) enum Plan<'a> {
     Query(Box<Request>),
 }
 
-/// The decision of a guarded plan after reading its rows.
+/// What a `Guarded` or `Across` plan does once its rows have been read.
 pub(crate) enum Decision<'a> {
     /// No operation; the reply is already known.
     Answered(Answer),

@@ -23,7 +23,7 @@ pub(super) trait Ordered: CollectionType {
     fn taken(outcome: Outcome) -> Option<Vec<Vec<Reply>>>;
 }
 
-/// Parses the name of an end.
+/// Parses `LEFT|RIGHT` for a list, or `MIN|MAX` for a sorted set.
 ///
 /// # Errors
 /// Returns the error reply for the client.

@@ -15,7 +15,7 @@ use crate::command::plan::Context;
 use crate::error_reply;
 use crate::protocol::Reply;
 
-/// The attributes of the databases.
+/// The attribute names that `T.` commands use for the databases `db0` to `db15`.
 const DATABASE_ATTRIBUTES: [&str; 2] = ["key", "value"];
 
 /// Looks up the table that an argument names.
@@ -23,7 +23,7 @@ const DATABASE_ATTRIBUTES: [&str; 2] = ["key", "value"];
 /// # Errors
 /// Returns the error reply for the client.
 pub(crate) fn table(context: &Context<'_>, name: &[u8]) -> Result<Arc<Table>, Answer> {
-    // The epoch of the first lookup applies to the whole command.
+    // Keep the schema epoch of the command's first table lookup, so that any later schema change is detected.
     context.schema_epoch.set(context.schema_epoch.get().min(context.catalog.schema_epoch()));
     let found = match std::str::from_utf8(name) {
         Ok(name) => context.catalog.table(name),
@@ -32,8 +32,8 @@ pub(crate) fn table(context: &Context<'_>, name: &[u8]) -> Result<Arc<Table>, An
     found.map_err(|error| error_reply::of_table(&error))
 }
 
-/// Like `table`, for a command that writes. A submission to a single table checks writability again, but a
-/// commit of several operations does not.
+/// Like `table`, but rejects a read-only table. The check is needed here because a commit of several
+/// operations does not repeat it.
 ///
 /// # Errors
 /// Returns the error reply for the client.

@@ -1,4 +1,4 @@
-//! Multi-row reads as data, executed directly, on a blocking thread or in a transaction.
+//! Queries that read many rows. A query runs on the I/O thread, on a blocking thread, or in a transaction.
 
 use std::sync::Arc;
 
@@ -75,8 +75,8 @@ impl Request {
         }
     }
 
-    /// Runs a key query of any size over `table` plus the uncommitted writes in `overlay`. `table` is the
-    /// current location of the committed rows.
+    /// Runs a key query of any size over `table` plus the uncommitted writes in `overlay`. After an
+    /// uncommitted `SWAPDB`, `table` may differ from the queried database. Returns `None` for a record query.
     pub(crate) fn answer_keys(&self, table: &Table, overlay: &Overlay) -> Option<Answer> {
         match &self.what {
             What::Keys(walk) => Some(walk.answer_after(table, overlay)),

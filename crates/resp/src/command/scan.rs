@@ -19,7 +19,7 @@ pub(super) fn scan<T: CollectionType>(
         Ok(from) => from,
         Err(refusal) => return refusal.into(),
     };
-    // Redis validates the options last.
+    // Redis reports invalid options only after it has checked that the key exists and has the right type.
     let options = scan_options(from, args.skip(3), false);
     read(arg(args, 1), move |collection| match (collection, options) {
         (None, _) => page_reply(0, Vec::new()),

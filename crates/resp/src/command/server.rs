@@ -9,7 +9,7 @@ use crate::host::Host;
 use crate::protocol::{Args, Reply};
 use crate::session::{Execution, Session};
 
-/// `TIME`: the group's time, with millisecond resolution.
+/// `TIME`: the wall-clock time that is used for expiry, accurate to a millisecond.
 pub(super) fn time(host: &Host, _: Args<'_>) -> Answer {
     let now_us = host.now_us();
     let parts = [now_us / 1_000_000, now_us % 1_000_000];
@@ -65,7 +65,7 @@ pub(super) fn latency(_: &Host, args: Args<'_>) -> Answer {
 /// The subcommands of `MODULE`.
 pub(super) const MODULE_SUBCOMMANDS: &[Subcommand] = &[Subcommand { name: "list", arity: 2 }];
 
-/// `MODULE LIST`: there are none.
+/// `MODULE LIST`: always empty, because modules are not supported.
 pub(super) fn module(_: &Host, _: Args<'_>) -> Answer {
     Reply::Array(Vec::new()).into()
 }

@@ -204,7 +204,7 @@ fn scored<M: AsRef<[u8]>>(members: impl Iterator<Item = (M, f64)>) -> Reply {
 /// `ZSCAN key cursor [MATCH pattern] [COUNT count]`
 pub(super) fn zscan<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     scan(args, |scan, set: &SortedSet| {
-        // Here a score is a string in every protocol version.
+        // `ZSCAN` returns scores as strings, even in RESP3.
         let text = |score: f64| Reply::Bulk(crate::protocol::double_text(score));
         if let Some(fields) = set.as_fields() {
             return page(scan, fields, |member| {

@@ -22,7 +22,7 @@ type Keys = (i16, i16, i16);
 const NO_KEYS: Keys = (0, 0, 0);
 const ONE_KEY: Keys = (1, 1, 1);
 const TWO_KEYS: Keys = (1, 2, 1);
-/// The key of a subcommand.
+/// The key follows a subcommand, as in `OBJECT ENCODING key`.
 const SECOND_KEY: Keys = (2, 2, 1);
 const ALL_KEYS: Keys = (1, -1, 1);
 const KEY_VALUE_PAIRS: Keys = (1, -1, 2);

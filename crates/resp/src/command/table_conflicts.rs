@@ -16,8 +16,8 @@ use crate::session::Session;
 /// Number of recent conflicts that are listed.
 const LISTED: usize = 100;
 
-/// `T.CONFLICTS table`: the number of writes that this node has seen lose to later ones, and the most recent
-/// of them.
+/// `T.CONFLICTS table`: counts the writes that last-writer-wins conflict resolution has discarded on this
+/// node, and lists the most recent ones.
 pub(super) fn conflicts(session: &mut Session, args: Args<'_>) -> Answer {
     let catalog = &session.host().catalog;
     let table = match catalog.table_as_whole(&String::from_utf8_lossy(arg(args, 1))) {
@@ -55,7 +55,8 @@ fn number(number: u64) -> Reply {
     Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-/// For a database, the key, field and value are raw bytes. For other tables they are JSON.
+/// Describes one conflict. For a database, the key, field and value are raw bytes. For other tables they are
+/// JSON.
 fn describe(table: &Table, conflict: &Conflict) -> Vec<(Reply, Reply)> {
     let bytes =
         |bytes: &Option<Box<[u8]>>| bytes.as_ref().map_or(Reply::Null, |bytes| Reply::Bulk(bytes.to_vec()));
@@ -65,7 +66,7 @@ fn describe(table: &Table, conflict: &Conflict) -> Vec<(Reply, Reply)> {
         // Each element of a bag is a whole record.
         let lost = conflict.element.as_ref().or(conflict.value.as_ref());
         let lost = lost.map(|body| Row::bytes(1, None, &conflict.key, body));
-        // A lost delete has no record, so take the key from the record that won.
+        // A discarded delete has no record, so take the key from the record that is now stored.
         let known = lost.clone().or_else(|| table.get(&conflict.key));
         let record = |row: Row| Reply::Bulk(record::row_json(table, &row));
         (

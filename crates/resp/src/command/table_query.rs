@@ -106,7 +106,7 @@ pub(super) fn index_read<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> 
 
 fn index_search(table: &Table, args: Args<'_>) -> Result<Search, Answer> {
     let attribute = String::from_utf8_lossy(arg(args, 2)).into_owned();
-    // The search itself rejects an unknown attribute.
+    // An unknown attribute is reported later, when the search runs.
     let place = table.schema().place_of(&attribute).unwrap_or(u16::MAX);
     let value = record::attribute_term(table, place, arg(args, 3));
     let value = value.map_err(|error| error_reply::of_table(&error))?;

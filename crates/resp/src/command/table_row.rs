@@ -73,7 +73,7 @@ fn plan_write<'a>(context: &Context<'_>, args: Args<'a>) -> Result<Plan<'a>, Ans
     };
     let op =
         Op::Put { key: key.into(), body: body.into(), expiry, when: options.when, over_bytes_only: false };
-    // A bag may already contain the record, which is a failure only with `NX`.
+    // Writing a record that a bag already contains stores nothing. Report that only if `NX` was given.
     let finish = if options.when == When::Absent { finish_new } else { finish_write };
     Ok(Plan::One(Target::Table(table), op, finish))
 }

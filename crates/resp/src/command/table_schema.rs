@@ -73,7 +73,8 @@ pub(super) fn create(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutu
         place += 2;
     }
     if once.has_met("STORAGE") && !once.has_met("DURABILITY") {
-        // The node's default durability applies only to its default storage.
+        // The node's default durability belongs to its default storage, so do not inherit it when `STORAGE`
+        // is given.
         builder = builder.durability(Durability::default());
     }
     let schema = builder.build().map_err(|error| error_reply::of_table(&error))?;
@@ -326,7 +327,7 @@ pub(crate) fn describe_partitioned(
     facts
 }
 
-/// Null for a table that is stored only in RAM.
+/// The `durability` field of `T.INFO`; null for a table that is stored only in RAM.
 fn durability(schema: &Schema) -> Reply {
     if schema.storage().is_on_disc() {
         Reply::bulk(durability_text(schema.durability()))

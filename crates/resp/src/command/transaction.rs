@@ -27,7 +27,7 @@ pub(super) fn exec(session: &mut Session, _: Args<'_>) -> Execution {
 /// `DISCARD`
 pub(super) fn discard(session: &mut Session, _: Args<'_>) -> Execution {
     if session.queued().is_none() {
-        // The watched keys stay watched: nothing was discarded.
+        // As in Redis, a `DISCARD` outside a transaction leaves the watched keys in place.
         return Execution::Done(Answer::error("ERR DISCARD without MULTI"));
     }
     session.discard();

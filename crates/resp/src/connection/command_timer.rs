@@ -30,11 +30,12 @@ pub(super) struct Timing {
     weight: u64,
 }
 
-/// A command whose reply is pending.
+/// The timing state of a command whose reply is pending.
 #[derive(Debug)]
 pub(super) struct Slow {
     timing: Timing,
-    /// Its index in the command table, saved because other commands may run before it completes.
+    /// The command's index in the command table, saved because other commands may run before this one
+    /// completes.
     place: usize,
     args: Vec<Vec<u8>>,
 }

@@ -15,9 +15,9 @@ use crate::session::Session;
 
 /// Replies of at least this many bytes take milliseconds to encode.
 const LONG: usize = 1 << 20;
-/// The corresponding threshold for a single value, which only needs copying.
+/// Like `LONG`, for a reply with a single string value, which is faster to encode.
 const LONG_COPY: usize = 16 << 20;
-/// The corresponding threshold, in elements, for arrays that are already built.
+/// Array replies with at least this many elements take milliseconds to encode.
 const LONG_ARRAY: usize = 16 << 10;
 
 /// The result of `put`.

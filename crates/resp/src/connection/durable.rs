@@ -11,9 +11,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::Connection;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// Waits until everything the session has accessed since the last call is durable. The replies from
-    /// offset `first` depend on it, so they are discarded if the disk fails and their outcome is unknown.
-    /// Returns `false` if the connection must close.
+    /// Waits until everything the session has accessed since the last call is durable. If the disk fails, the
+    /// replies from output offset `first` onward are replaced by an `OUTCOMEUNKNOWN` error. Returns `false`
+    /// if the connection must close.
     pub(super) async fn wait_until_durable(&mut self, first: usize) -> io::Result<bool> {
         if !self.session.take_touched() {
             return Ok(true);

@@ -38,7 +38,7 @@ impl Input {
         self.bytes.get(self.start..self.end).unwrap_or_default()
     }
 
-    /// Bytes of memory that the buffer has touched.
+    /// Number of initialized bytes. Reserved capacity is not counted, because it uses no physical memory yet.
     #[inline]
     pub(super) fn held(&self) -> usize {
         self.bytes.len()
@@ -60,8 +60,8 @@ impl Input {
         Request { bytes, start }
     }
 
-    /// Returns space for the next read. Reserving `hint` bytes lets a long request grow with few
-    /// reallocations, while it touches only the memory for the received bytes plus one step.
+    /// Returns space for the next read. Capacity for `hint` bytes is reserved, so a long request needs few
+    /// reallocations, but at most `STEP` bytes are initialized ahead of the received data.
     pub(super) fn room(&mut self, hint: usize) -> &mut [u8] {
         if self.start == self.end {
             (self.start, self.end) = (0, 0);

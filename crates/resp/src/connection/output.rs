@@ -9,7 +9,7 @@ use std::cell::RefCell;
 /// Limits on the total size and the number of a thread's spare buffers.
 const KEEP: usize = 2 * 1024 * 1024;
 const KEEP_COUNT: usize = 64;
-/// Freeing a buffer of this size takes milliseconds.
+/// Buffers of at least this size take milliseconds to free, so they are dropped on a blocking thread.
 const LARGE: usize = 16 << 20;
 /// Minimum capacity of a new buffer.
 const FIRST: usize = 1024;
@@ -102,7 +102,7 @@ impl Output {
         self.bytes.get(self.written..).unwrap_or_default()
     }
 
-    /// Bytes of memory that the buffer has touched.
+    /// Number of bytes in the buffer, including those already sent. Unused capacity is not counted.
     #[inline]
     pub(super) fn held(&self) -> usize {
         self.bytes.len()

@@ -34,7 +34,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             && let Poll::Ready(count) = poll_fn(|context| Poll::Ready(self.poll_read(context, hint))).await
         {
             match count? {
-                // The end of the stream is also detected again later.
+                // End of stream. The main loop detects it again on its next read.
                 0 => break,
                 count => unshared += count,
             }
@@ -76,7 +76,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             input.consume(consumed);
             answers.push_back(Awaited { answering, slow });
         }
-        // These proposals are all handled here.
+        // Clear the session's flag for in-flight commits, because their replies are already in `answers`.
         session.take_proposed();
         ThreadStats::count(&stats.commands, (answers.len() - ahead) as u64);
         starved

@@ -55,10 +55,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.poll_read(context, hint)
     }
 
-    /// Checks whether the connection has been ordered to close.
+    /// Checks whether the connection must close because the client was killed or exceeded a limit.
     ///
     /// # Errors
-    /// Fails if it has.
+    /// Returns an I/O error if the connection must close.
     pub(super) fn check_orders(&self) -> io::Result<()> {
         let Some(order) = self.session.client_handle().ordered() else { return Ok(()) };
         let (limit, kind) = match order {
@@ -93,8 +93,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     /// Moves push messages to the output while there is space, and returns whether more may remain. Channel
-    /// messages share their bytes while queued, so they can wait. Table events hold rows, so they are taken
-    /// immediately.
+    /// messages can stay queued cheaply, because subscribers share their bytes. Table events keep rows in
+    /// memory, so they are encoded even if the output is full.
     pub(super) fn poll_pushes(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
         if !self.session.has_pushes() {
             return Ok(false);

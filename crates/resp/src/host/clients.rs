@@ -27,7 +27,7 @@ pub struct ClientInfo {
     pub age_ms: u64,
     /// Milliseconds since the client's last activity.
     pub idle_ms: u64,
-    /// Its last command, with its subcommand; `NULL` before the first one.
+    /// The client's last command and subcommand; `NULL` if it has sent none.
     pub command: String,
 }
 

@@ -40,7 +40,7 @@ const LETTERS: [(char, Class); 13] = [
     ('K', Class::OfKeys),
     ('E', Class::OfEvents),
 ];
-/// The number of leading classes that `A` stands for.
+/// The letter `A` stands for this many classes at the start of `LETTERS`.
 const ALL: usize = 10;
 
 /// The enabled keyspace events, written with the letters of Redis's `notify-keyspace-events`.

@@ -179,7 +179,7 @@ pub struct ArgsBuf {
 }
 
 impl ArgsBuf {
-    /// Replaces the arguments. Each buffer grows once at most.
+    /// Replaces the arguments, with at most one allocation for the bytes and one for the spans.
     pub(crate) fn assign<'a>(&mut self, args: impl ExactSizeIterator<Item = &'a [u8]> + Clone) {
         self.bytes.clear();
         self.spans.clear();
@@ -193,7 +193,7 @@ impl ArgsBuf {
         self.bytes.extend_from_slice(arg);
     }
 
-    /// The arguments, borrowed. Free.
+    /// Borrows the arguments without copying.
     #[must_use]
     pub fn as_args(&self) -> Args<'_> {
         Args { source: &self.bytes, spans: &self.spans }

@@ -1,8 +1,8 @@
 //! Client-side decoding of reply bytes into a [`Reply`].
 //!
-//! Handles both RESP2 and RESP3. Invariants: nesting uses a bounded stack on the heap, never recursion. A
-//! partly read reply resumes at the value where it stopped. Memory grows with the bytes received (a
-//! three-byte element costs 32), never with announced lengths.
+//! Handles both RESP2 and RESP3. Invariants: nesting uses a bounded stack on the heap, never recursion.
+//! Decoding of a partly received reply resumes where it stopped. Memory grows with the bytes received (at
+//! worst 32 bytes for a three-byte element), never with announced lengths.
 //!
 //! Streamed strings (RESP3's `$?`) are rejected, because no server sends them.
 
@@ -48,7 +48,7 @@ impl Default for DecodeLimits {
 ///
 /// # Errors
 ///
-/// A reply error of [`ProtocolError`].
+/// Returns a [`ProtocolError`] if the reply is malformed or exceeds the limits.
 ///
 /// ```
 /// use mnemon_resp::protocol::{DecodeLimits, Reply, decode};
@@ -115,7 +115,7 @@ impl Decoder {
     ///
     /// # Errors
     ///
-    /// A reply error of [`ProtocolError`].
+    /// Returns a [`ProtocolError`] if the reply is malformed or exceeds the limits.
     pub fn advance(&mut self, buffer: &[u8]) -> Result<Option<(Reply, usize)>, ProtocolError> {
         loop {
             let Some((value, len)) = self.read_value(buffer)? else {
@@ -184,7 +184,7 @@ impl Decoder {
         let limit = self.limits.max_line_len;
         let begin = self.position + 1;
         let from = begin.max(self.scanned);
-        // Type byte, text, `\r\n`.
+        // The last index at which `\n` may appear: after the type byte, `limit` bytes of text and `\r`.
         let last = begin.saturating_add(limit).saturating_add(1);
         let window = buffer.get(from..buffer.len().min(last.saturating_add(1))).unwrap_or_default();
         let Some(found) = memchr(b'\n', window) else {

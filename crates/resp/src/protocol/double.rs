@@ -1,4 +1,4 @@
-//! Doubles as Redis writes them: C's `%.17g`, which any reader turns back into the same double.
+//! Formats doubles as Redis does, with C's `%.17g`. The text always parses back to the same double.
 //!
 //! No allocation: the text is built on the stack.
 
@@ -8,7 +8,7 @@ use std::fmt::{self, Write};
 const DIGITS: i32 = 17;
 /// Integers at or above this value have more than [`DIGITS`] digits.
 const FIXED_LIMIT: f64 = 1e17;
-/// The longest text is `-2.2250738585072014e-308` or `-0.00012345678901234567`.
+/// Buffer size in bytes. The longest texts are like `-2.2250738585072014e-308` or `-0.00012345678901234567`.
 const CAPACITY: usize = 32;
 
 /// The text of a double.
@@ -62,7 +62,7 @@ impl DoubleText {
         }
     }
 
-    /// The digits and the exponent of a text that `{:.16e}` wrote.
+    /// Splits text in the `{:.16e}` format into its digits and its exponent.
     fn into_parts(self) -> ([u8; DIGITS as usize], i32) {
         let mut digits = [b'0'; DIGITS as usize];
         let mut parts = self.as_bytes().splitn(2, |&byte| byte == b'e');

@@ -53,13 +53,13 @@ pub enum ProtocolError {
     /// A reply began with an unknown type byte.
     #[error("unknown reply type '{}': is the peer a RESP server?", got.escape_ascii())]
     UnknownReplyType {
-        /// The byte.
+        /// The unknown type byte.
         got: u8,
     },
     /// Part of a reply does not have the format that its type requires.
     #[error("malformed reply: {what}: is the peer a RESP server?")]
     MalformedReply {
-        /// Which part.
+        /// The malformed part, such as "an integer".
         what: &'static str,
     },
     /// A reply nests deeper than [`DecodeLimits::max_depth`](super::DecodeLimits::max_depth).
@@ -71,7 +71,7 @@ pub enum ProtocolError {
     /// A string, line or aggregate of a reply is larger than [`DecodeLimits`](super::DecodeLimits) allow.
     #[error("{what} of a reply exceeds the limit of {limit}: raise the limit or ask for less")]
     ReplyTooLarge {
-        /// Which part.
+        /// The oversized part, such as "a string".
         what: &'static str,
         /// The limit: bytes for a string or a line, elements for an aggregate.
         limit: usize,

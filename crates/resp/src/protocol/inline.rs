@@ -1,4 +1,4 @@
-//! Inline requests: a typed line, split into arguments by Redis's quoting rules.
+//! Inline requests: a plain line of text, as typed in telnet, split into arguments by Redis's quoting rules.
 //!
 //! Outside quotes, whitespace separates arguments. Inside double quotes, `\xHH`, `\n`, `\r`, `\t`, `\b` and
 //! `\a` are escapes, and a backslash before any other byte yields that byte. Inside single quotes, only `\'`
@@ -126,7 +126,8 @@ mod tests {
         assert_cut(b" \t \x0b\x0c", &[]);
         assert_cut(b" \t SET \x0b k  v \x0c", &[b"SET", b"k", b"v"]);
         assert_cut(b"a\rb\tc", &[b"a", b"b", b"c"]);
-        // A vertical tab separates only where an argument could begin: Redis's own rule.
+        // As in Redis, a vertical tab counts as whitespace only between arguments, not inside an unquoted
+        // one.
         assert_cut(b"a\x0bb", &[b"a\x0bb"]);
         assert_cut(b"\"a\"\x0bb", &[b"a", b"b"]);
     }

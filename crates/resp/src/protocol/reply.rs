@@ -15,9 +15,11 @@ pub enum Version {
     Resp3,
 }
 
-/// One answer, in terms of RESP3. RESP2 clients get the nearest form they know (see [`writer::write()`](super::writer::write())).
+/// A reply, modelled on the RESP3 types. For RESP2 clients it is converted to the closest RESP2 type (see
+/// [`writer::write()`](super::writer::write())).
 ///
-/// Aggregates own their elements. Commands nest them two or three deep; dropping and writing one recurses that deep.
+/// Aggregates own their elements. Dropping or writing a reply recurses once per nesting level; commands nest
+/// replies only two or three levels deep.
 ///
 /// ```
 /// use mnemon_resp::protocol::Reply;
@@ -42,7 +44,7 @@ pub enum Reply {
     Null,
     /// A null in place of an array: `_`, or `*-1` in RESP2.
     NullArray,
-    /// Replies in order.
+    /// An ordered list of replies.
     Array(Vec<Reply>),
     /// Pairs of key and value; RESP2 gets a flat array.
     Map(Vec<(Reply, Reply)>),
@@ -54,7 +56,7 @@ pub enum Reply {
     Push(Vec<Reply>),
     /// A floating point number; RESP2 gets it as a bulk string.
     Double(f64),
-    /// RESP2 gets 1 or 0.
+    /// A boolean; RESP2 gets the integer 1 or 0.
     Bool(bool),
     /// An integer of any size, in decimal digits; RESP2 gets a bulk string.
     BigNumber(String),
@@ -71,7 +73,7 @@ impl Reply {
     /// `+OK`.
     pub const OK: Self = Self::Simple(Cow::Borrowed("OK"));
 
-    /// A status.
+    /// A simple string reply, such as `+OK`.
     #[must_use]
     pub fn simple(text: impl Into<Cow<'static, str>>) -> Self {
         Self::Simple(text.into())

@@ -68,7 +68,7 @@ pub enum Progress {
 #[derive(Debug)]
 pub struct Parser {
     limits: Limits,
-    /// The tighter of the limits and what an unauthenticated client may send.
+    /// The limits currently in effect, which are lower while the client is unauthenticated.
     accepted_args: usize,
     accepted_bulk_len: usize,
     /// The arguments found so far, relative to the request's first byte or to `text`.
@@ -148,7 +148,8 @@ impl Parser {
     ///
     /// # Errors
     ///
-    /// A request error of [`ProtocolError`], now and on every later call.
+    /// Returns a [`ProtocolError`] if the request is malformed or exceeds the limits. Every later call
+    /// returns the same error.
     pub fn advance(&mut self, buffer: &[u8]) -> Result<Progress, ProtocolError> {
         match self.stage {
             Stage::Arguments | Stage::Opening => {}

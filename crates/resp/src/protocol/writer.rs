@@ -228,7 +228,7 @@ fn write_line(out: &mut Vec<u8>, tag: u8, text: &[u8]) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// `tag`, a length, line break. Lengths below 100 skip the general formatter.
+/// Appends `tag`, a length and a line break. Lengths below 100 take a fast path.
 #[inline]
 fn write_length(out: &mut Vec<u8>, tag: u8, len: usize) {
     match u8::try_from(len) {

@@ -1,5 +1,5 @@
-//! The commit that a workspace's commands accumulate. Each plan runs on an overlay, so its reply is known
-//! immediately.
+//! Collects the reads and writes of a script into one commit. Each command runs on an overlay of uncommitted
+//! writes, so its reply is known immediately.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -20,14 +20,14 @@ use crate::session::origin;
 const ELSEWHERE: Answer =
     Answer::error("CROSSSLOT a script can only use keys of one partition; give the keys a common {tag}");
 
-/// The reads and the operations so far.
+/// The rows that a script has read and the operations that it has yet to commit.
 pub(super) struct PendingCommit {
     overlay: Overlay,
     ops: Vec<TableOp<'static>>,
-    /// When each database was last swapped, before its rows were read.
+    /// The commit clock of each database's last `SWAPDB`, recorded before any of its rows were read.
     swapped: SmallVec<[(TableId, u64); 1]>,
     now_ms: u64,
-    /// Whether rows may come from a copy that has not caught up.
+    /// Whether rows may come from a replica that has not caught up.
     may_be_stale: bool,
 }
 

@@ -30,7 +30,7 @@ const READER_ATTEMPTS: usize = 4;
 /// Maximum number of conflicting attempts before a script fails.
 const ATTEMPTS: usize = 1_000;
 
-/// Work that reads and writes in steps.
+/// A script, or a built-in command such as `SORT`, that reads and writes in several steps.
 pub(crate) enum Work {
     Script(ScriptCall),
     /// A built-in command.
@@ -90,7 +90,7 @@ pub(crate) fn run_in(
         scripts.running.lock().push(signals.clone());
     }
     let answer = interpreter.run_within(&known.script, words, within, workspace);
-    // Time spent in slow commands counts too.
+    // The measured time includes the commands that the script called.
     let is_long = interpreter.signals().took() > SHORT;
     if known.is_long.load(Ordering::Relaxed) != is_long {
         known.is_long.store(is_long, Ordering::Relaxed);
@@ -122,7 +122,8 @@ async fn settled(
 }
 
 impl Run<'_> {
-    /// Runs it once. `lost` counts the earlier conflicts. Attempts on an I/O thread have no `contender`, and a short time limit.
+    /// Runs the script or command once. `lost` is the number of earlier attempts that conflicted. Without a
+    /// `contender`, the attempt runs on an I/O thread and has a short time limit.
     fn attempt(
         &self,
         request: Args<'_>,

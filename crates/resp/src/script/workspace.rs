@@ -44,7 +44,7 @@ pub(crate) struct Workspace<'h> {
     /// Whether the commands come from a script, in which some are not allowed.
     pub(crate) is_script: bool,
     pub(crate) may_write: bool,
-    /// Whether this runs on an I/O thread, where it delays other clients.
+    /// Whether the commands run on an I/O thread, where slow work would delay other clients.
     pub(crate) is_hurried: bool,
     /// Whether a command has found that it is too slow for an I/O thread.
     pub(crate) wants_time: bool,

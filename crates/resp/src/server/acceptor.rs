@@ -1,4 +1,5 @@
-//! The process that accepts connections. Each connection gets its own process on the thread with the fewest.
+//! The process that accepts connections. Each connection gets its own process on the I/O thread with the
+//! fewest connections.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ pub(super) const GOODBYE_WITHIN: Duration = Duration::from_secs(2);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// Delay between lookups of the client supervisor while it restarts.
 const LOOK_AFTER: Duration = Duration::from_millis(5);
-/// Maximum number of such lookups.
+/// Maximum number of lookups of the client supervisor for one connection.
 const LOOKS: u32 = 400;
 /// Shutdown timeout for a client process that did not exit when asked.
 const STOP_WITHIN: Duration = Duration::from_secs(1);
@@ -46,7 +47,7 @@ pub(super) enum Transport {
 /// A listener and its transport.
 pub(super) type Listener = (BoundListener, Transport);
 
-/// A socket that waits for its process.
+/// An accepted socket whose client process has not started yet.
 struct Arrival {
     stream: DetachedStream,
     place: ConnectionSlot,
@@ -173,7 +174,7 @@ fn client(plan: &Arc<Plan>, id: u64, arrival: Arc<Mutex<Option<Arrival>>>) -> Ch
     client.restart(Restart::Temporary).shutdown(Shutdown::Timeout(STOP_WITHIN))
 }
 
-/// Starts the client's process on the thread of its slot.
+/// Starts the client's process on the I/O thread that was assigned to it.
 fn serve(plan: &Plan, arrival: Arrival, me: &Me) -> Result<Pid> {
     let Arrival { stream, place, transport } = arrival;
     let runtime = plan.runtimes.get(place.number).ok_or(Error::NoProcess)?;

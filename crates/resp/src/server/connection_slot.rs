@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use crate::host::Host;
 use crate::stats::ThreadStats;
 
-/// A slot, released on drop.
+/// Counts one connection towards its I/O thread's total until it is dropped.
 pub(crate) struct ConnectionSlot {
     pub(crate) host: Arc<Host>,
     /// The index of the thread.

@@ -15,7 +15,7 @@ pub(super) async fn deliver(host: Arc<Host>, number: usize) {
     let mut seen = commands();
     loop {
         let now = commands();
-        // The counter may have been reset.
+        // Saturate, because `CONFIG RESETSTAT` may have reset the counter.
         let since = usize::try_from(now.saturating_sub(seen)).unwrap_or(usize::MAX);
         seen = now;
         let more = thread.wakeup_queue.take(since, &mut next);
@@ -26,7 +26,8 @@ pub(super) async fn deliver(host: Arc<Host>, number: usize) {
             tokio::task::yield_now().await;
         } else {
             thread.wakeup_queue.arrival().await;
-            // Commands that ran while the queue was empty delayed no wakeup.
+            // Commands that ran while the queue was empty must not enlarge the next batch, because they
+            // delayed no wakeup.
             seen = commands();
         }
     }
@@ -67,7 +68,7 @@ mod tests {
         assert_eq!(turn(), 10, "an eighth");
         thread.commands.store(9_030, Relaxed);
         assert_eq!(turn(), 30, "as many as there were commands");
-        // As `CONFIG RESETSTAT` does.
+        // Reset the counter, as `CONFIG RESETSTAT` does.
         thread.commands.store(0, Relaxed);
         assert_eq!((turn(), turn(), turn(), turn()), (8, 8, 8, 8));
         assert_eq!(turn(), 8);

@@ -16,7 +16,7 @@ use crate::server::tree::Plan;
 
 /// Maximum number of concurrent blocking queries per I/O thread. Further queries wait.
 const QUERY_THREADS: usize = 4;
-/// How long a stopping thread waits for such queries.
+/// How long a stopping I/O thread waits for its blocking queries.
 const QUERIES_WITHIN: Duration = Duration::from_secs(2);
 
 /// Starts the I/O thread with this index. It runs the processes spawned on its runtime until the server

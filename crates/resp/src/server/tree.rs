@@ -40,7 +40,7 @@ pub(super) struct Plan {
     pub(super) tls: Option<Arc<Acceptor>>,
     /// The runtimes of the I/O threads.
     pub(super) runtimes: Vec<Handle>,
-    /// Empty once the server has stopped.
+    /// The listening sockets. Empty once the server has stopped.
     pub(super) open_listeners: Mutex<Vec<Listener>>,
     pub(super) stopped: watch::Receiver<bool>,
 }
@@ -51,7 +51,7 @@ impl Plan {
         *self.stopped.borrow() || self.stopped.has_changed().is_err()
     }
 
-    /// The tree.
+    /// Builds the specification of the supervision tree.
     pub(super) fn spec(self: &Arc<Self>) -> SupervisorSpec {
         let heartbeat = self.child("heartbeat", |plan, me| {
             let host = plan.host.clone();
@@ -74,7 +74,8 @@ impl Plan {
         });
         let threads = SupervisorSpec::new(Strategy::OneForOne)
             .name("resp")
-            // When a runtime stops, as all do at shutdown, its notifier exits with it.
+            // Allow one extra restart per I/O thread, because each notifier exits when its runtime stops at
+            // shutdown.
             .intensity(RESTARTS + u32::try_from(self.runtimes.len()).unwrap_or(u32::MAX), RESTARTS_WITHIN)
             .child(heartbeat)
             .child(keyspace);

@@ -59,7 +59,7 @@ const BLIND: &[&str] = &[
     "t.clear",
 ];
 
-/// Commands that may be in the server family but reveal nothing about the server.
+/// Commands that every user may run, even if they are in the server family.
 const HARMLESS: &[&str] = &["time", "dbsize", "flushdb", "flushall", "swapdb", "command", "lolwut", "ping"];
 
 /// Subcommands that affect other clients.
@@ -127,7 +127,8 @@ impl Session {
             "swapdb" => args.iter().skip(1).filter_map(numbered).map(database).collect(),
             "move" => [Some(selected), numbered(arg(args, 2))].into_iter().flatten().map(database).collect(),
             "copy" => {
-                // A key may also be named `DB`, and the option may be repeated.
+                // Check every `DB` option, because it may be repeated. Start after the keys, which may also
+                // be named `DB`.
                 let places = (3..args.len()).filter(|place| is("DB", arg(args, *place)));
                 let others = places.filter_map(|place| numbered(arg(args, place + 1)));
                 std::iter::once(selected).chain(others).map(database).collect()

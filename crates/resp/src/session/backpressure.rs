@@ -11,8 +11,8 @@ use crate::protocol::Args;
 type Turn = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 impl Session {
-    /// The wait that the command needs, if any. It waits only once: after a timeout it runs, and the store
-    /// rejects it if there is still no space.
+    /// Returns a future to await if the command must wait for log space or for a long commit. A command waits
+    /// only once: after a timeout it runs, and the store rejects it if the log is still full.
     #[inline]
     pub(super) fn await_turn(&mut self, command: &Command, args: Args<'_>) -> Option<Execution> {
         if std::mem::take(&mut self.has_waited) || !self.may_wait {
@@ -48,7 +48,8 @@ impl Session {
     #[inline]
     fn await_log(&self, command: &Command, args: Args<'_>) -> Option<Turn> {
         let room = self.host.catalog.log_room(args.iter().map(<[u8]>::len).sum())?;
-        // `T.` commands name their own tables, most of which are on disk if there is a log.
+        // `T.` commands always wait: they do not use the selected database, and on a node with a log most
+        // tables are on disk.
         (self.database.is_logged() || command.family == Family::Table).then(|| Box::pin(room) as Turn)
     }
 }

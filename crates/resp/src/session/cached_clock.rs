@@ -12,7 +12,7 @@ const WRITES_A_READING: u8 = 64;
 #[derive(Debug, Default)]
 pub(super) struct CachedClock {
     in_batch: bool,
-    /// Writes that may still use the last reading.
+    /// Number of writes that may still use the last clock reading.
     left: u8,
 }
 

@@ -1,10 +1,10 @@
 //! `MULTI` and `EXEC`: queues commands and runs them as one commit.
 //!
 //! `EXEC` plans all queued commands, submits their operations together with the versions of the watched keys,
-//! and builds the replies from the outcomes. As in Redis, a failing command does not stop the others. Guarded
-//! commands add the rows they read to the commit's conditions; if only those rows have changed, the
-//! transaction is planned again. Queries run after the commit, each against the state at its position in the
-//! queue.
+//! and builds the replies from the outcomes. As in Redis, a failing command does not stop the others.
+//! Commands that read before they write, such as `LMOVE`, add the rows they read to the commit's conditions;
+//! if only those rows have changed, the transaction is planned again. Queries run after the commit, each
+//! against the state at its position in the queue.
 
 mod guarded_reads;
 mod planner;
@@ -183,8 +183,8 @@ impl Session {
                 CommitResult::Ready(Err(error)) => return Execution::Done(refused(&error)),
                 later => {
                     let (host, database) = (self.host.clone(), self.database.clone());
-                    // Session commands run now, so that the future does not need the session. Commands after
-                    // `EXEC` wait for it anyway.
+                    // Run the commands that change the session, such as `SELECT`, now, so that the future
+                    // need not borrow the session. Later commands wait for `EXEC` anyway.
                     let is_refused = self.expect_refusal(&queue);
                     let pieces = self.run_own(&queue, pieces);
                     let attempt = Attempt { pieces, is_guarded, submitted: later };
@@ -228,8 +228,8 @@ impl Session {
         is_refused
     }
 
-    /// Restores the database and client name after a rejected transaction. Its outcome is known by now,
-    /// because the next command is running.
+    /// Restores the database and client name if the last transaction was rejected. Called before the next
+    /// command, when the transaction's outcome is known.
     pub(super) fn return_if_refused(&mut self) {
         if let Some((number, name, is_refused)) = self.return_to.take() {
             if is_refused.load(Ordering::SeqCst) {
@@ -323,7 +323,7 @@ fn answer_one(
             own.for_each(drop);
             answer
         }
-        // Already handled by the callers, which have the session or the snapshot.
+        // The callers handle these two cases, because they need the session or the commit's snapshot.
         Piece::Session(_) | Piece::Query(..) => Answer::NULL,
     }
 }

@@ -26,7 +26,7 @@ pub(crate) fn table_of_channel(channel: &[u8]) -> Option<&[u8]> {
 #[derive(Debug)]
 pub(super) struct Follow {
     name: String,
-    /// The channel that carries its events; `None` if they are sent as `t.event` pushes.
+    /// The channel that carries the table's events; `None` if they are sent as `t.event` pushes.
     channel: Option<Box<[u8]>>,
     table: Arc<Table>,
     detail: Detail,
@@ -36,8 +36,8 @@ pub(super) struct Follow {
 /// The details of a new table subscription, for the reply.
 pub(crate) struct Followed {
     pub(crate) name: String,
-    /// The clock after which every commit is reported. 0 for a partitioned table, where each partition has
-    /// its own clock.
+    /// Every commit after this commit clock value is reported. 0 for a partitioned table, where each
+    /// partition has its own clock.
     pub(crate) clock: u64,
     /// Becomes true once changes from all partitions are being reported; `None` if they already are.
     pub(crate) begun: Option<watch::Receiver<bool>>,
@@ -56,7 +56,7 @@ fn subscribe(
 
 impl Follow {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Event>> {
-        // `recv` is cancel safe.
+        // Dropping the future after one poll loses no event, because `recv` is cancel safe.
         pin!(self.subscription.recv()).poll(context)
     }
 }

@@ -22,7 +22,7 @@ pub(super) const MAX_ATTEMPTS: usize = 1_000;
 pub(crate) const GAVE_UP: Answer =
     Answer::error("ABORTED other clients changed the keys during every attempt; retry the command");
 
-/// The decision function of a guarded plan.
+/// The function that turns the rows a command has read into its writes or its reply.
 #[derive(Clone, Copy)]
 pub(super) enum Decider {
     /// For keys in the selected database.
@@ -32,7 +32,7 @@ pub(super) enum Decider {
 }
 
 impl Decider {
-    /// The answer, or operations for the commit.
+    /// Returns the operations to commit, or `Err` with the reply if there is nothing to commit.
     pub(super) fn decide<'a>(
         self,
         home: &Table,
@@ -71,7 +71,8 @@ pub(super) fn rows_of(places: &[TableKey<'_>]) -> Vec<Option<Row>> {
     places.iter().map(|(table, key)| table.get(key)).collect()
 }
 
-/// When the databases of these keys were last swapped. Must be called before their rows are read.
+/// The commit clock of the last `SWAPDB` of each database among these keys. Must be called before the rows
+/// are read.
 pub(super) fn swapped(places: &[TableKey<'_>]) -> Vec<(TableId, u64)> {
     let mut swapped: Vec<(TableId, u64)> = Vec::new();
     for (table, _) in places {

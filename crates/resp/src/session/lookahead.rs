@@ -39,7 +39,7 @@ fn keys(pipeline: &[u8]) -> impl Iterator<Item = &[u8]> {
     subjects(pipeline).filter_map(|subject| subject.key)
 }
 
-/// The key that the next two commands share, if they may be about its fields.
+/// The key of the next two commands, if it is the same and both have an argument that could be a hash field.
 fn common_key(pipeline: &[u8]) -> Option<&[u8]> {
     let mut subjects = subjects(pipeline);
     let (one, other) = (subjects.next()?, subjects.next()?);
@@ -59,7 +59,8 @@ fn subjects(mut pipeline: &[u8]) -> impl Iterator<Item = Subject<'_>> {
     })
 }
 
-/// The subject of a command, and the bytes after the command.
+/// Parses the probable key and field of the first command in `bytes`. Also returns the bytes after the
+/// command.
 #[inline]
 fn command(bytes: &[u8]) -> Option<(Subject<'_>, &[u8])> {
     let (count, head) = parse_short_line(bytes, b'*').filter(|(count, _)| (1..=ARGS_MAX).contains(count))?;

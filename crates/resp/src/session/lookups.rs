@@ -5,7 +5,7 @@
 
 use mnemon_store::{OpError, Outcome};
 
-/// Counts since they were last taken.
+/// Key hits and misses that have not yet been added to the server's totals.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Lookups {
     pub(crate) hits: u64,

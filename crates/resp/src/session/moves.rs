@@ -18,7 +18,7 @@ fn table(args: Args<'_>) -> &str {
     std::str::from_utf8(arg(args, 1)).unwrap_or_default()
 }
 
-/// Whether a command was rejected for a reason that ends when the table has moved.
+/// Whether a command was rejected for a transient reason that a table move can cause.
 fn passes(answer: &Answer) -> bool {
     matches!(
         answer.rejection(),
@@ -46,7 +46,8 @@ impl Session {
             && self.host.catalog.is_moving(table(args))
     }
 
-    /// Runs such a command at the table's current location.
+    /// Runs a command on a moving table, retrying until it succeeds at the table's current location or times
+    /// out.
     #[cold]
     pub(super) fn run_on_moving_table(&self, args: Args<'_>) -> Answering {
         let (host, database, version) = (self.host.clone(), self.number, self.version);
@@ -55,7 +56,8 @@ impl Session {
             let until = Instant::now() + MOVED_WITHIN;
             loop {
                 let is_moving = host.catalog.is_moving(&name);
-                // Other nodes may already be writing to the table at its new location.
+                // Refresh the table's placement first, because other nodes may already be writing to it at
+                // its new location.
                 if let Err(refused) = host.catalog.knows_places().await {
                     return error_reply::of_table(&refused);
                 }

@@ -2,8 +2,8 @@
 //!
 //! Invariants: commands on one slot take effect in order, as in Redis Cluster. A write is pipelined after
 //! another on the same slot only if both go to this node's log. A write rejected because its partition has
-//! moved is retried, unless another write has followed it. That is known by then, because a connection starts
-//! all the commands it can before it awaits any reply.
+//! moved is retried, unless a later write on the same slot has been submitted. The retry can check this
+//! reliably, because a connection starts all the commands it can before it awaits any reply.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -50,7 +50,9 @@ impl InFlight {
         slots.iter().filter_map(|slot| self.slots.get(slot)).all(is_proposed)
     }
 
-    /// The answer to a proposal, or that of `again` if it was refused because its partition has moved.
+    /// Records a write that was proposed locally, and returns its pending reply. If the write is rejected
+    /// because its partition has moved, `again` retries it, unless a later write on the same slot was
+    /// proposed.
     fn proposed(&mut self, slots: &[u16], answering: Answering, again: Answering) -> Answering {
         for before in slots.iter().filter_map(|slot| self.slots.get(slot)) {
             if let Pending::Proposed(is_followed) = before {
@@ -80,7 +82,7 @@ impl Session {
     pub(super) fn forward_first(&mut self, on: OnPartition<'_>) -> Execution {
         self.in_flight = InFlight { forwarded: 1, ..InFlight::default() };
         self.in_flight.add(on.slots, &Pending::Forwarded);
-        // A script may touch keys that it does not name.
+        // Do not pipeline other commands after a script, because it may access keys that it does not declare.
         self.proposed = matches!(on.command.run, Run::Data(_));
         Execution::Later(self.ask(on.partition, on.args))
     }
@@ -112,7 +114,8 @@ impl Session {
             }
         }
         let is_free = on.slots.iter().all(|slot| !self.in_flight.slots.contains_key(slot));
-        // Such a command waits for its turn, and then reads the local rows directly or redirects the client.
+        // `READONLY` reads and Redis Cluster redirections are not forwarded. They run normally once the
+        // earlier commands have completed.
         let is_direct = if is_here { self.reads_here } else { self.speaks_cluster };
         if !is_free || is_direct || on.command.waits != 0 || self.in_flight.forwarded >= FORWARDED_MAX {
             return None;

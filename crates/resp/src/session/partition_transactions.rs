@@ -22,7 +22,7 @@ pub(super) const CROSS_SLOT: Answer = Answer::error(
 
 /// Commands without keys that any node can run for a client.
 const ANYWHERE: [&str; 5] = ["ping", "echo", "time", "publish", "spublish"];
-/// `T.` commands that a transaction on a partition may hold.
+/// The `T.` commands that are allowed in a transaction on a partition.
 const KEYED: [&str; 5] = ["t.read", "t.write", "t.delete", "t.deleteobject", "t.counter"];
 
 impl Session {

@@ -22,7 +22,7 @@ use crate::protocol::{Args, ArgsBuf, Reply};
 #[derive(Debug)]
 pub(super) struct PartitionWatches {
     pub(super) partition: String,
-    /// The tokens by key, filled in as replies arrive.
+    /// The version token of each watched key, filled in as replies arrive.
     tokens: Arc<Mutex<HashMap<Vec<u8>, Vec<u8>>>>,
 }
 
@@ -43,7 +43,7 @@ fn request<'a>(pairs: impl Iterator<Item = [&'a [u8]; 2]>) -> ArgsBuf {
 }
 
 impl Session {
-    /// Returns `None` if the selected database is not partitioned.
+    /// Runs `WATCH` on a partitioned database. Returns `None` if the selected database is not partitioned.
     pub(super) fn watch_in_partition(&mut self, command: &Command, args: Args<'_>) -> Option<Execution> {
         if self.partition.is_some() {
             return Some(self.watch_for_node(args));
@@ -66,7 +66,8 @@ impl Session {
         Some(Execution::Later(Box::pin(async move {
             let answer = asked.await;
             let Reply::Array(replies) = decoded(&answer) else {
-                // An older version treats this as an ordinary client `WATCH`.
+                // A node that runs an older version treats the request as a client's `WATCH`, and replies
+                // without tokens.
                 let outdated = Answer::error(
                     "ERR the node that has the keys does not support WATCH on partitions; upgrade it",
                 );

@@ -32,12 +32,13 @@ const CROSS_SLOT: Answer =
 /// Width of a `SCAN` cursor in bits.
 const CURSOR_BITS: u32 = 53;
 
-/// Whether a command was rejected for a reason that ends when its partition has moved.
+/// Whether a command was rejected for a transient reason that a partition move can cause.
 pub(super) fn is_passing(answer: &Answer) -> bool {
     matches!(answer.rejection(), Some(Rejection::Busy | Rejection::NoCopy | Rejection::Loading))
 }
 
-/// The partition of all keys of a command; `None`: there are no keys, or they are in several.
+/// The partition that holds all keys of a command; `None` if it has no keys or they are in several
+/// partitions.
 pub(super) fn only_partition(of: &Partitioned, command: &Command, args: Args<'_>) -> Option<usize> {
     let mut partitions = command.key_places(args).map(|place| of.of_key(arg(args, place)));
     let first = partitions.next()?;
@@ -95,8 +96,9 @@ impl Session {
         })
     }
 
-    /// The partitions that a keyless command covers, normally all. Redis Cluster clients combine the nodes'
-    /// replies themselves, so for them each node covers only the partitions for which it is listed first.
+    /// The partitions that a keyless command covers, normally all. A Redis Cluster client asks every node and
+    /// combines the replies, so for such a client this node covers only the partitions that it is the
+    /// preferred node for.
     fn asked_of(&self, of: &Partitioned) -> Vec<String> {
         let names = of.names().to_vec();
         let map = self.host.relay().filter(|_| self.speaks_cluster).map(|relay| relay.map(&names));
@@ -207,7 +209,8 @@ impl Session {
             let words = std::iter::once(args.name()).chain(own.iter().map(|place| arg(args, *place)));
             let request: ArgsBuf = words.collect();
             answers.push(self.ask(name, request.as_args()));
-            // The first key is the first element of the answer.
+            // Convert argument indexes to reply indexes: the first key is argument 1, but element 0 of the
+            // reply.
             asked.push(own.into_iter().map(|place| place - 1).collect());
         }
         let joined = if command.name == "mget" { Joined::Places(asked) } else { Joined::Sum };
@@ -226,7 +229,7 @@ impl Session {
         let shift = CURSOR_BITS - bits;
         let partition = usize::try_from(cursor >> shift).unwrap_or(usize::MAX);
         let Some(name) = names.get(partition) else {
-            // The server never returned this cursor.
+            // The cursor is invalid, because it names no partition. End the scan.
             return Execution::Done(Answer::All(vec![Reply::bulk("0").into(), Answer::All(Vec::new())]));
         };
         let inner = (cursor & ((1 << shift) - 1)) << bits;

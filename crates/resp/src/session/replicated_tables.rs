@@ -22,20 +22,21 @@ use crate::protocol::Args;
 /// Completes when this node has caught up.
 pub type CatchingUp = Pin<Box<dyn Future<Output = Result<(), TableError>> + Send>>;
 
-/// The number of a table's group, and whether the main group must also confirm that the table is still there.
+/// Identifies a catch-up check: the table's replication group, and whether the main group must also confirm
+/// that the table has not moved.
 type Source = (Option<u32>, bool);
 
 /// Whether the local replicas have caught up since the current commands arrived.
 #[derive(Debug, Default)]
 pub(super) enum Freshness {
-    /// No check has been made.
+    /// No catch-up check has been made since the commands arrived.
     #[default]
     Unknown,
-    /// A check with the group is in progress.
+    /// The local replica of this group is catching up.
     Asked(Source),
     /// This group's replica has everything committed before the commands arrived.
     Fresh(Source),
-    /// The check failed.
+    /// The local replica could not catch up.
     Failed(TableError),
 }
 
@@ -72,8 +73,8 @@ impl Session {
             return None;
         }
         if self.changes_partition(command, args).is_some() || self.is_on_moving_table(command, args) {
-            // The command is rejected or retried in its turn, because a retry must not be reordered with
-            // other commands.
+            // Wait for the earlier commands first, because a retry of this one must not be reordered with
+            // them.
             return None;
         }
         self.last = (place, None);
@@ -164,7 +165,8 @@ impl Session {
         None
     }
 
-    /// Submits writes after those in flight. Returns the plan if it may have to yield to a transaction.
+    /// Submits writes behind those in flight. Returns the plan unsubmitted if it may have to wait for a
+    /// transaction that has priority on its rows.
     fn submit<'a>(&mut self, plan: Plan<'a>, args: Args<'_>, epoch: u64) -> Result<Execution, Plan<'a>> {
         let execution = match plan {
             Plan::One(target, op, finish) => {

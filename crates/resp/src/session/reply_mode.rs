@@ -8,14 +8,14 @@ use crate::session::{Execution, Session};
 /// Which replies the client receives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum ReplyMode {
-    /// All of them.
+    /// Every reply is sent.
     #[default]
     On,
-    /// None.
+    /// No reply is sent.
     Off,
-    /// All except the reply to the next command.
+    /// The reply to the next command is suppressed.
     SkipNext,
-    /// All except the reply to the current command.
+    /// The reply to the current command is suppressed.
     SkipThis,
 }
 

@@ -92,7 +92,8 @@ impl Session {
         self.run_divided(command, args).or_else(|| self.forward(command, args))
     }
 
-    /// Rewrites a script call for another node, which knows neither the script nor the user.
+    /// Rewrites `EVALSHA` as `EVAL`, because another node may not have the script cached. Rejects a
+    /// restricted user, because the other node would not check its permissions.
     pub(super) fn script_for_other_node(
         &self,
         command: &command::Command,
@@ -116,7 +117,8 @@ impl Session {
 
     /// Runs work that reads and writes in steps.
     pub(crate) fn run_steps(&mut self, work: Work, args: Args<'_>) -> Execution {
-        // Inside the script this would become an ordinary error, and the sending node could not try another replica.
+        // Check availability before the script starts. A failure inside it would be an ordinary script error,
+        // which the forwarding node cannot retry on another replica.
         if self.serves_node
             && let Err(refused) = self.database.check_open()
         {
@@ -157,7 +159,8 @@ impl Session {
         let mut own = |(place, (command, args)): (usize, &(&command::Command, ArgsBuf))| match command.run {
             command::Run::Session(run) => Step::Answered(run(self, args.as_args())),
             command::Run::Host(_) if command.family == Family::PubSub => Step::InWorkspace,
-            // A later script may depend on this `SCRIPT LOAD`.
+            // Run `SCRIPT LOAD` and similar commands now, because a later script in the transaction may
+            // depend on them.
             command::Run::Host(run) if place < scripts_end => Step::Answered(run(&self.host, args.as_args())),
             command::Run::Host(run) => Step::AfterCommit(run),
             _ => Step::InWorkspace,
@@ -176,7 +179,7 @@ impl Session {
 
 type Submitted = CommitResult<Result<Applied, TableError>>;
 
-/// When a command of a transaction with scripts runs.
+/// The phase in which a queued command runs, in a transaction that contains scripts.
 enum Step {
     /// The command has already run, and its reply is reused for all attempts.
     Answered(Answer),
@@ -189,7 +192,7 @@ struct Scripted {
     host: Arc<Host>,
     base: Base<'static>,
     queue: Box<Queue>,
-    /// One for each command.
+    /// The phase of each queued command, in queue order.
     steps: Vec<Step>,
     watches: Watches,
 }

@@ -13,13 +13,13 @@ use crate::protocol::Reply;
 
 /// How the replies of the parts are combined.
 pub(crate) enum Joined {
-    /// Their sum.
+    /// Add up the integer replies.
     Sum,
-    /// `OK`.
+    /// Reply with `OK` if all parts succeed.
     Alike,
-    /// The elements of all parts.
+    /// Concatenate the array replies.
     Elements,
-    /// Elements in the order of the keys. Holds the positions of each part's keys.
+    /// Merge the array replies in the order of the command's keys. Holds the positions of each part's keys.
     Places(Vec<Vec<usize>>),
 }
 

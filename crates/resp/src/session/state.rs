@@ -35,7 +35,7 @@ impl Session {
         self.partition.is_some()
     }
 
-    /// Marks the commands as coming from a node, possibly this one.
+    /// Marks the session as serving a cluster node (possibly this one) instead of a client.
     pub(crate) fn serve_node(&mut self) {
         self.serves_node = true;
     }

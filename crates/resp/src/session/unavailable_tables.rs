@@ -22,7 +22,8 @@ impl Session {
     }
 
     fn loading(&self, command: &Command) -> Option<Answer> {
-        // These commands access other databases, each with its own syntax.
+        // These commands may access other databases. Check all databases instead of parsing each command's
+        // arguments.
         let goes_across = matches!(command.name, "copy" | "move" | "swapdb" | "flushall");
         let databases = self.host.catalog.databases().map(|(_, table)| table);
         // Remote databases are checked by the nodes that host them.
@@ -40,8 +41,9 @@ impl Session {
         })
     }
 
-    /// Damage is permanent, so a cross-database command is rejected only by the commit that accesses the
-    /// damaged database. Flushing stays allowed, because discarding all rows is the way to recover.
+    /// The error if the selected database is damaged. Other databases are checked only by the commit, because
+    /// damage is permanent and must not block unrelated commands. Flushing stays allowed, because discarding
+    /// all rows is the way to recover.
     fn damaged(&self, command: &Command) -> Option<Answer> {
         let is_remote = || self.host.catalog.remote_group(&self.database.name()).is_some();
         if matches!(command.name, "flushdb" | "flushall") || is_remote() {

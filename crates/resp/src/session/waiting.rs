@@ -21,7 +21,8 @@ use crate::command::{Command, START_IDS};
 use crate::host::Host;
 use crate::protocol::{Args, ArgsBuf, Reply, Version};
 
-/// Interval for rechecking without a notification, because the rows may have moved, for example by a restore.
+/// A blocked command is retried at this interval even without a notification, because its table may have been
+/// replaced, for example by a restore.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 /// The initial and maximum polling intervals for remote rows, which send no notifications to this node.
 const LOOK_ELSEWHERE: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(250)];
@@ -104,7 +105,8 @@ impl Session {
         }
         let start_ids = if command.name == "xread" { read::start_ids_request(args) } else { None };
         let Some(start_ids) = start_ids else { return self.try_then_wait(command, args, wait) };
-        // `$` is resolved once, where the streams are, so that every attempt reads from the same position.
+        // Resolve `$` to an ID once, on the node that has the streams, so that every attempt reads from the
+        // same position.
         match self.run_anywhere(&START_IDS, start_ids.as_args()) {
             Execution::Done(ids) => match read::with_start_ids(args, ids) {
                 Ok(request) => self.try_then_wait(command, request.as_args(), wait),
@@ -151,7 +153,7 @@ impl Session {
     }
 
     fn waiting(&self, command: &Command, args: Args<'_>) -> Waiting {
-        // With two keys, the second is the destination.
+        // For commands such as `BLMOVE`, wait only on the source key, not on the destination.
         let sources = if command.keys == (1, 2, 1) { 1 } else { usize::MAX };
         let keys = command.key_places(args).take(sources).map(|place| arg(args, place).into());
         let catalog = &self.host.catalog;

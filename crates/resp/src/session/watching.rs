@@ -1,8 +1,8 @@
 //! `WATCH`: records key versions, which `EXEC` requires to be unchanged.
 //!
-//! An absent key has no version, so a key that was created and deleted again is detected by the commit clock.
-//! This check can run just before the commit, because once a key has been touched since `WATCH`, that stays
-//! true.
+//! An absent key has no version, so the commit clock is used to detect that it was created and deleted again.
+//! That check can run just before the commit instead of inside it, because a key that has changed since
+//! `WATCH` never counts as unchanged again.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -19,7 +19,7 @@ use crate::session::partition_watches::PartitionWatches;
 #[derive(Debug)]
 struct Watch {
     table: Arc<Table>,
-    /// Its row's version; 0: absent.
+    /// The version of the key's row, or 0 if the key was absent.
     version: u64,
     /// When the database was last swapped. As in Redis, a swap counts as a change to a key that existed.
     swapped: u64,
@@ -31,7 +31,7 @@ struct Watch {
 #[derive(Debug, Default)]
 pub(super) struct Watches {
     keys: HashMap<(TableId, Box<[u8]>), Watch>,
-    /// Watches on a partitioned database. The methods here ignore them.
+    /// The keys watched in a partitioned database. The methods of `Watches` do not check them.
     pub(super) in_partition: Option<Box<PartitionWatches>>,
 }
 
@@ -77,8 +77,8 @@ impl Session {
         })
     }
 
-    /// Watches a key in the state given by a token from any replica of its partition, or in its current state
-    /// if the token is empty. Returns the key's token.
+    /// Watches a key at the version recorded in `token`, which may come from any replica of its partition. An
+    /// empty token means the current version. Returns the token for the watched version.
     pub(super) fn watch_as_of(&mut self, key: &[u8], token: &[u8]) -> Vec<u8> {
         let watch = self.watch_of(key);
         let table = u64::from(watch.table.id().0).to_le_bytes();

@@ -15,7 +15,7 @@ struct Row {
     durations: Durations,
 }
 
-/// The counters of all commands. Only the thread they belong to counts, so a load and a store are enough.
+/// One thread's counters for all commands. Only that thread writes them, so a load and a store are enough.
 #[derive(Debug)]
 pub(crate) struct CommandCounters(Box<[Row]>);
 
@@ -86,7 +86,7 @@ impl CommandCounters {
         timed.collect()
     }
 
-    /// The sums over several threads, of commands that were called.
+    /// Sums the counters of several threads, omitting commands that were never called.
     pub(crate) fn sum<'a>(sets: impl Iterator<Item = &'a Self> + Clone) -> Vec<CommandTotals> {
         let totals = COMMANDS.iter().enumerate().map(|(place, command)| {
             let mut total = CommandTotals { name: command.name, ..CommandTotals::default() };

@@ -12,7 +12,7 @@ const WORDS_MAX: usize = 128;
 /// Maximum length of an error code.
 const WORD_LEN: usize = 32;
 
-/// The counts.
+/// The number of error replies for each error code.
 #[derive(Debug, Default)]
 pub(crate) struct ErrorCounts(Mutex<BTreeMap<String, u64>>);
 

@@ -50,7 +50,7 @@ impl Latencies {
         count(&histogram.sum_ns, took_ns.saturating_mul(weight));
     }
 
-    /// The sums over several sets.
+    /// Sums the histograms of several threads.
     pub(crate) fn sum<'a>(sets: impl Iterator<Item = &'a Self> + Clone) -> Vec<FamilyLatency> {
         let families = Family::ALL.iter().map(|family| {
             let of_all = || sets.clone().filter_map(|set| set.0.get(*family as usize));

@@ -10,9 +10,9 @@ const NAME_MAX: usize = 64;
 /// Permissions on the tables that match some patterns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grant {
-    /// Their rows may be read.
+    /// Whether the user may read the rows of the matching tables.
     pub read: bool,
-    /// Their rows may be written, and the tables may be created and dropped.
+    /// Whether the user may write, create and drop the matching tables.
     pub write: bool,
     /// Name patterns. `*`, `?` and `[…]` work as in `KEYS`.
     pub tables: Vec<String>,
@@ -57,7 +57,7 @@ impl std::fmt::Display for Grant {
 /// ```
 #[derive(Clone, PartialEq, Eq)]
 pub struct UserSpec {
-    /// The name; not `default`.
+    /// The user name. It must not be `default`.
     pub name: String,
     /// The password. It must not be empty, and in the text form it must not contain a colon.
     pub password: String,

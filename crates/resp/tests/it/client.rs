@@ -8,7 +8,7 @@ use mnemon_resp::protocol::{DecodeLimits, Reply, decode, writer};
 use mnemon_resp::{Server, ServerConfig};
 use mnemon_store::SystemClock;
 
-/// No answer takes longer than this, even on a busy machine.
+/// The reply timeout, which is generous enough for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) struct Client {

@@ -83,8 +83,8 @@ impl Pair {
     }
 }
 
-/// Replies that may differ: times that are read a moment apart, the order of large hashes and of keys, what is chosen
-/// at random, and how much memory something takes.
+/// Whether two replies are equal, apart from allowed differences: clock readings, the order of keys and of
+/// large hashes, random choices, and memory sizes.
 fn equal_enough(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
     let name = command[0].to_ascii_uppercase();
     if let Some(called) = commands::called(command) {
@@ -138,7 +138,8 @@ fn without_place(reply: &Reply) -> String {
     text.split_once(", on @user_script").map_or(&**text, |(text, _)| text).to_owned()
 }
 
-/// The encodings of a short string that Redis distinguishes by how the string was created.
+/// Whether a reply names an encoding that Redis picks by how the value was created, so that the servers may
+/// differ.
 fn is_text(reply: &Reply) -> bool {
     ["int", "embstr", "raw", "intset", "hashtable"].iter().any(|form| *reply == Reply::bulk(form))
 }

@@ -10,7 +10,7 @@ use mnemon_store::clock::Clock;
 use mnemon_store::{Durability, Loading, StoreConfig, StoreError};
 use mnemon_table::{Catalog, TableError};
 
-/// Why a directory was not opened.
+/// An error in opening the data directory.
 #[derive(Debug)]
 #[expect(dead_code, reason = "shown when the test fails")]
 enum Failure {

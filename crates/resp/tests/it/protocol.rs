@@ -1,4 +1,4 @@
-//! The protocol seen from outside: what a connection and a client would see.
+//! Tests of the protocol's public API, as used by a connection and by a client.
 
 mod malformed;
 mod random;

@@ -119,8 +119,8 @@ fn check(client: &mut Client, script: &[(&str, &str)]) {
 
 #[test]
 fn sessions_do_the_same_where_commits_are_answered_later() {
-    // In that mode all databases are created at startup, and a table may exceed its limit by rows that are
-    // about to be deleted.
+    // Skip two tests that do not apply to asynchronous commits, where all databases are created at startup
+    // and a table may briefly exceed its size limit.
     let local = ["tables_are_listed_described_and_dropped", "a_bounded_table_stays_within_its_bound"];
     mnemon_sim::run_again_late(&["session::"], &local);
 }

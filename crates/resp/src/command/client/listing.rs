@@ -16,7 +16,7 @@ use crate::session::Session;
 pub(super) enum ClientType {
     Normal,
     PubSub,
-    /// Replicas and masters, which never match a client here.
+    /// Redis's replica and master types. No Mnemon client has either type.
     Other,
 }
 

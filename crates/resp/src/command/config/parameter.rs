@@ -154,7 +154,7 @@ pub(super) const PARAMETERS: &[Parameter] = &[
     ),
 ];
 
-/// Only the password hash is stored, so this just shows whether a password is set.
+/// The value of `requirepass`. Only a hash of the password is stored, so this just shows whether one is set.
 fn password(host: &Host, _: &Bounds) -> String {
     if host.users.need_password() { "(redacted)".to_owned() } else { String::new() }
 }

@@ -1,4 +1,4 @@
-//! Parts of hashes: `HSCAN` and `HRANDFIELD`.
+//! Commands that return a subset of a hash's fields: `HSCAN` and `HRANDFIELD`.
 
 use mnemon_store::collection::Hash;
 use mnemon_store::collection::hash::Element;

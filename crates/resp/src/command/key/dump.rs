@@ -36,7 +36,8 @@ struct Options {
     is_absolute: bool,
 }
 
-/// `IDLETIME` and `FREQ` are accepted and ignored, because eviction keeps its own statistics.
+/// Parses the options of `RESTORE`. `IDLETIME` and `FREQ` are accepted and ignored, because eviction keeps
+/// its own statistics.
 fn options(args: Args<'_>) -> Result<Options, Answer> {
     let mut options = Options::default();
     let mut place = 4;

@@ -50,7 +50,7 @@ const MEMORY_HELP: &[&str] = &[
     "    Prints this help.",
 ];
 
-/// Lines of help.
+/// The reply to `HELP`: one element per line.
 fn help(lines: &[&'static str]) -> Answer {
     Reply::Array(lines.iter().map(|line| Reply::simple(*line)).collect()).into()
 }
@@ -115,7 +115,8 @@ pub(in crate::command) fn memory<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a
     })
 }
 
-/// Sizes are updated as rows change, so no sampling is needed. The option is only validated.
+/// Validates the `SAMPLES` option, which is otherwise ignored: sizes are updated as rows change, so no
+/// sampling is needed.
 fn samples(options: Args<'_>) -> Result<(), Answer> {
     let mut place = 0;
     while let Some(option) = options.get(place) {

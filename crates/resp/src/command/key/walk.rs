@@ -173,8 +173,9 @@ impl KeyWalk {
 fn scan_after(scan: &Scan, table: &Table, overlay: &Overlay) -> Result<Answer, TableError> {
     let scanned = table.hash_scan(State::Present, scan.from, scan.count)?;
     let (id, is_cleared) = (table.id(), overlay.is_cleared(table.id()));
-    // A stored key stays on its page even if it was overwritten. New keys are returned with the first page,
-    // because a scan in progress need not return them.
+    // A key that existed before the uncommitted writes is returned at its usual cursor position, even if it
+    // was overwritten. New keys are returned only with the first page, because `SCAN` may omit keys that are
+    // added during a scan.
     let stored = scanned.rows.into_iter().filter(|_| !is_cleared).filter_map(|row| {
         if overlay.hides(id, row.key()) { overlay.row(id, row.key()).flatten().cloned() } else { Some(row) }
     });
@@ -210,8 +211,7 @@ fn scan_page(scan: &Scan, table: &Table, state: State<'_>) -> Result<Answer, Tab
 }
 
 fn matching(pattern: &[u8], table: &Table, state: State<'_>) -> Result<Answer, TableError> {
-    // Copy the keys here, so that the I/O thread, which has other clients, does not incur a cache miss per
-    // row.
+    // Copy the keys now, so that the I/O thread does not incur a cache miss per row when it writes the reply.
     let mut keys = Vec::new();
     table.scan_each(state, 0, &mut |row| {
         if pattern == b"*" || glob::matches_exactly(pattern, row.key()) {

@@ -31,22 +31,23 @@ pub(in crate::command) fn lmpop<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a>
     pop_several::<List, 1>(args)
 }
 
-/// `BLMPOP timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]`, without waiting
+/// `BLMPOP timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]`: one attempt; the session does the
+/// blocking.
 pub(in crate::command) fn blmpop<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     pop_several::<List, 2>(args)
 }
 
-/// `BLPOP key [key ...] timeout`, without waiting
+/// `BLPOP key [key ...] timeout`: one attempt; the session does the blocking.
 pub(in crate::command) fn blpop<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     pop_one::<List, false>(args)
 }
 
-/// `BRPOP key [key ...] timeout`, without waiting
+/// `BRPOP key [key ...] timeout`: one attempt; the session does the blocking.
 pub(in crate::command) fn brpop<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     pop_one::<List, true>(args)
 }
 
-/// `LMOVE source destination LEFT|RIGHT LEFT|RIGHT`, `BLMOVE …  timeout` without waiting
+/// `LMOVE source destination LEFT|RIGHT LEFT|RIGHT`, or one non-blocking attempt of `BLMOVE`.
 pub(in crate::command) fn lmove<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     if let Err(refusal) = ends(args) {
         return refusal.into();
@@ -57,12 +58,12 @@ pub(in crate::command) fn lmove<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a>
     })
 }
 
-/// The source end and the destination end.
+/// Parses the `LEFT|RIGHT` arguments for the source and the destination.
 fn ends(args: Args<'_>) -> Result<(End, End), Answer> {
     Ok((end::<List>(arg(args, 3))?, end::<List>(arg(args, 4))?))
 }
 
-/// `RPOPLPUSH source destination`, `BRPOPLPUSH source destination timeout` without waiting
+/// `RPOPLPUSH source destination`, or one non-blocking attempt of `BRPOPLPUSH`.
 pub(in crate::command) fn rpoplpush<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a> {
     carry(args, |_, args, rows| decide_carry(args, rows, End::Last, End::First))
 }

@@ -18,7 +18,7 @@ pub(in crate::command) enum Joined {
     Difference,
 }
 
-/// The sets in some rows.
+/// Extracts the set from each row. Fails with `WRONGTYPE` if a row holds another type.
 fn sets(rows: &[Option<Row>]) -> Result<Vec<Option<&Set>>, Answer> {
     rows.iter().map(|row| of_row(row.as_ref())).collect()
 }

@@ -175,7 +175,7 @@ impl<'r> Input<'r> {
     }
 }
 
-// As in Redis, the options are validated after the values.
+// As in Redis, a key of the wrong type is reported before an invalid option.
 fn tell<'a>(context: &Context<'_>, args: Args<'a>, finish: FinishMany) -> Plan<'a> {
     match input_keys(args, 1) {
         Ok(keys) => read_all(context, keys.iter(), finish),

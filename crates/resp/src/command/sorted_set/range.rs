@@ -98,7 +98,7 @@ impl Query {
                 () => return Err(error_reply::SYNTAX),
             }
         }
-        // Redis accepts a `LIMIT` that does not limit the count.
+        // For a range of ranks, Redis accepts `LIMIT` only with a count of -1, and ignores it.
         if by == By::Rank && limit.take().is_some_and(|(_, wanted)| wanted != -1) {
             let text =
                 "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX";

@@ -45,7 +45,7 @@ const HELP: &[&str] = &[
     "    Prints this help.",
 ];
 
-/// The error that most commands return for a missing group.
+/// The `NOGROUP` error for a missing key or consumer group.
 fn no_group(key: &[u8], group: &[u8]) -> Answer {
     Answer::RawError([b"NOGROUP No such key '", key, b"' or consumer group '", group, b"'"].concat())
 }

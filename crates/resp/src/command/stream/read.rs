@@ -143,7 +143,7 @@ pub(in crate::command) fn start_ids<'a>(context: &Context<'_>, args: Args<'a>) -
             if id != b"$" {
                 return Reply::bulk(id);
             }
-            // `XREAD` itself reports a value of another type.
+            // Ignore a key of the wrong type here; the `XREAD` that follows reports it.
             let stream = of_row::<Stream>(row.as_ref()).ok().flatten();
             Reply::bulk(stream.map_or(StreamId::MIN, |stream| stream.facts().last).to_string())
         };
@@ -160,7 +160,7 @@ pub(crate) fn start_ids_request(args: Args<'_>) -> Option<ArgsBuf> {
 /// An `XREAD` with its IDs replaced by the reply to [`START_IDS`].
 ///
 /// # Errors
-/// The reply itself, if it is an error.
+/// Returns `reply` if it is an error.
 pub(crate) fn with_start_ids(args: Args<'_>, reply: Answer) -> Result<ArgsBuf, Answer> {
     let Reply::Array(ids) = decoded(&reply) else { return Err(reply) };
     let options_and_keys = args.first(args.len().saturating_sub(ids.len()));

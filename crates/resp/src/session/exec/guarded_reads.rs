@@ -1,4 +1,5 @@
-//! The rows that a transaction's guarded commands read, including the effects of earlier operations.
+//! Reads for commands such as `LMOVE` inside `MULTI`, which must see the effects of the commands queued
+//! before them.
 //!
 //! An operation is applied to the overlay at most once, and only when a later command reads its key. Planning
 //! therefore takes linear time, and keys that are only written cause no conflicts.
@@ -14,9 +15,10 @@ use crate::session::guard;
 #[derive(Default)]
 pub(super) struct GuardedReads<'q> {
     overlay: Overlay,
-    /// The positions of the operations that the overlay lacks, by origin and key.
+    /// The indexes of the operations not yet applied to the overlay, by key and by the table that stores the
+    /// key.
     deferred: HashMap<TableId, HashMap<Box<[u8]>, Vec<usize>>>,
-    /// How many operations are applied or deferred.
+    /// Number of the transaction's operations that have been applied to the overlay or deferred.
     taken: usize,
     checks: Vec<Check<'q>>,
 }
@@ -37,7 +39,7 @@ impl<'q> GuardedReads<'q> {
             let deferred = self.deferred.get_mut(&origin).and_then(|keys| keys.remove(&**key));
             for TableOp { op, .. } in deferred.into_iter().flatten().filter_map(|position| ops.get(position))
             {
-                // The reply is made from the outcome in the commit.
+                // Discard this outcome. The reply is built from the outcome of the real commit.
                 drop(self.overlay.apply(origin, Kind::Set, op, now_ms));
             }
             self.overlay.row(origin, key).flatten().filter(|row| !row.is_expired(now_ms)).cloned()

@@ -67,7 +67,8 @@ impl Planner<'_> {
         let submitted = if pieces.iter().any(|piece| matches!(piece, Piece::Query(..))) {
             self.host.catalog.submit_around(checks, ops)
         } else if is_guarded {
-            // Bypass the queue, because the rows that were read could change while it waits.
+            // Submit without queuing behind other commits, because the rows that were read could change in
+            // the meantime.
             self.host.catalog.submit_at_once(checks, ops)
         } else {
             self.submit(checks, ops)
@@ -163,7 +164,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Plans a guarded command against the rows as they will be after the preceding operations.
+    /// Plans a command that reads before it writes, using the rows as they will be after the preceding
+    /// operations.
     fn plan_guarded<'q>(
         self,
         planned: &mut Planned<'q>,

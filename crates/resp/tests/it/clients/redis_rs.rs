@@ -1,4 +1,4 @@
-//! The crate `redis`, in both versions of the protocol.
+//! Tests with the `redis` crate, over RESP2 and RESP3.
 
 use redis::{Client, Commands, Connection, RedisResult};
 

@@ -28,7 +28,7 @@ fn play(command: &mut Command) {
     }
 }
 
-/// The first Python that has the library.
+/// Finds a Python interpreter that can import `redis`.
 fn python() -> Result<String, String> {
     let mut why = String::new();
     for python in ["python3", "/usr/bin/python3"] {

@@ -17,7 +17,7 @@ pub(super) const LARGE: &[u8] = b"large";
 
 const KEYS: [&str; 16] =
     ["k0", "k1", "k2", "k3", "h0", "h1", "n0", "n1", "l0", "l1", "s0", "s1", "z0", "z1", "x0", "x1"];
-/// Keys whose values are cut, extended and changed bit by bit.
+/// The keys used by commands that edit substrings and bits.
 const BITTEN: [&str; 4] = ["k3", "h1", "n0", "n1"];
 const FIELDS: [&str; 6] = ["f0", "f1", "f2", "f3", "", "f\r\n"];
 const VALUES: [&[u8]; 15] = [
@@ -93,7 +93,7 @@ impl Random {
         self.pick(&FIELDS).into()
     }
 
-    /// Values of hashes stay short, so that both servers keep their order.
+    /// A short value for a hash field. With short values, both servers keep the fields in insertion order.
     fn short_value(&mut self) -> Vec<u8> {
         self.pick(&VALUES[..14]).into()
     }
@@ -156,7 +156,7 @@ impl Random {
         options
     }
 
-    /// Any command.
+    /// A random command of any family.
     pub(crate) fn command(&mut self) -> Command {
         match self.below(40) {
             0 => self.server_command(),
@@ -165,7 +165,7 @@ impl Random {
         }
     }
 
-    /// Any command that a transaction takes.
+    /// A random command that is allowed inside `MULTI`.
     pub(crate) fn transaction_command(&mut self) -> Command {
         match self.below(104) {
             0..=8 => self.string_command(),
@@ -249,7 +249,8 @@ impl Random {
             1 => vec![b"DECR".to_vec(), self.key()],
             2 => vec![b"incrby".to_vec(), number, self.pick(&INTEGERS).into()],
             3 => vec![b"DECRBY".to_vec(), number, self.pick(&INTEGERS).into()],
-            // Sums of these stay where 80-bit floats and decimal arithmetic agree.
+            // These increments keep the sums in a range where Redis's 80-bit floats and decimal arithmetic
+            // agree.
             _ => vec![
                 b"INCRBYFLOAT".to_vec(),
                 self.pick(&["k0", "k1", "k2", "h0"]).into(),

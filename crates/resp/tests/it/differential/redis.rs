@@ -41,7 +41,7 @@ impl Redis {
 
 impl Drop for Redis {
     fn drop(&mut self) {
-        // It may have exited already.
+        // Ignore errors, because Redis may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

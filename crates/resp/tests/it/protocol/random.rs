@@ -1,4 +1,5 @@
-//! Random commands, replies, bytes and cuts. A failure prints the seed that replays it.
+//! Property tests with random commands, replies, bytes and split points. A failure prints the seed that
+//! replays it.
 
 use mnemon_resp::protocol::{DecodeLimits, Decoder, Parser, Reply, Version, decode, writer};
 use proptest::{collection::vec, prelude::*};

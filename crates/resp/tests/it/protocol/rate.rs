@@ -5,7 +5,7 @@ use std::{hint::black_box, time::Instant};
 
 use mnemon_resp::protocol::{Parser, Progress, Reply, Version, writer};
 
-/// Commands of one pipeline: as many as a 16 KiB read holds.
+/// Number of commands per pipeline: as many as fit into a 16 KiB read.
 const PIPELINE: usize = 512;
 const ROUNDS: usize = 40_000;
 

@@ -1,4 +1,4 @@
-//! Replies as bytes in both versions, and back.
+//! Encoding and decoding of replies in RESP2 and RESP3.
 
 use mnemon_resp::protocol::{DecodeLimits, Decoder, ProtocolError, Reply, Version, decode, writer};
 
@@ -12,7 +12,7 @@ fn decoded(bytes: &[u8]) -> Result<Option<(Reply, usize)>, ProtocolError> {
     decode(bytes, &DecodeLimits::default())
 }
 
-/// One of each, with its form in RESP2 and RESP3.
+/// One reply of each type, with its RESP2 and RESP3 encodings.
 fn table() -> Vec<(Reply, &'static str, &'static str)> {
     let one_two = || vec![Reply::Int(1), Reply::Int(2)];
     vec![

@@ -22,7 +22,7 @@ struct Gate {
 impl Clock for Gate {
     fn now_ms(&self) -> u64 {
         if std::thread::current().name().is_some_and(|name| name.ends_with("-query")) {
-            // Either the test has ended or it releases the query.
+            // Ignore channel errors, which only mean that the test has ended.
             let _ = self.arrived.send(());
             let _ = self.opened.lock().recv();
         }

@@ -10,10 +10,10 @@ use mnemon_resp::{ClientMemoryLimit, OutputLimit, Server};
 
 use crate::client::{Client, is_closed, serve};
 
-/// No condition takes longer than this to come true, even on a busy machine.
+/// The timeout for awaited conditions, which is generous enough for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Waits until something holds.
+/// Waits until `holds` returns true.
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     #[expect(clippy::disallowed_methods, reason = "a deadline of the test, not a time of the server")]
     let now = Instant::now;

@@ -4,7 +4,7 @@ use mnemon_resp::protocol::Reply;
 
 use crate::client::{Client, serve};
 
-/// The channel and text of the next message of a pattern.
+/// Receives the next `pmessage`, and returns its channel and text.
 fn next(client: &mut Client) -> (String, String) {
     let Reply::Array(parts) = client.receive().0 else { panic!("no message") };
     let text = |part: &Reply| match part {
@@ -57,7 +57,7 @@ fn each_change_of_a_key_is_told_by_its_name() {
         }
     }
     while client.say("GET short") != Reply::Null {}
-    // A write detects the expiry if nothing else has yet.
+    // Writing to the key triggers its expiry, unless it has already been removed.
     assert_eq!(client.say("DEL short"), Reply::Int(0));
     assert_eq!(next(&mut listener), ("__keyevent@3__:expired".to_owned(), "short".to_owned()));
     client.say("FLUSHALL");

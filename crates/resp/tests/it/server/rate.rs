@@ -1,5 +1,5 @@
-//! How fast messages reach many subscribers; a measurement: `cargo test --release -p mnemon-resp --test it -- --ignored
-//! --nocapture messages`.
+//! Measures how fast messages reach many subscribers. Run it explicitly:
+//! `cargo test --release -p mnemon-resp --test it -- --ignored --nocapture messages`.
 
 use mnemon_resp::protocol::{Reply, writer};
 
@@ -19,7 +19,7 @@ fn messages_a_second_to_a_hundred_subscribers() {
     let text = [b'x'; 40];
     let mut bytes = Vec::new();
     (0..100).for_each(|_| writer::write_command(&mut bytes, [&b"PUBLISH"[..], b"c", &text]));
-    // One message: *3 $7 message $1 c $40 …
+    // The encoded size of each message: the array header, `message`, the channel and the 40-byte text.
     let expected = MESSAGES * (4 + 13 + 7 + 47);
     #[expect(clippy::disallowed_methods, reason = "a measurement")]
     let start = std::time::Instant::now();

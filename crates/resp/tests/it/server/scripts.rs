@@ -28,7 +28,7 @@ fn assert_is_killed(endless: &str) {
     let script = format!("redis.call('SET', 'k', 'v') {endless}");
     client.send(&["EVAL", script.as_str(), "0"]);
     let begun_ms = SystemClock.now_ms();
-    // The script has begun at the first `OK`, and has ended at the next `NOTBUSY`.
+    // `SCRIPT KILL` replies `OK` once the script is running, and `NOTBUSY` once it has stopped.
     for is_running in [true, false] {
         while (other.say("SCRIPT KILL") == Reply::OK) != is_running {
             assert!(Duration::from_millis(SystemClock.now_ms().saturating_sub(begun_ms)) < PATIENCE);

@@ -44,7 +44,7 @@ fn who_has_waited_longest_is_served_first() {
     assert_eq!(clients[0].receive().0, array(&["q", "1"]));
     assert_eq!(clients[1].receive().0, array(&["q", "2"]));
     until_waiting(&mut other, 2);
-    // Only the final state of a transaction counts.
+    // Blocked clients see only the final state of a transaction.
     for command in ["MULTI", "RPUSH q 3", "DEL q", "RPUSH q 4 5 6", "EXEC"] {
         other.say(command);
     }

@@ -73,7 +73,7 @@ fn the_last_memory_of_the_machine_is_left_free() {
     assert_eq!(client.say("GET k"), "$1\r\nv\r\n");
     assert_eq!(client.say("DEL k"), ":1\r\n");
 
-    // There is room for small values, and not for three copies of a large one.
+    // The free memory is enough for small values, but not for three copies of a large one.
     node.host.note_memory(left(130));
     assert_eq!(client.say("SET k w"), "+OK\r\n");
     let large = "x".repeat(20 << 20);

@@ -12,7 +12,7 @@ fn commands_describe_themselves() {
     );
     let count = client.say("COMMAND COUNT");
     let count: usize = count.trim_start_matches(':').trim_end().parse().unwrap();
-    // Subcommands are listed, too, and not counted.
+    // `COMMAND LIST` includes subcommands, but `COMMAND COUNT` does not.
     let all = client.strings("COMMAND LIST");
     assert_eq!(all.iter().filter(|name| !name.contains('|')).count(), count);
     assert!(all.contains(&"config|get".to_owned()));

@@ -46,7 +46,7 @@ fn a_database_answers_loading_until_it_is_there_and_others_answer_meanwhile() {
     ask(&mut client, "EXEC", "-EXECABORT Transaction discarded because of previous errors.\r\n");
     let info = String::from_utf8(client.call(&[b"INFO", b"persistence"])).unwrap();
     assert!(info.contains("loading:1\r\n"), "{info}");
-    // Nothing was ever written to it, so there is nothing to load.
+    // Database 1 was never written, so it has nothing to load.
     ask(&mut client, "SELECT 1", "+OK\r\n");
     ask(&mut client, "SET other 1", "+OK\r\n");
     ask(&mut client, "COPY other k DB 0", text);

@@ -308,7 +308,8 @@ fn a_table_that_is_being_restored_asks_writers_to_try_again_and_answers_readers(
     assert_eq!(client.say("T.DELETE users 1"), ":1\r\n");
 }
 
-/// Regression test: such a key was treated as a string, so it read, deleted or incremented another key's row.
+/// Regression test: a key that was valid JSON but not a valid term was treated as a string, so commands
+/// accessed another key's row.
 #[test]
 fn a_key_that_is_json_but_no_term_is_refused() {
     let mut client = Node::new().client();

@@ -38,7 +38,7 @@ impl Random {
         if self.one_in(2) {
             let mut command = words(&["EVAL", self.pick(&CALLING), "0"]);
             let mut called = self.transaction_command();
-            // Times are read a moment apart, and scans and large values have server-specific orders.
+            // Do not let the script call `EVAL` or `SELECT`.
             while called[0].eq_ignore_ascii_case(b"EVAL") || called[0].eq_ignore_ascii_case(b"SELECT") {
                 called = self.transaction_command();
             }

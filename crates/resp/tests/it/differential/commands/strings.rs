@@ -79,7 +79,7 @@ impl Random {
         }
     }
 
-    /// Adds the first `count` of start, end, unit and one word too many.
+    /// Appends `count` random range arguments: the start, the end, the unit, and then an invalid extra one.
     fn add_range(&mut self, command: &mut Command, count: usize) {
         for at in 0..count {
             command.push(if at == 2 { self.pick(&UNITS).into() } else { self.place() });
