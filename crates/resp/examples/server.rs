@@ -21,7 +21,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     let catalog = Arc::new(Catalog::local(Box::new(SystemClock)));
     let server = Server::bind(config, catalog.clone())?;
-    #[expect(clippy::print_stdout, reason = "who starts it wants to know the port")]
+    #[expect(clippy::print_stdout, reason = "the user needs to know the port")]
     {
         println!("listening on {}", server.local_addr());
     }

@@ -76,13 +76,23 @@ impl LimitCounters {
         }
         let untold = counter.untold.swap(0, Relaxed);
         let what = match limit {
-            Limit::Clients => "rejected a client: maxclients reached",
-            Limit::Request => "closed a client: its request violates the protocol or exceeds a limit",
-            Limit::Output => "closed a client: its unread output exceeds client-output-buffer-limit",
-            Limit::Stalled => "closed a client: it read no output within client-write-timeout",
-            Limit::Idle => "closed a client: idle timeout",
-            Limit::Memory => "rejected a command: maxmemory or memory-reserve reached",
-            Limit::ClientMemory => "evicted a client: client buffers exceed maxmemory-clients",
+            Limit::Clients => "rejected a new connection because the maxclients limit is reached",
+            Limit::Request => "disconnected a client because its request was malformed or too large",
+            Limit::Output => {
+                "disconnected a client because its unread replies exceeded client-output-buffer-limit"
+            }
+            Limit::Stalled => {
+                "disconnected a client because it stopped reading replies for longer than \
+                 client-write-timeout"
+            }
+            Limit::Idle => "disconnected a client because it was idle for longer than the timeout setting",
+            Limit::Memory => {
+                "rejected a write because data exceeds maxmemory or free memory is below memory-reserve"
+            }
+            Limit::ClientMemory => {
+                "disconnected a client because the buffers of all clients together \
+                 exceeded maxmemory-clients"
+            }
         };
         tracing::warn!(client = %who, also = untold, "{what}");
     }

@@ -23,8 +23,8 @@ const OWN_PART: u64 = 4;
 
 const OVER_MAX: Answer = Answer::error("OOM command not allowed when used memory > 'maxmemory'.");
 const NO_RESERVE: Answer = Answer::error(
-    "OOM command not allowed: it would use the reserved memory of the machine or of the node's control \
-     group; delete data or give the node more memory",
+    "OOM command not allowed: it would use memory that must stay free on the machine or in the cgroup \
+     (memory-reserve); delete data or give the node more memory",
 );
 
 /// The last known memory state.

@@ -55,7 +55,7 @@ impl Host {
     ) -> Reply {
         let mut session = Session::forwarded(self, database, Version::Resp3);
         if !session.act_for(user.as_bytes(), administers) {
-            return Reply::error("NOPERM the user no longer exists");
+            return Reply::error("NOPERM the user that you are signed in as no longer exists");
         }
         self.run(session, words).await
     }

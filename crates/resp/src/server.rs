@@ -135,7 +135,7 @@ impl Server {
     pub fn bind(config: ServerConfig, catalog: Arc<Catalog>) -> Result<Self, RespError> {
         let server = Self::listen(config, catalog)?;
         let Some(runtime) = server.plan.runtimes.first() else {
-            return Err(RespError::Process("there is no I/O thread".to_owned()));
+            return Err(RespError::Process("no I/O thread is available to run them".to_owned()));
         };
         let system = System::with(mnemon_otp::Settings::default(), runtime.clone());
         let (started, ready) = mnemon_platform::channel::channel();

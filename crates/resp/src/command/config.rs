@@ -143,7 +143,7 @@ fn apply(
         Setter::Constant if (parameter.get)(host, bounds).eq_ignore_ascii_case(text) => Ok(()),
         Setter::Constant => {
             let value = (parameter.get)(host, bounds);
-            Err(format!("the value is fixed at '{value}' in Mnemon"))
+            Err(format!("Mnemon supports only the value '{value}' for this parameter"))
         }
     }
 }
@@ -155,7 +155,7 @@ fn apply(
 pub(crate) fn set_bound(bounds: &mut Bounds, name: &str, value: &str) -> Result<(), String> {
     match find(name.as_bytes()).map(|parameter| parameter.set) {
         Some(Setter::Bound(set)) => set(bounds, value),
-        _ => Err(format!("unknown limit {name:?}")),
+        _ => Err(format!("{name:?} is not the name of a configurable limit")),
     }
 }
 

@@ -64,8 +64,8 @@ impl RandomCount {
                     && (count.unsigned_abs() > REPEATS_MAX
                         || count.unsigned_abs().saturating_mul(average) > BYTES_MAX) =>
             {
-                let text = "TOOLARGE at most 1048576 elements, or 512 MiB, can be drawn at once; use a smaller \
-                     count";
+                let text = "TOOLARGE a negative count may return at most 1048576 elements or 512 MiB; \
+                    request fewer elements";
                 Err(Answer::error(text))
             }
             Some(count) if count < 0 => Ok((0..count.unsigned_abs()).filter_map(any).collect()),

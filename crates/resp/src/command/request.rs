@@ -107,7 +107,7 @@ impl Request {
     /// Runs the query against the state inside a transaction's commit, after its first `ahead` operations.
     pub(crate) fn answer_in_commit(&self, before: Option<&Before>, ahead: usize) -> Answer {
         let Some(before) = before else {
-            let cause = "the snapshot of the transaction's commit is not available".to_owned();
+            let cause = "internal error: a query inside MULTI had no snapshot to read from".to_owned();
             return error_reply::of_table(&TableError::Aborted(cause));
         };
         match &self.what {

@@ -29,7 +29,7 @@ pub(super) fn subscribe(session: &mut Session, args: Args<'_>) -> Execution {
         None => None,
         Some(option) if is("DETAILED", option) && args.len() == 3 => Some(Detail::Detailed),
         Some(option) => {
-            let after = "'; T.SUBSCRIBE takes table [DETAILED]";
+            let after = "'; usage: T.SUBSCRIBE table [DETAILED]";
             return Execution::Done(error_reply::quoting("ERR unknown option '", option, after));
         }
     };

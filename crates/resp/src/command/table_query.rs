@@ -24,7 +24,7 @@ fn ask<'a>(
     };
     if table.is_database() {
         let cause =
-            "its values are raw strings and collections without attributes; use T.READ or Redis's commands";
+            "a Redis database has no attributes to query; use T.READ or Redis commands such as GET and SCAN";
         return error_reply::of_table(&TableError::Unsupported { table: table.name(), cause }).into();
     }
     match search(&table) {
@@ -76,7 +76,7 @@ pub(super) fn matching<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
 }
 
 fn match_search(table: &Table, args: Args<'_>) -> Result<Search, Answer> {
-    let options = options(args.skip(3), false, "T.MATCH takes table condition [LIMIT n] [REV]")?;
+    let options = options(args.skip(3), false, "usage: T.MATCH table condition [LIMIT n] [REV]")?;
     let query = Query::from_json(arg(args, 2), &table.schema());
     let query = query.map_err(|error| error_reply::of_table(&error))?;
     Ok(Search::Select(query.limit(options.limit).reverse(options.reverse)))
@@ -88,7 +88,7 @@ pub(super) fn range<'a>(context: &Context<'_>, args: Args<'a>) -> Plan<'a> {
 }
 
 fn range_search(table: &Table, args: Args<'_>) -> Result<Search, Answer> {
-    let usage = "T.RANGE takes table [FROM key] [TO key] [LIMIT n] [REV]";
+    let usage = "usage: T.RANGE table [FROM key] [TO key] [LIMIT n] [REV]";
     let options = options(args.skip(2), true, usage)?;
     let bound = |text: Option<&[u8]>| match text {
         None => Ok(Bound::Unbounded),

@@ -105,7 +105,7 @@ fn write_options(options: Args<'_>) -> Result<WriteOptions, Answer> {
             return Err(error_reply::quoting(
                 "ERR unknown or incomplete option '",
                 option,
-                "'; T.WRITE takes table record [NX] [TTL ms | KEEPTTL]",
+                "'; usage: T.WRITE table record [NX] [TTL ms | KEEPTTL]",
             ));
         }
     }
@@ -173,7 +173,7 @@ fn plan_counter<'a>(context: &Context<'_>, args: Args<'a>) -> Result<Plan<'a>, A
             return Err(error_reply::quoting(
                 "ERR unknown counter attribute '",
                 attribute,
-                "'; in a database the attribute must be 'value'",
+                "'; in the databases db0 to db15, the only counter attribute is 'value'",
             ));
         }
         Op::Increment { key: key.into(), by }

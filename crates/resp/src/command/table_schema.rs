@@ -54,7 +54,7 @@ fn access(word: &[u8]) -> Result<AccessMode, Answer> {
     })
 }
 
-const CREATE_USAGE: &str = "'; T.CREATE takes name [KIND set|ordered_set|bag] [ATTRS name[:type],...] [INDEX name,...] \
+const CREATE_USAGE: &str = "'; usage: T.CREATE name [KIND set|ordered_set|bag] [ATTRS name[:type],...] [INDEX name,...] \
                             [TTL ms] [MAXENTRIES n] [MAXBYTES n] [ACCESS rw|ro] \
                             [STORAGE ram|disc|disc_only] [DURABILITY commit|interval:MS|none] [LOADORDER n] \
                             [COPIES all|local|N|node,...] [PARTITIONS n] [CONSISTENCY strong|eventual]";
@@ -90,7 +90,9 @@ fn can_be_durable(storage: Storage) -> Result<(), Answer> {
         return Ok(());
     }
     let what_to_do = "use STORAGE disc or disc_only, or omit DURABILITY";
-    Err(Answer::failure(format!("BADSCHEMA a table in RAM has no durability; {what_to_do}")))
+    Err(Answer::failure(format!(
+        "BADSCHEMA DURABILITY cannot be set for a table that is stored only in RAM; {what_to_do}"
+    )))
 }
 
 /// Applies one option to the builder; `None` if the option is unknown.
@@ -187,7 +189,7 @@ pub(super) fn set_storage(context: &Context<'_>, args: Args<'_>) -> Result<Schem
             parse_durability(&String::from_utf8_lossy(value).to_ascii_lowercase()).map_err(refused)?
         }
         (Some(option), _) => {
-            let usage = "'; T.STORAGE takes table ram|disc|disc_only [DURABILITY commit|interval:MS|none]";
+            let usage = "'; usage: T.STORAGE table ram|disc|disc_only [DURABILITY commit|interval:MS|none]";
             return Err(error_reply::quoting("ERR unknown or incomplete option '", option, usage));
         }
     };
@@ -205,7 +207,7 @@ pub(super) fn copy(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFuture
         4 if is("DROP", what) => CopyChange::Drop(node),
         5 if is("MOVE", what) => CopyChange::Move { from: node, to: text(args, 4) },
         _ => {
-            let usage = "'; T.COPY takes ADD table node, DROP table node or MOVE table from to";
+            let usage = "'; usage: T.COPY ADD table node, T.COPY DROP table node, or T.COPY MOVE table from-node to-node";
             return Err(error_reply::quoting("ERR unknown or incomplete option '", what, usage));
         }
     };
@@ -222,7 +224,8 @@ pub(super) fn place(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutur
         return Ok(change(context, |catalog| async move { catalog.share_database(&name).await }));
     }
     if !is("COPIES", arg(args, 2)) || args.len() != 4 {
-        let usage = "'; T.PLACE takes table COPIES all|N|node,..., table or database PARTITIONS n COPIES n [STORAGE ram|disc], or database CONSISTENCY eventual";
+        let usage = "'; use one of: `T.PLACE name COPIES all|N|node,...`, `T.PLACE name PARTITIONS n \
+            COPIES n [STORAGE ram|disc]`, `T.PLACE database CONSISTENCY eventual`";
         let place = if is("COPIES", arg(args, 2)) { 4 } else { 2 };
         return Err(error_reply::quoting("ERR unknown or incomplete option '", arg(args, place), usage));
     }
@@ -234,7 +237,8 @@ pub(super) fn place(context: &Context<'_>, args: Args<'_>) -> Result<SchemaFutur
 /// `PARTITIONS n COPIES n [STORAGE ram|disc] [CONSISTENCY strong|eventual]`
 fn divide(context: &Context<'_>, name: String, options: Args<'_>) -> Result<SchemaFuture, Answer> {
     const USAGE: Answer = Answer::error(
-        "ERR T.PLACE takes table or database PARTITIONS n COPIES n [STORAGE ram|disc] [CONSISTENCY strong|eventual], with at most 240 partitions in all databases",
+        "ERR invalid or missing option; usage: T.PLACE name PARTITIONS n COPIES n [STORAGE ram|disc] \
+         [CONSISTENCY strong|eventual]. All databases together can have at most 240 partitions",
     );
     let (mut count, mut copies, mut storage) = (None, None, None);
     let mut consistency = Consistency::Strong;

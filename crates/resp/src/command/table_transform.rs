@@ -12,7 +12,7 @@ use crate::command::table_schema::SchemaFuture;
 use crate::error_reply;
 use crate::protocol::{Args, Reply};
 
-const USAGE: &str = "'; T.TRANSFORM takes table ATTRS name[:type],... [INDEX name,...] [RENAME old:new,...] \
+const USAGE: &str = "'; usage: T.TRANSFORM table ATTRS name[:type],... [INDEX name,...] [RENAME old:new,...] \
                      [DEFAULTS json-object]";
 
 /// The parsed options.
@@ -51,7 +51,7 @@ fn options(args: Args<'_>) -> Result<Wanted<'_>, Answer> {
     let mut wanted = Wanted::default();
     let mut place = 2;
     if args.len() <= place {
-        return Err(error_reply::quoting("ERR missing options after '", arg(args, 1), USAGE));
+        return Err(error_reply::quoting("ERR no options were given for table '", arg(args, 1), USAGE));
     }
     while let Some(option) = args.get(place) {
         let value = args.get(place + 1);
@@ -107,7 +107,12 @@ fn reshape(old: &Schema, new: &Schema, wanted: &Wanted<'_>) -> Result<Reshape, A
     };
     for rename in wanted.renames.map(names).unwrap_or_default() {
         let Some((from, to)) = rename.split_once(':') else {
-            return Err(error_reply::quoting("ERR RENAME takes old:new, not '", rename.as_bytes(), "'"));
+            return Err(error_reply::quoting(
+                "ERR RENAME expects attribute names in the form old:new, but \
+                 got '",
+                rename.as_bytes(),
+                "'",
+            ));
         };
         let from = old.place_of(from).ok_or_else(|| unknown(from, "old"))?;
         let to = new.place_of(to).ok_or_else(|| unknown(to, "new"))?;

@@ -51,7 +51,8 @@ pub(crate) fn refuse_watch(session: &Session, args: Args<'_>) -> Option<Answer> 
     if session.database().schema().is_eventual() {
         return Some(error_reply::of_table(&TableError::eventual(&session.database().name())));
     }
-    let refusal = Answer::error("TOOLARGE too many keys are watched; split the transaction");
+    let refusal =
+        Answer::error("TOOLARGE the limit of 1048576 watched keys per client is reached; watch fewer keys");
     (session.watched().saturating_add(args.len()) > MAX_WATCHED).then_some(refusal)
 }
 

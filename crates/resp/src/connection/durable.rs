@@ -23,7 +23,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let waited = self.stats().syncing.wait(synced).await;
         drop(unresting);
         let Err(cause) = waited else { return Ok(true) };
-        tracing::error!(client = self.session.id(), %cause, "the disk failed before replies were durable");
+        tracing::error!(client = self.session.id(), %cause, "the disk failed before a client's commands \
+            were synced; closing its connection");
         self.output.take_back(first);
         let text = format!(
             "-OUTCOMEUNKNOWN the disk failed before the commands were synced: {cause}; check whether they \

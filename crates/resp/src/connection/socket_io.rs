@@ -63,7 +63,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let Some(order) = self.session.client_handle().ordered() else { return Ok(()) };
         let (limit, kind) = match order {
             Order::Kill => {
-                tracing::info!(client = %self.session.client_handle().peer, "closed a client because of CLIENT KILL");
+                tracing::info!(client = %self.session.client_handle().peer, "disconnected a client because of CLIENT KILL");
                 return Err(io::ErrorKind::ConnectionAborted.into());
             }
             Order::Overflow => (Limit::Output, io::ErrorKind::QuotaExceeded),

@@ -52,7 +52,8 @@ impl ForwardedReply {
         match tag.and_then(failure_of) {
             Some(failure) => Self::Failed(failure, String::from_utf8_lossy(&bytes).into()),
             None => {
-                let text = "OUTCOMEUNKNOWN the node that ran the command sent a malformed reply";
+                let text = "OUTCOMEUNKNOWN the command was forwarded to another node, which sent a \
+                    malformed reply; check whether the command was applied before retrying";
                 Self::Failed(Failure::Unknown, text.into())
             }
         }

@@ -197,7 +197,7 @@ impl Decoder {
             };
         };
         let line = buffer.get(begin..from + found).and_then(|line| line.strip_suffix(b"\r"));
-        line.map(Some).ok_or(ProtocolError::MalformedReply { what: "a line break without a carriage return" })
+        line.map(Some).ok_or(ProtocolError::MalformedReply { what: "a line ending" })
     }
 
     fn read_bulk(&self, tag: u8, line: &[u8], rest: &[u8]) -> Result<Option<(Value, usize)>, ProtocolError> {
@@ -217,7 +217,7 @@ impl Decoder {
             [b'\r', b'\n', ..] => {}
             [] | [b'\r'] => return Ok(None),
             _ => {
-                return Err(ProtocolError::MalformedReply { what: "the end of a string" });
+                return Err(ProtocolError::MalformedReply { what: "the terminator of a bulk string" });
             }
         }
         let reply = match tag {
@@ -313,13 +313,13 @@ fn read_verbatim(body: &[u8]) -> Result<Reply, ProtocolError> {
         [a, b, c, b':', rest @ ..] => {
             Ok(Reply::Verbatim { format: [*a, *b, *c], text: text(rest).into_owned() })
         }
-        _ => Err(ProtocolError::MalformedReply { what: "the format of a verbatim string" }),
+        _ => Err(ProtocolError::MalformedReply { what: "the format prefix of a verbatim string" }),
     }
 }
 
 fn read_length(line: &[u8]) -> Result<usize, ProtocolError> {
     let digits = line.iter().all(u8::is_ascii_digit);
-    digits.then(|| parse(line)).flatten().ok_or(ProtocolError::MalformedReply { what: "a length" })
+    digits.then(|| parse(line)).flatten().ok_or(ProtocolError::MalformedReply { what: "a length field" })
 }
 
 fn parse<T: std::str::FromStr>(line: &[u8]) -> Option<T> {

@@ -51,25 +51,35 @@ pub enum ProtocolError {
         limit: usize,
     },
     /// A reply began with an unknown type byte.
-    #[error("unknown reply type '{}': is the peer a RESP server?", got.escape_ascii())]
+    #[error("the server's reply has the unknown RESP type '{}'; check that the address is \
+        that of a Redis-compatible server", got.escape_ascii())]
     UnknownReplyType {
         /// The unknown type byte.
         got: u8,
     },
     /// Part of a reply does not have the format that its type requires.
-    #[error("malformed reply: {what}: is the peer a RESP server?")]
+    #[error(
+        "the server's reply is not valid RESP: {what} in it is malformed; check that the address is \
+         that of a Redis-compatible server"
+    )]
     MalformedReply {
         /// The malformed part, such as "an integer".
         what: &'static str,
     },
     /// A reply nests deeper than [`DecodeLimits::max_depth`](super::DecodeLimits::max_depth).
-    #[error("a reply nests deeper than {limit} levels: raise max_depth if the server is trusted")]
+    #[error(
+        "the server's reply is nested more than {limit} levels deep; if you trust the server, raise \
+         DecodeLimits::max_depth"
+    )]
     ReplyTooDeep {
         /// The limit in levels.
         limit: usize,
     },
     /// A string, line or aggregate of a reply is larger than [`DecodeLimits`](super::DecodeLimits) allow.
-    #[error("{what} of a reply exceeds the limit of {limit}: raise the limit or ask for less")]
+    #[error(
+        "the server's reply contains {what} longer than the limit of {limit}; request less data or \
+         raise the limit in DecodeLimits"
+    )]
     ReplyTooLarge {
         /// The oversized part, such as "a string".
         what: &'static str,

@@ -17,8 +17,10 @@ use crate::error_reply;
 use crate::protocol::Args;
 use crate::session::origin;
 
-const ELSEWHERE: Answer =
-    Answer::error("CROSSSLOT a script can only use keys of one partition; give the keys a common {tag}");
+const ELSEWHERE: Answer = Answer::error(
+    "CROSSSLOT the script used keys in different partitions; put the same hash tag, such as \
+     {tag}, in each key name",
+);
 
 /// The rows that a script has read and the operations that it has yet to commit.
 pub(super) struct PendingCommit {

@@ -20,7 +20,11 @@ pub(crate) fn value_of(answer: Answer, version: Version) -> Value {
         Answer::Reply(Reply::Bulk(bytes)) => Value::Bulk(bytes),
         other => match decode(&other.to_bytes(version), &DecodeLimits::default()) {
             Ok(Some((reply, _))) => value_of_reply(reply),
-            _ => Value::Error(b"ERR the reply is too large for a script".to_vec()),
+            _ => Value::Error(
+                b"ERR the reply to a command that the script called is too large to pass to \
+                    the script"
+                    .to_vec(),
+            ),
         },
     }
 }

@@ -24,7 +24,7 @@ use crate::session::{Base, Session, context, wait_of};
 pub(super) const NOT_ALLOWED: Answer = Answer::error("ERR This Redis command is not allowed from script");
 const NO_WRITES: Answer = Answer::error("ERR Write commands are not allowed from read-only scripts.");
 const TOO_LARGE: Answer =
-    Answer::error("TOOLARGE the script or transaction writes more than 1 GiB; split it");
+    Answer::error("TOOLARGE the script or transaction writes more than 1 GiB; split it into smaller ones");
 
 /// Maximum total bytes that the commands may write. The writes are buffered until the commit.
 const MOST_BYTES: usize = 1 << 30;

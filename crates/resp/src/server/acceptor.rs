@@ -159,7 +159,7 @@ async fn admit(plan: &Arc<Plan>, mut stream: TcpStream, transport: Transport, sy
     };
     let started = tokio::select! { started = started => started, gone = gone => gone };
     if let Err(cause) = started {
-        tracing::warn!(%cause, "closed a new connection: its client process could not be started");
+        tracing::warn!(%cause, "closed a new connection: the process to serve it could not be started");
     }
 }
 

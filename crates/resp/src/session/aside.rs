@@ -40,7 +40,9 @@ impl Session {
         let (wish, request) = oneshot::channel();
         self.wish = Some(wish);
         Some(Execution::Later(Box::pin(async move {
-            let Ok(request) = request.await else { return failed("the request is no longer available") };
+            let Ok(request) = request.await else {
+                return failed("the connection closed before the command started");
+            };
             match mnemon_platform::spawn_blocking(move || run(session, &request)).await {
                 Ok(Execution::Done(answer)) => answer,
                 Ok(Execution::Later(answering) | Execution::Waiting(answering)) => answering.await,
@@ -64,7 +66,7 @@ fn run(mut session: Session, request: &Request) -> Execution {
     let bytes = request.bytes.get(request.start..).unwrap_or_default();
     match parser.advance(bytes) {
         Ok(Progress::Command { .. }) => session.execute(parser.args(bytes)),
-        _ => Execution::Done(failed("the request could not be parsed again")),
+        _ => Execution::Done(failed("internal error: a worker thread could not parse the request")),
     }
 }
 

@@ -129,7 +129,8 @@ impl Session {
         if queue.commands.len() >= MAX_COMMANDS || queue.bytes.saturating_add(bytes) > MAX_BYTES {
             queue.spoiled = true;
             return Some(Answer::error(
-                "TOOLARGE the transaction holds too many commands or bytes; split it",
+                "TOOLARGE the transaction exceeds 1048576 commands or 1 GiB of arguments; split it into \
+                 smaller transactions",
             ));
         }
         queue.bytes += bytes;

@@ -19,8 +19,9 @@ const AT_ONCE: usize = 8;
 pub(super) const MAX_ATTEMPTS: usize = 1_000;
 
 /// The reply after too many conflicts.
-pub(crate) const GAVE_UP: Answer =
-    Answer::error("ABORTED other clients changed the keys during every attempt; retry the command");
+pub(crate) const GAVE_UP: Answer = Answer::error(
+    "ABORTED the command was not applied, because other clients kept changing its keys; retry it",
+);
 
 /// The function that turns the rows a command has read into its writes or its reply.
 #[derive(Clone, Copy)]

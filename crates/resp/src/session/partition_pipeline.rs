@@ -128,7 +128,11 @@ impl Session {
         task.spawn(self.ask(on.partition, on.args));
         Some(Execution::Later(Box::pin(async move {
             task.join_next().await.and_then(Result::ok).unwrap_or_else(|| {
-                Answer::failed(Failure::Unknown, "OUTCOMEUNKNOWN the node is shutting down")
+                Answer::failed(
+                    Failure::Unknown,
+                    "OUTCOMEUNKNOWN the node is shutting down; check whether \
+                     the command was applied before retrying",
+                )
             })
         })))
     }

@@ -16,8 +16,8 @@ use crate::error_reply;
 use crate::protocol::{Args, ArgsBuf};
 
 pub(super) const CROSS_SLOT: Answer = Answer::error(
-    "CROSSSLOT a transaction on a partitioned table or database must use only one partition; give string \
-     keys a common {tag}",
+    "CROSSSLOT a transaction on a partitioned table or database must use only one partition; to keep \
+     string keys together, put the same hash tag, such as {tag}, in each key name",
 );
 
 /// Commands without keys that any node can run for a client.

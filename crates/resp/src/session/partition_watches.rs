@@ -69,7 +69,8 @@ impl Session {
                 // A node that runs an older version treats the request as a client's `WATCH`, and replies
                 // without tokens.
                 let outdated = Answer::error(
-                    "ERR the node that has the keys does not support WATCH on partitions; upgrade it",
+                    "ERR the node that stores these keys runs an older version that does not support \
+                     WATCH on a partitioned database; upgrade that node",
                 );
                 return if answer.is_error() { answer } else { outdated };
             };

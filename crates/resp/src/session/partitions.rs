@@ -26,8 +26,10 @@ use crate::protocol::{Args, ArgsBuf, Reply, Version};
 const MOVED_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-const CROSS_SLOT: Answer =
-    Answer::error("CROSSSLOT the keys are in different partitions; give the keys a common {tag}");
+const CROSS_SLOT: Answer = Answer::error(
+    "CROSSSLOT the command's keys are in different partitions; put the same hash tag, such \
+     as {tag}, in each key name",
+);
 
 /// Width of a `SCAN` cursor in bits.
 const CURSOR_BITS: u32 = 53;
@@ -134,7 +136,8 @@ impl Session {
         Execution::Later(Box::pin(async move {
             let Answer::Int(size) = counted.await else {
                 return Answer::error(
-                    "NOQUORUM some partitions cannot be reached; `mnemon ctl placement` lists them",
+                    "NOQUORUM some partitions of the database cannot be reached; run `mnemon ctl \
+                     placement` to see where they are stored",
                 );
             };
             let storage = if partition_layout.in_ram { "ram" } else { "disc" };
@@ -294,7 +297,8 @@ pub(super) async fn ask_in_order(
         if table_of_partition(name).is_some_and(|table| host.catalog.partitioned_table(table).is_none()) {
             return Answer::failed(
                 Failure::Rejected(Rejection::Busy),
-                "TRYAGAIN the table is no longer partitioned",
+                "TRYAGAIN the table was dropped or stopped being partitioned while the command was \
+                 waiting; retry the command",
             );
         }
         let group = host.catalog.group_of(name);
@@ -319,7 +323,8 @@ pub(super) async fn ask_in_order(
             None if Instant::now() >= until => {
                 return Answer::failed(
                     Failure::Rejected(Rejection::NoQuorum),
-                    "NOQUORUM the nodes that have this partition cannot be reached",
+                    "NOQUORUM the nodes that store the requested partition cannot be reached; check them \
+                     with `mnemon ctl placement`, then retry",
                 );
             }
             _ => sleep(LOOK_EVERY).await,

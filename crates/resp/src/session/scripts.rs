@@ -100,8 +100,8 @@ impl Session {
         args: Args<'_>,
     ) -> Result<ArgsBuf, Answer> {
         if !self.user.may_do_everything() {
-            let text = "NOPERM a user with limited rights can run scripts only on a node that has the whole \
-                 database";
+            let text = "NOPERM this user has restricted permissions, so its scripts cannot run on a \
+                database that is partitioned or stored on other nodes";
             return Err(Answer::error(text));
         }
         let known = self.host.scripts.find(arg(args, 1)).filter(|_| command.name.starts_with("evalsha"));

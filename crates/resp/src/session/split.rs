@@ -43,7 +43,13 @@ pub(crate) fn join_writes(parts: Vec<Answering>, joined: Joined) -> Answering {
     Box::pin(async move {
         let mut answers = Vec::with_capacity(parts.len());
         for task in spawn_all(parts) {
-            let stopped = |_| Answer::failed(Failure::Unknown, "OUTCOMEUNKNOWN the node is shutting down");
+            let stopped = |_| {
+                Answer::failed(
+                    Failure::Unknown,
+                    "OUTCOMEUNKNOWN the node is shutting down; \
+                     check whether the command was applied before retrying",
+                )
+            };
             answers.push(task.await.unwrap_or_else(stopped));
         }
         if let Some(unknown) = answers.iter().find(|answer| answer.is_outcome_unknown()) {
@@ -63,8 +69,10 @@ fn spawn_all(parts: Vec<Answering>) -> Vec<JoinHandle<Answer>> {
 
 fn partly_applied(error: &Answer) -> Answer {
     let cause = if let Reply::Error(text) = decoded(error) { text } else { "".into() };
-    let text =
-        format!("OUTCOMEUNKNOWN the command was applied only in part; another part failed with: {cause}");
+    let text = format!(
+        "OUTCOMEUNKNOWN the command was applied only in part: it succeeded on some partitions or \
+         databases, but failed on another with: {cause}"
+    );
     Answer::failed(Failure::Unknown, text)
 }
 

@@ -78,7 +78,8 @@ impl FromStr for UserSpec {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        const FORM: &str = "write NAME:PASSWORD:RIGHTS:TABLES, for example ada:secret:rw:users,orders*";
+        const FORM: &str =
+            "the format is NAME:PASSWORD:RIGHTS:TABLES, for example ada:secret:rw:users,orders*";
         let mut parts = text.split(':');
         let (name, password) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
         let fits = |c: char| c.is_ascii_alphanumeric() || "_-.@".contains(c);
@@ -89,7 +90,8 @@ impl FromStr for UserSpec {
         }
         if name == "default" {
             return Err(
-                "the user default cannot be defined here; use the password setting instead".to_owned()
+                "the user name 'default' is reserved; to give that user a password, use the password setting"
+                    .to_owned(),
             );
         }
         if password.is_empty() {
@@ -106,12 +108,12 @@ impl FromStr for UserSpec {
             let tables: Vec<String> =
                 parts.next().unwrap_or_default().split(',').map(str::to_owned).collect();
             if tables.iter().any(String::is_empty) {
-                return Err(format!("the user {name} has rights with an empty table name; {FORM}"));
+                return Err(format!("a table name is missing in the definition of the user {name}; {FORM}"));
             }
             grants.push(Grant { read, write, tables });
         }
         if grants.is_empty() {
-            return Err(format!("the user {name} has no rights; {FORM}"));
+            return Err(format!("the definition of the user {name} lacks rights and tables; {FORM}"));
         }
         Ok(Self { name: name.to_owned(), password: password.to_owned(), grants })
     }

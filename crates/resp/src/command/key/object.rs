@@ -74,8 +74,7 @@ fn finish_object(_: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>) -
         return Answer::ONE;
     }
     if is("IDLETIME", subcommand) {
-        let text = "ERR idle times are not tracked, because reads do not update rows; use OBJECT ENCODING \
-         or MEMORY USAGE to inspect a key";
+        let text = "ERR idle times are not tracked, so OBJECT IDLETIME is not supported";
         return Answer::error(text);
     }
     Answer::error(

@@ -65,7 +65,7 @@ fn the_last_memory_of_the_machine_is_left_free() {
     const MIB: u64 = 1 << 20;
     let node = Node::new();
     let mut client = node.client();
-    let oom = "-OOM command not allowed: it would use the reserved memory of the machine";
+    let oom = "-OOM command not allowed: it would use memory that must stay free on the machine";
     let left = |free: u64| Some(ProcessMemory { limit: 1_024 * MIB, free: free * MIB, held: 900 * MIB });
     client.set_up(&["CONFIG SET memory-reserve 100mb", "SET k v"]);
     node.host.note_memory(left(90));

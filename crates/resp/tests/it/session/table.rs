@@ -79,9 +79,18 @@ fn refusals_begin_with_a_word_that_programs_can_match() {
         ("T.CREATE other TTL 0", "BADSCHEMA"),
         ("T.CREATE other KIND", "ERR"),
         ("T.CREATE other NOPE 1", "ERR"),
-        ("T.CREATE other DURABILITY commit", "BADSCHEMA a table in RAM has no durability;"),
-        ("T.CREATE other DURABILITY none STORAGE ram", "BADSCHEMA a table in RAM has no durability;"),
-        ("T.STORAGE plain ram DURABILITY commit", "BADSCHEMA a table in RAM has no durability;"),
+        (
+            "T.CREATE other DURABILITY commit",
+            "BADSCHEMA DURABILITY cannot be set for a table that is stored only in RAM;",
+        ),
+        (
+            "T.CREATE other DURABILITY none STORAGE ram",
+            "BADSCHEMA DURABILITY cannot be set for a table that is stored only in RAM;",
+        ),
+        (
+            "T.STORAGE plain ram DURABILITY commit",
+            "BADSCHEMA DURABILITY cannot be set for a table that is stored only in RAM;",
+        ),
         (r#"T.WRITE users '{"id":"x"}'"#, "BADRECORD"),
         (r#"T.WRITE users '{"nope":1,"id":1}'"#, "BADRECORD"),
         ("T.WRITE users '{'", "BADRECORD"),
