@@ -1,4 +1,4 @@
-//! Multi-row reads as data, executed directly, on a blocking thread or in a transaction.
+//! Queries that read many rows. A query runs on the I/O thread, on a blocking thread, or in a transaction.
 
 use std::sync::Arc;
 
@@ -75,8 +75,8 @@ impl Request {
         }
     }
 
-    /// Runs a key query of any size over `table` plus the uncommitted writes in `overlay`. `table` is the
-    /// current location of the committed rows.
+    /// Runs a key query of any size over `table` plus the uncommitted writes in `overlay`. After an
+    /// uncommitted `SWAPDB`, `table` may differ from the queried database. Returns `None` for a record query.
     pub(crate) fn answer_keys(&self, table: &Table, overlay: &Overlay) -> Option<Answer> {
         match &self.what {
             What::Keys(walk) => Some(walk.answer_after(table, overlay)),
@@ -107,7 +107,7 @@ impl Request {
     /// Runs the query against the state inside a transaction's commit, after its first `ahead` operations.
     pub(crate) fn answer_in_commit(&self, before: Option<&Before>, ahead: usize) -> Answer {
         let Some(before) = before else {
-            let cause = "the snapshot of the transaction's commit is not available".to_owned();
+            let cause = "internal error: a query inside MULTI had no snapshot to read from".to_owned();
             return error_reply::of_table(&TableError::Aborted(cause));
         };
         match &self.what {

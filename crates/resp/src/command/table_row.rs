@@ -73,7 +73,7 @@ fn plan_write<'a>(context: &Context<'_>, args: Args<'a>) -> Result<Plan<'a>, Ans
     };
     let op =
         Op::Put { key: key.into(), body: body.into(), expiry, when: options.when, over_bytes_only: false };
-    // A bag may already contain the record, which is a failure only with `NX`.
+    // Writing a record that a bag already contains stores nothing. Report that only if `NX` was given.
     let finish = if options.when == When::Absent { finish_new } else { finish_write };
     Ok(Plan::One(Target::Table(table), op, finish))
 }
@@ -105,7 +105,7 @@ fn write_options(options: Args<'_>) -> Result<WriteOptions, Answer> {
             return Err(error_reply::quoting(
                 "ERR unknown or incomplete option '",
                 option,
-                "'; T.WRITE takes table record [NX] [TTL ms | KEEPTTL]",
+                "'; usage: T.WRITE table record [NX] [TTL ms | KEEPTTL]",
             ));
         }
     }
@@ -173,7 +173,7 @@ fn plan_counter<'a>(context: &Context<'_>, args: Args<'a>) -> Result<Plan<'a>, A
             return Err(error_reply::quoting(
                 "ERR unknown counter attribute '",
                 attribute,
-                "'; in a database the attribute must be 'value'",
+                "'; in the databases db0 to db15, the only counter attribute is 'value'",
             ));
         }
         Op::Increment { key: key.into(), by }

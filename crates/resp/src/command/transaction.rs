@@ -27,7 +27,7 @@ pub(super) fn exec(session: &mut Session, _: Args<'_>) -> Execution {
 /// `DISCARD`
 pub(super) fn discard(session: &mut Session, _: Args<'_>) -> Execution {
     if session.queued().is_none() {
-        // The watched keys stay watched: nothing was discarded.
+        // As in Redis, a `DISCARD` outside a transaction leaves the watched keys in place.
         return Execution::Done(Answer::error("ERR DISCARD without MULTI"));
     }
     session.discard();
@@ -51,7 +51,8 @@ pub(crate) fn refuse_watch(session: &Session, args: Args<'_>) -> Option<Answer> 
     if session.database().schema().is_eventual() {
         return Some(error_reply::of_table(&TableError::eventual(&session.database().name())));
     }
-    let refusal = Answer::error("TOOLARGE too many keys are watched; split the transaction");
+    let refusal =
+        Answer::error("TOOLARGE the limit of 1048576 watched keys per client is reached; watch fewer keys");
     (session.watched().saturating_add(args.len()) > MAX_WATCHED).then_some(refusal)
 }
 

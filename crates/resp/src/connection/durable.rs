@@ -11,9 +11,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::Connection;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// Waits until everything the session has accessed since the last call is durable. The replies from
-    /// offset `first` depend on it, so they are discarded if the disk fails and their outcome is unknown.
-    /// Returns `false` if the connection must close.
+    /// Waits until everything the session has accessed since the last call is durable. If the disk fails, the
+    /// replies from output offset `first` onward are replaced by an `OUTCOMEUNKNOWN` error. Returns `false`
+    /// if the connection must close.
     pub(super) async fn wait_until_durable(&mut self, first: usize) -> io::Result<bool> {
         if !self.session.take_touched() {
             return Ok(true);
@@ -23,7 +23,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let waited = self.stats().syncing.wait(synced).await;
         drop(unresting);
         let Err(cause) = waited else { return Ok(true) };
-        tracing::error!(client = self.session.id(), %cause, "the disk failed before replies were durable");
+        tracing::error!(client = self.session.id(), %cause, "the disk failed before a client's commands \
+            were synced; closing its connection");
         self.output.take_back(first);
         let text = format!(
             "-OUTCOMEUNKNOWN the disk failed before the commands were synced: {cause}; check whether they \

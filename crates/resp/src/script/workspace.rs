@@ -24,7 +24,7 @@ use crate::session::{Base, Session, context, wait_of};
 pub(super) const NOT_ALLOWED: Answer = Answer::error("ERR This Redis command is not allowed from script");
 const NO_WRITES: Answer = Answer::error("ERR Write commands are not allowed from read-only scripts.");
 const TOO_LARGE: Answer =
-    Answer::error("TOOLARGE the script or transaction writes more than 1 GiB; split it");
+    Answer::error("TOOLARGE the script or transaction writes more than 1 GiB; split it into smaller ones");
 
 /// Maximum total bytes that the commands may write. The writes are buffered until the commit.
 const MOST_BYTES: usize = 1 << 30;
@@ -44,7 +44,7 @@ pub(crate) struct Workspace<'h> {
     /// Whether the commands come from a script, in which some are not allowed.
     pub(crate) is_script: bool,
     pub(crate) may_write: bool,
-    /// Whether this runs on an I/O thread, where it delays other clients.
+    /// Whether the commands run on an I/O thread, where slow work would delay other clients.
     pub(crate) is_hurried: bool,
     /// Whether a command has found that it is too slow for an I/O thread.
     pub(crate) wants_time: bool,

@@ -26,18 +26,21 @@ use crate::protocol::{Args, ArgsBuf, Reply, Version};
 const MOVED_WITHIN: Duration = Duration::from_secs(10);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-const CROSS_SLOT: Answer =
-    Answer::error("CROSSSLOT the keys are in different partitions; give the keys a common {tag}");
+const CROSS_SLOT: Answer = Answer::error(
+    "CROSSSLOT the command's keys are in different partitions; put the same hash tag, such \
+     as {tag}, in each key name",
+);
 
 /// Width of a `SCAN` cursor in bits.
 const CURSOR_BITS: u32 = 53;
 
-/// Whether a command was rejected for a reason that ends when its partition has moved.
+/// Whether a command was rejected for a transient reason that a partition move can cause.
 pub(super) fn is_passing(answer: &Answer) -> bool {
     matches!(answer.rejection(), Some(Rejection::Busy | Rejection::NoCopy | Rejection::Loading))
 }
 
-/// The partition of all keys of a command; `None`: there are no keys, or they are in several.
+/// The partition that holds all keys of a command; `None` if it has no keys or they are in several
+/// partitions.
 pub(super) fn only_partition(of: &Partitioned, command: &Command, args: Args<'_>) -> Option<usize> {
     let mut partitions = command.key_places(args).map(|place| of.of_key(arg(args, place)));
     let first = partitions.next()?;
@@ -95,8 +98,9 @@ impl Session {
         })
     }
 
-    /// The partitions that a keyless command covers, normally all. Redis Cluster clients combine the nodes'
-    /// replies themselves, so for them each node covers only the partitions for which it is listed first.
+    /// The partitions that a keyless command covers, normally all. A Redis Cluster client asks every node and
+    /// combines the replies, so for such a client this node covers only the partitions that it is the
+    /// preferred node for.
     fn asked_of(&self, of: &Partitioned) -> Vec<String> {
         let names = of.names().to_vec();
         let map = self.host.relay().filter(|_| self.speaks_cluster).map(|relay| relay.map(&names));
@@ -132,7 +136,8 @@ impl Session {
         Execution::Later(Box::pin(async move {
             let Answer::Int(size) = counted.await else {
                 return Answer::error(
-                    "NOQUORUM some partitions cannot be reached; `mnemon ctl placement` lists them",
+                    "NOQUORUM some partitions of the database cannot be reached; run `mnemon ctl \
+                     placement` to see where they are stored",
                 );
             };
             let storage = if partition_layout.in_ram { "ram" } else { "disc" };
@@ -207,7 +212,8 @@ impl Session {
             let words = std::iter::once(args.name()).chain(own.iter().map(|place| arg(args, *place)));
             let request: ArgsBuf = words.collect();
             answers.push(self.ask(name, request.as_args()));
-            // The first key is the first element of the answer.
+            // Convert argument indexes to reply indexes: the first key is argument 1, but element 0 of the
+            // reply.
             asked.push(own.into_iter().map(|place| place - 1).collect());
         }
         let joined = if command.name == "mget" { Joined::Places(asked) } else { Joined::Sum };
@@ -226,7 +232,7 @@ impl Session {
         let shift = CURSOR_BITS - bits;
         let partition = usize::try_from(cursor >> shift).unwrap_or(usize::MAX);
         let Some(name) = names.get(partition) else {
-            // The server never returned this cursor.
+            // The cursor is invalid, because it names no partition. End the scan.
             return Execution::Done(Answer::All(vec![Reply::bulk("0").into(), Answer::All(Vec::new())]));
         };
         let inner = (cursor & ((1 << shift) - 1)) << bits;
@@ -291,7 +297,8 @@ pub(super) async fn ask_in_order(
         if table_of_partition(name).is_some_and(|table| host.catalog.partitioned_table(table).is_none()) {
             return Answer::failed(
                 Failure::Rejected(Rejection::Busy),
-                "TRYAGAIN the table is no longer partitioned",
+                "TRYAGAIN the table was dropped or stopped being partitioned while the command was \
+                 waiting; retry the command",
             );
         }
         let group = host.catalog.group_of(name);
@@ -316,7 +323,8 @@ pub(super) async fn ask_in_order(
             None if Instant::now() >= until => {
                 return Answer::failed(
                     Failure::Rejected(Rejection::NoQuorum),
-                    "NOQUORUM the nodes that have this partition cannot be reached",
+                    "NOQUORUM the nodes that store the requested partition cannot be reached; check them \
+                     with `mnemon ctl placement`, then retry",
                 );
             }
             _ => sleep(LOOK_EVERY).await,

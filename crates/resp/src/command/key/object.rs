@@ -50,7 +50,7 @@ const MEMORY_HELP: &[&str] = &[
     "    Prints this help.",
 ];
 
-/// Lines of help.
+/// The reply to `HELP`: one element per line.
 fn help(lines: &[&'static str]) -> Answer {
     Reply::Array(lines.iter().map(|line| Reply::simple(*line)).collect()).into()
 }
@@ -74,8 +74,7 @@ fn finish_object(_: &Table, args: Args<'_>, outcome: Result<Outcome, OpError>) -
         return Answer::ONE;
     }
     if is("IDLETIME", subcommand) {
-        let text = "ERR idle times are not tracked, because reads do not update rows; use OBJECT ENCODING \
-         or MEMORY USAGE to inspect a key";
+        let text = "ERR idle times are not tracked, so OBJECT IDLETIME is not supported";
         return Answer::error(text);
     }
     Answer::error(
@@ -115,7 +114,8 @@ pub(in crate::command) fn memory<'a>(_: &Context<'_>, args: Args<'a>) -> Plan<'a
     })
 }
 
-/// Sizes are updated as rows change, so no sampling is needed. The option is only validated.
+/// Validates the `SAMPLES` option, which is otherwise ignored: sizes are updated as rows change, so no
+/// sampling is needed.
 fn samples(options: Args<'_>) -> Result<(), Answer> {
     let mut place = 0;
     while let Some(option) = options.get(place) {
