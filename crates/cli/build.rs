@@ -10,7 +10,8 @@ fn main() {
     println!("cargo:rustc-env=MNEMON_VERSION={version}");
 }
 
-/// The checked-out commit. A package may be inside another project's checkout, whose commit is ignored.
+/// The checked-out commit. `None` if this package is not in Mnemon's own checkout, for example when it is
+/// vendored into another project.
 fn commit() -> Option<String> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().ok()?;
     let git = |words: &[&str]| {

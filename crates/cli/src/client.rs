@@ -48,7 +48,8 @@ pub(crate) struct Server {
 /// An optional RESP server.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct MaybeServer {
-    /// Address for Redis clients of a running node on which to cache the responses, shared with its other users.
+    /// Redis address of a running node on which to cache the responses. Other users of that node share the
+    /// cache.
     #[arg(long, env = "MNEMON_CONNECT", value_name = "ADDR")]
     connect: Option<String>,
 
@@ -168,7 +169,7 @@ impl Link {
                 Ok(count) => count == 0,
                 Err(cause) => cause.kind() != io::ErrorKind::WouldBlock,
             },
-            // The close notification is encrypted too. Any other data stays in the TLS buffer.
+            // A TLS close notification is encrypted, so it must be decoded. Other data stays in the TLS buffer.
             Self::Secure(stream) => {
                 let SecureStream { conn, sock } = &mut **stream;
                 match conn.read_tls(sock) {
@@ -238,7 +239,7 @@ impl Client {
                     refuse_error(auth)?;
                 }
             }
-            // Some commands work without a password. The server rejects the first one that does not.
+            // Some commands work without a password, so continue. The server will reject any that need one.
             Reply::Error(text) if text.starts_with("NOAUTH") && server.password.is_none() => {}
             reply => refuse_error(reply)?,
         }

@@ -111,7 +111,8 @@ impl ClientSettings {
         self.password.as_ref().is_some_and(|password| !password.is_empty())
     }
 
-    /// The TLS settings, if a certificate was given. Without `addr`, TLS replaces the plain listener.
+    /// The TLS settings, if a certificate was given. If `addr` is `None`, the plain listener's address serves
+    /// TLS.
     pub(crate) fn tls_at(&self, addr: Option<SocketAddr>) -> Option<TlsSettings> {
         Some(TlsSettings { certificate: self.tls_cert.clone()?, key: self.tls_key.clone()?, addr })
     }

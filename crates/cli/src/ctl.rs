@@ -46,7 +46,8 @@ enum Question {
     Nodes(Options),
     /// Lists the tables that are stored on a subset of the nodes, grouped by those nodes.
     Placement(Options),
-    /// Removes the node from its cluster and stops it, after the remaining nodes have all its cluster data.
+    /// Removes the node from its cluster and stops it, after transferring its cluster data to the remaining
+    /// nodes.
     Leave {
         /// Leaves only if the Kubernetes StatefulSet was scaled down and this pod will not restart; for the
         /// pod's preStop hook.

@@ -6,8 +6,8 @@ use clap::Command;
 const FOOTER: &str =
     "Run 'mnemon <COMMAND> --help' for options and examples; 'mnemon serve --help' lists the settings.";
 
-/// Command lines without the program name. A command shows all of its own, and a group of commands shows the
-/// first one of each subcommand, up to [`GROUP_EXAMPLES`].
+/// Example command lines, without the program name. A command's help shows all its examples. The help of a
+/// command group shows the first example of each subcommand, up to [`GROUP_EXAMPLES`].
 const EXAMPLES: &[&str] = &[
     "serve --data mnemon-data --resp 127.0.0.1:7070",
     "serve --name n1 --secret-file secret --cluster 10.0.0.1:7101 --default-copies all",
@@ -67,7 +67,8 @@ pub(crate) fn with_examples(program: Command) -> Command {
     program.after_help(FOOTER).mut_subcommands(|command| add_examples(command, ""))
 }
 
-/// `parents` is the path of the enclosing command, with a space after each word.
+/// Adds examples to a command and its subcommands. `parents` is the path of the enclosing command, with a space
+/// after each word.
 fn add_examples(command: Command, parents: &str) -> Command {
     let path = format!("{parents}{} ", command.get_name());
     let examples: Vec<&str> = if command.has_subcommands() {

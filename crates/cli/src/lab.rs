@@ -93,7 +93,7 @@ fn end_on_signal(board: Arc<Mutex<Board>>, place: PathBuf) -> io::Result<()> {
         let (_, status) = signals.next().await;
         let pids: Vec<String> =
             board.lock().nodes.iter().filter_map(|node| Some(node.pid?.to_string())).collect();
-        // Some may have exited already.
+        // Ignore failures, because some nodes may have exited already.
         drop(std::process::Command::new("kill").arg("-KILL").args(pids).output());
         drop(std::fs::remove_dir_all(place));
         std::process::exit(status)
@@ -193,7 +193,7 @@ impl Cluster {
     /// Kills all nodes and removes their data.
     fn end(&mut self) {
         self.machines.clear();
-        // Any leftovers are in the system's temporary directory.
+        // Ignore a failure: the files are in the system's temporary directory anyway.
         drop(std::fs::remove_dir_all(&self.place));
     }
 
@@ -317,7 +317,7 @@ impl Cluster {
         let join: Vec<String> = others.filter_map(|machine| machine.cluster.clone()).collect();
         let machine = &mut self.machines[number - 1];
         machine.start(&join)?;
-        // A node cannot become ready without a quorum, so wait only if there is one.
+        // A node cannot become ready without a quorum, so wait only if a majority of the nodes is running.
         let running = self.machines.iter().filter(|machine| machine.state == State::Running).count();
         let machine = &self.machines[number - 1];
         if running * 2 > self.machines.len() {

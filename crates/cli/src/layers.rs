@@ -69,7 +69,7 @@ struct Entry {
 /// setting. `command` is the root command, and `path` names the subcommand that has the settings.
 ///
 /// # Errors
-/// `Usage` for the command line, `File` for the file.
+/// `Usage` if the command line is invalid; `File` if the configuration file is.
 pub(crate) fn resolve(
     command: &Command,
     path: &[String],
@@ -130,7 +130,7 @@ fn told_by(command: &Command, words: &[OsString]) -> Result<ArgMatches, clap::Er
 pub(crate) enum ResolveError {
     /// An invalid command line or environment, or a request for help.
     Usage(clap::Error),
-    /// The configuration file.
+    /// The configuration file is unreadable or invalid.
     File(CliError),
 }
 

@@ -13,7 +13,7 @@ use crate::client::Server;
 use crate::error::CliError;
 use crate::trust::Trust;
 
-/// The minimum timeout for long command pipelines, in seconds.
+/// The minimum timeout, in seconds, of a RESP connection to the node. Imports send long pipelines over it.
 const REDIS_WITHIN: u64 = 60;
 /// The maximum size of a response, in bytes.
 const ANSWER_MAX: u64 = 64 << 20;
@@ -63,7 +63,7 @@ impl Target {
     /// The RESP address of the same node, with the same credentials.
     ///
     /// # Errors
-    /// `Unreachable`; `Refused` when it has none.
+    /// `Unreachable`; `Refused` if the node has no RESP listener.
     pub(crate) fn for_redis_clients(&self) -> Result<Server, CliError> {
         let status: Status = self.read("/api/v1/status")?;
         let address = status.resp.as_deref().and_then(|address| address.parse::<SocketAddr>().ok());

@@ -34,7 +34,7 @@ pub(crate) async fn watch(node: &Node) -> Result<(), NodeError> {
             }
             return ended;
         }
-        // Fix the total when the bar is first drawn, because finished tables drop out of the list.
+        // Keep the total from the first update, because tables drop out of the list once they are loaded.
         let (bar, whole) = drawn.get_or_insert_with(|| (bar(Some(total), LOADING), total));
         bar.set_position(whole.saturating_sub(total.saturating_sub(done)));
         let names: Vec<&str> = loading.iter().take(3).map(|table| table.table.as_str()).collect();

@@ -80,7 +80,8 @@ fn write_commands(above: &Command, out: &mut Vec<u8>) -> io::Result<()> {
         if command.get_arguments().next().is_some() {
             page.render_options_section(&mut section)?;
         }
-        // Demote the headings to subsections. Text lines cannot match, because a leading full stop is escaped.
+        // Demote the headings to subsections. Body text is unaffected, because roff output escapes a leading
+        // full stop.
         let section = String::from_utf8_lossy(&section).replace("\n.SH ", "\n.SS ");
         out.extend_from_slice(section.as_bytes());
     }

@@ -215,7 +215,7 @@ impl Talk {
         let mut text = render(reply, self.style, self.width);
         text.push(b'\n');
         let mut out = io::stdout().lock();
-        // A closed pipe is not an error.
+        // A closed stdout pipe is not an error.
         drop(out.write_all(&text).and_then(|()| out.flush()));
     }
 
@@ -234,7 +234,7 @@ enum Manner {
     Listens,
     /// With this many push messages instead of a reply.
     ByMessages(usize),
-    /// Not at all.
+    /// With no reply at all.
     Silent,
 }
 
@@ -247,7 +247,8 @@ fn manner(words: &Words) -> Manner {
         return Manner::Listens;
     }
     if ["UNSUBSCRIBE", "PUNSUBSCRIBE", "SUNSUBSCRIBE"].iter().any(|word| is(word)) {
-        // One message per name. Without names there is one, because the shell has no subscriptions left.
+        // The server confirms each channel with one message. If no channel is named, it sends exactly one,
+        // because the shell has no subscriptions at this point.
         return Manner::ByMessages(words.len().saturating_sub(1).max(1));
     }
     if is("CLIENT") && is_at(1, "REPLY") { Manner::Silent } else { Manner::Once }

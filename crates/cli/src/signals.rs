@@ -3,7 +3,7 @@
 use std::io;
 use std::thread;
 
-/// Waits for SIGTERM and SIGINT (Ctrl-C). Other platforms than Unix have only Ctrl-C.
+/// Waits for SIGTERM and SIGINT (Ctrl-C). On platforms other than Unix, only Ctrl-C is handled.
 pub(crate) struct Signals {
     #[cfg(unix)]
     terminate: tokio::signal::unix::Signal,

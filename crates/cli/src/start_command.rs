@@ -8,7 +8,7 @@ const HIDDEN: &str = "...";
 /// Files that Docker and Podman put into each container.
 const OF_CONTAINERS: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
 
-/// The flags whose values the grammar marks as secret, and their environment variables.
+/// The flags and environment variables whose values are secret, as marked by clap's `hide_env_values`.
 struct Secrets {
     flags: Vec<String>,
     variables: Vec<String>,
@@ -39,10 +39,10 @@ pub(crate) fn start_command() -> String {
     if std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
         && let Ok(pod) = std::env::var("HOSTNAME")
     {
-        // Kubernetes restarts the pod automatically. This command shows why it has not.
+        // Kubernetes restarts pods automatically, so suggest the command that shows why this one is still down.
         return format!("kubectl describe pod {pod}");
     }
-    // A process that was started manually inside a container is restarted with its own command.
+    // Suggest restarting the container only if the node is its main process.
     let is_main = std::process::id() == 1 || std::os::unix::process::parent_id() == 1;
     if is_main && OF_CONTAINERS.iter().any(|file| Path::new(file).exists()) {
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();

@@ -52,7 +52,7 @@ pub(crate) fn start(url: String, log: &Arc<AlarmLog>) -> Result<(), CliError> {
 }
 
 fn tell(agent: &Agent, url: &str, log: &Weak<AlarmLog>) {
-    // Alarms from an earlier run were posted by that run.
+    // Start with this process's alarms. Those from before a restart were posted by the previous process.
     let mut told = 0;
     let mut pause = LOOK_EVERY;
     while let Some(log) = log.upgrade() {

@@ -12,7 +12,7 @@ use crate::bench::workload::{Test, Workload, key_name};
 use crate::client::Client;
 use crate::error::CliError;
 
-/// Key numbers that are deduplicated at a time.
+/// The number of keys that are sorted and deduplicated at a time.
 const BATCH: usize = 1 << 20;
 /// Keys per `DEL`.
 const DEL_KEYS: usize = 1_000;

@@ -86,7 +86,7 @@ pub(super) fn run(bench: &Bench, test: Test, requests: &Arc<Requests>) -> Result
     let (mut first, mut last) = (None::<Instant>, None::<Instant>);
     for part in parts {
         let part = part?;
-        // Both have the same bounds, so this cannot fail.
+        // Both histograms have the same bounds, so merging cannot fail.
         let _ = latencies.add(&part.latencies);
         first = Some(first.map_or(part.began, |first| first.min(part.began)));
         last = Some(last.map_or(part.ended, |last| last.max(part.ended)));
@@ -101,7 +101,7 @@ struct Part {
     ended: Instant,
 }
 
-/// Runs the clients of one thread, which is every `threads`-th client.
+/// Runs this thread's share of the clients. Clients are assigned to threads round-robin.
 fn run_thread(
     bench: &Bench,
     test: Test,

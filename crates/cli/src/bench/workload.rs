@@ -85,7 +85,7 @@ impl Workload {
         client: u64,
         requests: u64,
     ) -> impl Iterator<Item = u64> {
-        // Generating the value consumed one random number per byte.
+        // Skip the random numbers that `new` consumes to generate the value, one per byte.
         let state = (seed ^ (client << 32)).wrapping_add(STEP.wrapping_mul(size as u64));
         let mut workload = Self { test, keyspace, value: Vec::new(), state };
         (0..requests).map(move |_| {

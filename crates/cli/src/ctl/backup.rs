@@ -201,7 +201,8 @@ fn list(backups: &[Backup]) -> String {
     table(&header, rows)
 }
 
-/// `chosen` is the value of `--tables`. Tables outside it are not listed as skipped.
+/// Formats the result of a restore. `chosen` is the value of `--tables`; other tables are not listed as
+/// skipped.
 fn list_restored(restored: &Restored, chosen: Option<&[String]>) -> String {
     let done = restored.tables.iter().map(|done| {
         let what = if done.made { "made".to_owned() } else { done.mode.to_string() };

@@ -72,8 +72,8 @@ pub(super) struct Import {
     /// CSV: comma-separated names of columns to ignore.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     ignore_columns: Vec<String>,
-    /// CSV from other programs: the values "" and "7" keep their quotes [default: they are read as the empty
-    /// string and the string 7, as in exports].
+    /// CSV: keeps the quotes in values such as "" and "7", for files from other programs [default: they are
+    /// read as the empty string and the string 7, as in exports].
     #[arg(long)]
     keep_quotes: bool,
     #[command(flatten)]
@@ -119,7 +119,8 @@ fn delimiter(text: &str) -> Result<u8, String> {
 /// Imports from a file, a Redis server or a Mnesia database.
 ///
 /// # Errors
-/// `Unreachable`, `Refused` with the line or the record, `System`; `Source` for a Redis server, `ErlangNode` for one with Mnesia.
+/// `Unreachable`, `System`; `Refused`, naming the invalid line or record; `Source` if the Redis server cannot
+/// be read; `ErlangNode` if the Erlang node is unreachable.
 pub(super) fn import(wanted: &Import) -> Result<(), CliError> {
     let present = if wanted.replace { Present::Replaced } else { Present::Refused };
     if wanted.mnesia.is_wanted() {
@@ -216,7 +217,7 @@ pub(super) fn text_schema(target: &Target, table: &str) -> Result<Schema, CliErr
 
 /// The parts of a table's schema that are needed to validate records.
 fn schema_of(found: &Table) -> Result<Schema, mnemon_table::TableError> {
-    // Attributes are listed with their type after the name. Index names do not include the type.
+    // The API reports each attribute as `name:type`, but an index is declared by the name alone.
     let written: Vec<&str> = found.attributes.iter().map(|attribute| attribute.name.as_str()).collect();
     let attributes = parse_attributes(&written.join(","))?;
     let pairs = attributes.iter().zip(&found.attributes);

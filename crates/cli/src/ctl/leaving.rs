@@ -15,7 +15,7 @@ use crate::operator::Target;
 const AGREED_WITHIN: Duration = Duration::from_secs(60);
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
-/// A node that remains a member.
+/// A node that does not leave the cluster, and the reason.
 #[derive(Debug, Serialize)]
 struct Stays {
     name: String,

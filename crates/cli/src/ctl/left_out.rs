@@ -23,7 +23,7 @@ impl LeftOut {
         self.0.is_empty()
     }
 
-    /// A line for each reason.
+    /// Formats one summary line per reason.
     pub(super) fn lines(&self) -> String {
         let line = |(reason, (count, first)): (&String, &(u64, Option<String>))| {
             let first = first.as_ref().map(|first| format!(", first {first}")).unwrap_or_default();

@@ -55,7 +55,8 @@ pub(super) fn list(listing: &Listing) -> Result<(), CliError> {
         }
         let Some(newer) = found.newer.filter(|_| *follow) else { return Ok(()) };
         std::thread::park_timeout(ASK_EVERY);
-        // `--limit` applies only to the first request. Later lines must not be delayed or lost.
+        // `--limit` applies only to the first request. Later polls use the maximum, so that they keep up with
+        // the log.
         found = target.read(&format!("{path}&limit=1000&after={newer}"))?;
     }
 }

@@ -77,7 +77,7 @@ impl MnesiaImport {
     /// Changes on a running node are followed until a signal arrives, unless `once` is set.
     ///
     /// # Errors
-    /// `Refused` with the table or the record's number; `Unreachable`; `ErlangNode`, `Usage`.
+    /// `Refused`, naming the table or record that failed; `Unreachable`, `ErlangNode`, `Usage`.
     pub(super) fn import(&self, target: &Target, replace: bool, once: bool) -> Result<(), CliError> {
         match (&self.file, &self.node, &self.cookie_file) {
             (Some(file), ..) => self.import_file(target, file, replace),
@@ -178,7 +178,8 @@ fn existing(target: &Target, plan: &Plan, replace: bool) -> Result<Vec<String>, 
 /// Creates all tables of the plan. Existing ones are replaced last, so that nothing is dropped if the node refuses the commands.
 ///
 /// # Errors
-/// `Refused`; the new tables are dropped again.
+/// `Refused` if a table cannot be created. If that table is a new one, the tables created before it are
+/// dropped.
 fn create(target: &Target, plan: &Plan, existing: &[String]) -> Result<(), CliError> {
     let drop_table = |name: &str| run(target, ["T.DROP", name]);
     let exists = |planned: &&TablePlan| existing.iter().any(|name| name == planned.schema.name());
@@ -186,7 +187,8 @@ fn create(target: &Target, plan: &Plan, existing: &[String]) -> Result<(), CliEr
     for (place, planned) in new.iter().enumerate() {
         if let Err(cause) = run(target, planned.creation()) {
             for created in new.iter().take(place) {
-                // The first error matters more, and an empty table does no harm.
+                // Ignore a failed drop: the creation error matters more, and a leftover empty table is
+                // harmless.
                 drop(drop_table(created.schema.name()));
             }
             return Err(cause);

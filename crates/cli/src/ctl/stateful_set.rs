@@ -34,7 +34,7 @@ struct Spec {
     ordinals: Ordinals,
 }
 
-/// The number of the first pod.
+/// The `spec.ordinals` field, which sets the number of the first pod.
 #[derive(Debug, Default, Deserialize)]
 struct Ordinals {
     #[serde(default)]

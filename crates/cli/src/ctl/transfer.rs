@@ -62,7 +62,7 @@ pub(super) fn format(text: &str) -> Result<TextFormat, String> {
     text.parse().map_err(|error: BackupError| error.to_string())
 }
 
-/// Writes a table to a file, which appears when it is complete.
+/// Writes a table to a temporary file, and renames that file when the export is complete.
 ///
 /// # Errors
 /// `Unreachable`, `Refused`, `System`.
@@ -82,7 +82,8 @@ pub(super) fn export(wanted: &Transfer) -> Result<(), CliError> {
             Ok(())
         }
         Err(cause) => {
-            // Report the original error. If the temporary file remains, its name identifies it.
+            // Report the export's error even if the cleanup fails. A leftover file is recognizable by its
+            // `.draft` suffix.
             let _ = fs::remove_file(&draft);
             Err(cause)
         }

@@ -15,7 +15,7 @@ use crate::fetch::late_store::LateStore;
 use crate::fetch::node_store::NodeStore;
 use crate::fetch::store_kind;
 
-/// Shorter than the HTTP server's own timeout, so that the client sees the real cause.
+/// The fetch timeout. It is shorter than the HTTP server's own timeout, so that the client sees the real cause.
 const WITHIN: Duration = Duration::from_secs(9);
 
 /// Settings of the fetch endpoint, including the allowed hosts.
@@ -54,7 +54,7 @@ pub(crate) struct Endpoint {
 
 /// Where a node caches responses.
 enum Store {
-    /// In its database db0.
+    /// In the node's database db0.
     Database(Arc<OnceLock<Arc<Host>>>),
     Named(LateStore, Box<Builder>),
 }
@@ -121,7 +121,7 @@ impl Endpoint {
         match &self.store {
             Store::Database(databases) => {
                 if let Some(host) = node.databases() {
-                    // This is called only once.
+                    // `set` cannot fail, because this method is called only once.
                     let _ = databases.set(Arc::clone(host));
                 }
             }

@@ -18,7 +18,8 @@ const PREFIX: &str = "http:";
 const ANSWERS: [&[u8]; 2] = [b"http:http://", b"http:https://"];
 /// A `SCAN` pattern that matches all response keys and few others.
 const ANSWERS_PATTERN: &[u8] = b"http:http*://*";
-/// The key prefix of tag markers. It looks like a response key but cannot collide, because every URL has a host.
+/// The key prefix of the entries that record tag invalidations. It cannot collide with a response key, because
+/// every cached URL has a host.
 const TAGS: &str = "http:http://?tag=";
 /// The key prefix of requests in flight.
 const CLAIMS: &str = "http-request:";

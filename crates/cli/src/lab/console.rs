@@ -87,7 +87,7 @@ impl Head {
         Err(io::Error::new(io::ErrorKind::InvalidData, "the request head is too long or incomplete"))
     }
 
-    /// Method and path.
+    /// The request's method and path.
     fn asked(&self) -> (&str, &str) {
         let mut words = self.lines.first().map_or("", String::as_str).split(' ');
         (words.next().unwrap_or_default(), words.next().unwrap_or_default())

@@ -89,7 +89,7 @@ fn write_until(machine: &NodeAddress, tally: &Tally, is_over: &AtomicBool) {
     let key = format!("watched by n{}", machine.number);
     while !is_over.load(Relaxed) {
         let Ok(mut client) = machine.client() else {
-            // The node may be restarted.
+            // Keep trying, because the user may restart the node.
             std::thread::park_timeout(LOOK_EVERY);
             continue;
         };

@@ -46,7 +46,7 @@ pub(super) struct Machine {
     pub(super) cut_off: Vec<String>,
     pub(super) resp: Option<SocketAddr>,
     pub(super) cluster: Option<String>,
-    /// Whether the keys are in a database that is partitioned.
+    /// Whether the lab has switched to the partitioned database.
     pub(super) is_partitioned: bool,
     http: Option<String>,
     data: PathBuf,

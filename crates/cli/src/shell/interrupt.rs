@@ -16,7 +16,7 @@ const LISTENS: u8 = 1;
 /// The listening command has been asked to stop.
 const ASKED: u8 = 2;
 
-/// What Ctrl-C means at the moment.
+/// Shared state that determines whether Ctrl-C stops a listening command or exits the shell.
 pub(super) struct Interrupt(Arc<AtomicU8>);
 
 impl Interrupt {

@@ -71,7 +71,8 @@ fn pretty(reply: &Reply, indent: usize, text: &mut String) {
         Reply::Set(items) => list(items, '~', "(empty set)", indent, text),
         Reply::Push(items) => list(items, '>', "(empty push)", indent, text),
         Reply::Pairs(pairs) => {
-            // A server-side representation of an array, which the decoder never produces.
+            // `Pairs` exists only inside the server; the decoder never produces it. Print it as an array of
+            // pairs.
             let pair = |(key, value): &(Reply, Reply)| Reply::Array(vec![key.clone(), value.clone()]);
             pretty(&Reply::Array(pairs.iter().map(pair).collect()), indent, text);
         }

@@ -156,7 +156,7 @@ fn history_file() -> Option<PathBuf> {
 }
 
 /// Whether the history may be saved at this path. A device such as `/dev/null` disables the history, as in
-/// `redis-cli`, because saving would make the device accessible to its owner only.
+/// `redis-cli`. Saving to it would change the device's permissions to owner-only.
 fn may_keep(path: &Path) -> bool {
     path.metadata().map_or(true, |found| found.is_file() || found.is_dir())
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::output::printable;
 
-/// A table with more columns would be unreadable.
+/// The maximum number of columns. A wider table would be unreadable, so such records are printed as a list.
 const COLUMNS_MAX: usize = 64;
 
 /// An object whose fields keep the order in which they were written.

@@ -26,7 +26,7 @@ impl Lab {
         let mut told = BufReader::new(child.stdout.take().expect("piped")).lines().map_while(Result::ok);
         let address = told
             .find_map(|line| Some(line.strip_prefix("console  http://")?.trim_end_matches('/').to_owned()));
-        // Drain its output, so that it does not block.
+        // Drain the lab's output, so that it does not block on a full pipe.
         std::thread::spawn(move || told.for_each(drop));
         Self { stdin: child.stdin.take(), child, address: address.expect("it says where the console is") }
     }

@@ -16,7 +16,7 @@ const SECRET: &str = "known to all nodes of this test";
 /// A cluster of processes, each with a directory of its own.
 pub(crate) struct Cluster {
     place: PathBuf,
-    /// `None`: killed.
+    /// The nodes' processes; `None` for a node that was killed.
     nodes: Vec<Option<Running>>,
     /// The cluster addresses of the nodes.
     addresses: Vec<String>,
@@ -202,7 +202,7 @@ fn any_of_three_nodes_may_be_killed_and_has_everything_when_it_is_back() {
         written += 1;
         write(&mut cluster.client(killed), written).unwrap();
         cluster.kill(killed);
-        // On a busy machine, the election may take longer than the write timeout.
+        // On a busy machine, the election may take longer than the write timeout, so retry the write.
         written += 1;
         wait_until(|| write(&mut cluster.client(one), written).is_ok());
         let found: Vec<String> = ask(&mut cluster.client(other), &["T.READ", "users", "1", "2"]).unwrap();
@@ -291,7 +291,7 @@ fn a_node_leaves_in_good_order_and_one_that_is_gone_is_forgotten() {
     let (status, text) = operator(cluster.node(1), &["check", "quorum"]);
     assert!(status == Some(1) && text.contains("add another node"), "{text}");
 
-    // Its directory can be reused for a new member.
+    // The data directory of the node that left can be reused for a new member.
     let again = start(&cluster.place.join("n1"), "n1", "127.0.0.1:0", &["--join", &cluster.addresses[1]]);
     wait_until(|| is_ready(&again));
     cluster.nodes[0] = Some(again);
@@ -325,7 +325,7 @@ fn clients_of_all_nodes_share_databases_and_messages() {
     assert_eq!(ask::<String>(&mut other, &["GET", "greeting"]).unwrap(), "hello");
     assert_eq!(ask::<i64>(&mut one, &["WAIT", "2", "30000"]).unwrap(), 2);
     assert!(ask::<i64>(&mut one, &["WAIT", "1", "9223372036854775807"]).unwrap() >= 1);
-    // From here on local reads are allowed, and the earlier write has already arrived.
+    // `READONLY` allows reads from the local replica, which already has the earlier write.
     ask::<()>(&mut other, &["READONLY"]).unwrap();
     assert_eq!(ask::<String>(&mut other, &["GET", "greeting"]).unwrap(), "hello");
 
@@ -394,7 +394,7 @@ fn show_cache(nodes: usize, copies: usize, left: Range<usize>) {
     let sizes: Vec<usize> = sizes.collect();
     assert!(sizes.len() == 3 && left.contains(&sizes[1]), "{copies} copies: {text}");
     assert_eq!((sizes[0], sizes[2]), (5_000, 5_000), "{copies} copies: {text}");
-    // Each node has its share.
+    // The keys are spread across all running nodes.
     let last = text.rsplit("> stat").next().unwrap_or_default().lines();
     let running = last.filter(|line| line.split_whitespace().nth(1) == Some("running"));
     let shares: Vec<usize> =

@@ -64,7 +64,7 @@ fn tables_of_some_nodes_are_used_from_all() {
     assert_eq!(ask::<Vec<String>>(&mut first, &["MGET", "a", "b", "c"]).unwrap().len(), 3);
     assert!(refusal(&mut third, &["SET", "a", &large.repeat(3)]).contains("TOOLARGE"));
 
-    // A node without a replica clears that database as well as its local one.
+    // A flush on a node without a replica clears the replicated database as well as the node's local one.
     ask::<()>(&mut third, &["SELECT", "1"]).unwrap();
     ask::<()>(&mut third, &["SET", "k", "own"]).unwrap();
     assert!(refusal(&mut third, &["FLUSHALL", "NOW"]).contains("syntax"));
@@ -99,7 +99,7 @@ fn a_table_with_two_copies_survives_the_loss_of_either() {
         let sum: usize = ask(&mut cluster.client(2), &["INCR", "rounds"]).unwrap();
         assert_eq!(sum, round + 1);
         cluster.restart(killed);
-        // The node rejoins, and must be a voter before the other one may go.
+        // The killed node rejoins. It must become a voter again before the other replica can be killed.
         let has_both = || {
             let info = ask::<HashMap<String, Value>>(&mut cluster.client(killed), &["T.INFO", "carts"]);
             info.is_ok_and(|info| matches!(&info["voters"], Value::Array(voters) if voters.len() == 2))
@@ -122,7 +122,7 @@ fn tables_go_from_nodes_to_others_while_they_are_used() {
         ask::<()>(&mut first, &["T.CREATE", table, "ATTRS", "id:int", "COPIES", "n1,n2"]).unwrap();
         ask::<()>(&mut first, &["T.WRITE", table, r#"{"id":1}"#]).unwrap();
     }
-    // Both tables are on the same nodes, so the rows of one are copied.
+    // Both tables share a replication group, so moving one of them copies its rows to another group.
     ask::<()>(&mut first, &["T.COPY", "MOVE", "one", "n1", "n3"]).unwrap();
     // Each table is now alone in its group, and moves with the group.
     ask::<()>(&mut third, &["T.COPY", "ADD", "two", "n3"]).unwrap();
@@ -217,7 +217,7 @@ fn a_cluster_that_has_lost_its_majority_goes_on_with_one_node() {
         let said = [recovered.stdout, recovered.stderr].concat();
         (recovered.status.success(), String::from_utf8_lossy(&said).into_owned())
     };
-    // This also holds after a period without reads.
+    // Recovery is still refused after the cluster has been idle.
     cluster.node(0).hears_nothing_for(1_500);
     assert!(recover("n1").1.contains("HASQUORUM"));
     cluster.kill(1);
@@ -235,7 +235,7 @@ fn a_cluster_that_has_lost_its_majority_goes_on_with_one_node() {
         assert_eq!(ask::<Vec<String>>(&mut first, &["T.MATCH", table, "{}"]).unwrap().len(), 2, "{table}");
     }
     ask::<()>(&mut first, &["T.DROP", "lost"]).unwrap();
-    // A new node has everything.
+    // A node that joins after the recovery receives all rows.
     let fourth = cluster.join();
     let found: Vec<String> = ask(&mut cluster.client(fourth), &["T.MATCH", "users", "{}"]).unwrap();
     assert_eq!(found.len(), 2);

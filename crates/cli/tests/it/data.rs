@@ -197,7 +197,7 @@ fn what_stands_in_the_log_or_in_a_checkpoint_is_there_again() {
         let (status, log) = node.end();
         assert_eq!(status.code(), Some(0), "{log}");
         assert!(log.contains("checkpoint made"), "{log}");
-        // The log needs replaying only after the kill.
+        // Only the start after the kill replays log entries. A graceful stop leaves none.
         assert_eq!(log.contains(r#""entries":0"#), round > 0, "{log}");
     }
 }
@@ -217,8 +217,8 @@ fn waiting_for_a_table_that_is_not_there_is_refused() {
     client.ask("T.WAIT 0 db0 db1", "+OK\r\n");
 }
 
-/// Models a system directory with mode 0711 owned by another user. Root can list everything, so it drops that
-/// capability.
+/// Models a parent directory with mode 0711 that belongs to another user. When run as root, the node is started
+/// without the capability that lets root list any directory.
 #[cfg(target_os = "linux")]
 #[test]
 fn a_directory_below_one_that_cannot_be_listed_will_do() {

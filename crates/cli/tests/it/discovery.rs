@@ -17,7 +17,8 @@ fn founders_look_for_a_cluster_among_all_that_can_be_found() {
         let free = || TcpListener::bind("127.0.0.1:0").unwrap();
         let listeners = [free(), free()];
         let addresses = listeners.map(|listener| listener.local_addr().unwrap().to_string());
-        // Use different host names, because a service also lists the founders.
+        // List the nodes under another host name, because service discovery also returns the founding nodes
+        // themselves.
         let known = std::fs::read_to_string(&found).unwrap_or_default();
         let new: String = addresses.iter().map(|at| at.replace("127.0.0.1", "localhost") + "\n").collect();
         std::fs::write(&found, known + &new).unwrap();

@@ -11,7 +11,7 @@ use crate::partitioned_tables::size;
 use crate::partitions::ctl;
 use crate::process::wait_until;
 
-/// More keys than one message holds.
+/// More keys than fit in one replication message.
 const MANY: usize = 40_000;
 
 /// A client that has selected the eventual database.

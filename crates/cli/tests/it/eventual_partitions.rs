@@ -110,7 +110,7 @@ fn a_node_that_is_replaced_during_a_split_brings_its_writes_back_and_no_deleted_
     assert!(refusal(&mut clients[2], &["SET", "lock", "me", "NX"]).contains("each node writes it"));
     ask::<Value>(&mut clients[2], &["T.CONFLICTS", "db1"]).unwrap();
 
-    // The second node has both partitions, and the first has the partition of these keys.
+    // The second node stores both partitions. The first node stores only the partition that holds these keys.
     ask::<()>(&mut clients[0], &["SADD", "{b}tags", "a", "b"]).unwrap();
     ask::<()>(&mut clients[0], &["SET", "{b}old", "1"]).unwrap();
     // A node forwards until its own replica has loaded. Only then can it report that replica's conflicts.

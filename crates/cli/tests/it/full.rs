@@ -213,7 +213,8 @@ fn a_full_disc_can_be_emptied_before_and_after_a_crash_and_takes_writes_again() 
 }
 
 const ROW_BYTES: usize = 60_000;
-/// Removing the ballast frees enough for a log segment and the reserve, so writes resume however large the trees are.
+/// The size of a filler file. Deleting it frees enough space for a log segment and the reserve, so writes
+/// resume however large the table files are.
 const ROWS_BALLAST: usize = 24 << 20;
 const ROWS_SIZE_MB: u32 = 56 + 2 * (ROWS_BALLAST >> 20) as u32;
 

@@ -13,7 +13,7 @@ pub(crate) fn request(node: &Running, first: &str, lines: &[String], body: &str)
     raw_request(node, first, &format!("host: {host}\r\n{lines}"), body)
 }
 
-/// The same, but the caller supplies the `Host` header.
+/// Like `request`, but the caller supplies the `Host` header.
 pub(crate) fn raw_request(node: &Running, first: &str, lines: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(node.http().replace("http://", "")).expect("it listens");
     stream.set_read_timeout(Some(Duration::from_secs(30))).expect("a deadline can be set");

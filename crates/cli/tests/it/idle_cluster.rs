@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, ask};
 
-/// Longer than a group has to be idle before it sleeps.
+/// Longer than the idle time after which a replication group stops sending heartbeats.
 const IDLE_MS: u64 = 5_000;
 
 /// Writes and reads a key of each table through a node. This fails if a group has no leader for five seconds.

@@ -76,8 +76,8 @@ fn a_cut_while_a_copy_is_added_keeps_the_rows() {
     let adding = begin(&cluster, &["T.COPY", "ADD", "orders", "n3"]);
     wait_until(|| is_placed_on(&cluster, 0, "orders", "n3"));
     cluster.cut(0, &[1, 2], false);
-    // Usually the second node continues without the first, which loses its replica when it is back. If the
-    // cut has interrupted a membership change, it must wait instead, and each write times out.
+    // Usually the second node continues alone, and the first discards its replica when it rejoins. But if the
+    // cut interrupted a membership change, the second node must wait for the first, and each write times out.
     for _ in 0..5 {
         if write(&mut cluster.client(1), "orders", 0).is_ok() {
             break;
@@ -135,7 +135,8 @@ fn the_old_place_of_a_table_refuses_writes_after_its_mover_restarts() {
         create(&cluster, table, &["COPIES", "n1,n2,n3"]);
     }
     fill(&cluster, "orders", 15_000, 200);
-    // The fourth or fifth node must lead the main group, so that the second and third miss the switch.
+    // The fourth or fifth node must lead the main group, so that the second and third can miss the end of the
+    // move.
     wait_until(|| {
         let leader = cluster.leader(3);
         if leader < 3 {
@@ -172,7 +173,8 @@ fn a_returning_node_keeps_partitions_that_were_recreated_while_it_was_down() {
         create(&cluster, table, &LAYOUT);
     }
     cluster.stop(2);
-    // The node replays the main group's log behind these rows, and its data groups catch up first.
+    // These rows lengthen the main group's log, so the restarted node's data groups catch up before its main
+    // group does.
     fill(&cluster, "other", 30, 1 << 20);
     let mut client = cluster.client(0);
     ask::<()>(&mut client, &["T.DROP", "recreated"]).unwrap();

@@ -21,7 +21,8 @@ const A_PIPELINE: u64 = 64;
 const BESIDE_BYTES: u64 = 48 << 20;
 /// The memory of a running transformation: pages of both schemas, and their log entries.
 const MOVE_BYTES: u64 = 20 << 20;
-/// The allowed growth when the table doubles. The peaks of identical runs differ by half of this.
+/// The allowed growth in memory use when the table doubles. Peak use varies by half of this between identical
+/// runs.
 const GROWTH_BYTES: u64 = 16 << 20;
 
 /// An incompressible string: a different slice of a long random string for each record.
@@ -103,10 +104,10 @@ fn a_table_of_eight_times_its_memory_stays_within_it_and_twice_as_large_a_one_as
     let bound = before + MEMORY_BYTES + BESIDE_BYTES;
     write(&mut client, 0..ROWS);
     read(&mut client, ROWS);
-    // The block cache is now full, and the changes add to it.
+    // This fills the block cache, and unflushed changes use memory on top of it.
     write(&mut client, 0..ROWS);
     read(&mut client, ROWS);
-    // A backup is streamed.
+    // A backup is streamed, so it needs little extra memory.
     cmd("T.BACKUP").arg("whole").query::<redis::Value>(&mut client).expect("a backup");
     let eight = resident_bytes(&node, "VmHWM");
     assert!(

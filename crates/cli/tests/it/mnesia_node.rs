@@ -239,7 +239,7 @@ fn a_copy_that_cannot_go_on_says_so() {
     let ours = start(&erlang.place.join("data"));
     let mut client = client_of(&ours);
     let http = ours.http();
-    // Once the mark has arrived, the import is following changes.
+    // The import is following changes once the marker record has reached the Mnemon node.
     let mut follow = |more: &[&str]| {
         if has_mark(&mut client, 0) {
             redis::cmd("T.DROP").arg("marks").exec(&mut client).expect("it is there");

@@ -25,7 +25,7 @@ fn scheduled_backups_that_lack_a_table_count_as_failed_and_displace_no_complete_
     wait_until(|| backups(&data).iter().any(|(_, has_orders)| *has_orders));
 
     ask::<()>(&mut client, &["T.COPY", "DROP", "orders", "n1"]).unwrap();
-    // Retention has run after the first partial backup once the second one exists.
+    // The second partial backup proves that old backups were pruned after the first one.
     let mut partial = std::collections::BTreeSet::new();
     wait_until(|| {
         partial.extend(backups(&data).pop().filter(|(_, has_orders)| !has_orders));

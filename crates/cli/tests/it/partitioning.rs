@@ -118,8 +118,8 @@ fn what_a_killed_node_has_begun_to_partition_is_partitioned_by_another_or_droppe
                 // The command fails when its node is killed.
                 drop(ask::<()>(&mut client, &["T.PLACE", name, "PARTITIONS", "64", "COPIES", "1"]));
             });
-            // The first two partitions are created by other nodes, which must found a group for them. Such a
-            // slow request would outlive the kill and create its partition after the drop below.
+            // The first two partitions are on other nodes, which must first create a replication group. Wait
+            // for them: such a slow request could otherwise complete after the kill and after the drop below.
             wait_until(|| loads(&cluster, 0, name).len() >= 2);
             cluster.node(2).signal("KILL");
         });
@@ -128,7 +128,7 @@ fn what_a_killed_node_has_begun_to_partition_is_partitioned_by_another_or_droppe
         assert_eq!(ids(&mut client, &["T.READ", name, "7"]), [7]);
         ask::<()>(&mut client, &["T.WRITE", name, &record(7)]).unwrap();
         if again {
-            // The killed node keeps its reservation until this node has noticed that it has stopped.
+            // The table stays reserved for the killed node until this node detects the failure.
             wait_until(|| {
                 match ask::<()>(&mut client, &["T.PLACE", name, "PARTITIONS", "3", "COPIES", "2"]) {
                     Err(refused) if refused.code() == Some("TRYAGAIN") => false,

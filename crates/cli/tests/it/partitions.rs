@@ -114,7 +114,7 @@ fn a_divided_database_is_used_from_all_nodes_and_goes_with_them() {
         assert_eq!(ask::<usize>(client, &["DBSIZE"]).unwrap(), KEYS + 2);
     }
     ask::<()>(&mut clients[0], &["FLUSHALL"]).unwrap();
-    // This also holds on a node that has not yet seen a partition's latest move.
+    // Every node reports an empty database, even one that has not yet seen a partition's latest move.
     for client in &mut clients {
         assert_eq!(ask::<usize>(client, &["DBSIZE"]).unwrap(), 0);
         assert_eq!(ask::<Value>(client, &["RANDOMKEY"]).unwrap(), Value::Nil);

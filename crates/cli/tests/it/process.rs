@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Longer than any successful wait.
+/// The timeout of a single wait, well above what a passing test needs.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Longer than any run of a node. The node is then killed, which unblocks clients without a timeout.
+/// How long a node may run before the watchdog kills it, which unblocks clients that have no timeout.
 fn lifetime() -> Duration {
     let is_long =
         ["MNEMON_NEMESIS_ROUNDS", "MNEMON_CRASH_ROUNDS"].iter().any(|name| std::env::var_os(name).is_some());
@@ -35,14 +35,14 @@ pub(crate) fn binary() -> Command {
     command
 }
 
-/// The same with a data directory.
+/// Like `binary`, but with a data directory.
 pub(crate) fn binary_on(data: &Path) -> Command {
     let mut command = binary();
     command.env_remove("MNEMON_RAM").env("MNEMON_RESP", "127.0.0.1:0").args(["serve", "--data"]).arg(data);
     command
 }
 
-/// Longer than any successful polling. One attempt may run a command that takes seconds.
+/// The timeout of `wait_until`. It is long because one attempt may run a command that takes seconds.
 const POLLING_DEADLINE: Duration = DEADLINE.saturating_mul(4);
 
 /// Polls until the condition holds.

@@ -128,7 +128,8 @@ fn a_restarted_node_is_not_ready_until_it_has_the_rows_of_a_ram_table() {
     cluster.kill(2);
     cluster.cut(1, &[2], false);
     cluster.begin_again(2);
-    // Longer than a node waits for a replica that has no source.
+    // Wait longer than the timeout after which a node stops waiting for a replica that no other node can
+    // supply.
     cluster.node(2).hears_nothing_for(12_000);
     let is_led_by_n2 = || {
         let info: HashMap<String, Value> = ask(&mut cluster.client(1), &["T.INFO", "t"]).unwrap();

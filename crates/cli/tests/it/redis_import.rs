@@ -164,7 +164,8 @@ fn follow(node: &Running, redis: &Redis) -> Running {
 /// Commands in `delayed` reach the node at least 300 ms late.
 #[cfg(unix)]
 fn check_delayed_commands(name: &str, before: &[&str], delayed: &[&str]) {
-    // Keys stay until they are accessed, as they may in a large database.
+    // Disable active expiry, so that expired keys stay until they are accessed, as they may in a large
+    // database.
     let Some(redis) = Redis::start_with(&["--enable-debug-command", "yes"]) else { return };
     let (mut theirs, node) = (redis.client(), start(&place(name)));
     let mut ours = client_of(&node);

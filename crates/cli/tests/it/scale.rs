@@ -1,4 +1,5 @@
-//! Ten times the usual size. The tests measure the node's CPU time, which other load on the machine barely affects.
+//! Scaling tests at ten times the usual size. They measure the node's CPU time, which other load barely
+//! affects.
 
 use redis::{Connection, cmd};
 

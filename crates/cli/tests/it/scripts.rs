@@ -43,7 +43,7 @@ fn a_slow_script_commits_beside_a_plain_writer_of_its_key() {
     let cluster = Cluster::found("slow_script", &[]);
     ask::<()>(&mut cluster.client(0), &["T.PLACE", "db1", "COPIES", "n1"]).unwrap();
     let script = |ms: u64| redis::pipe().cmd("EVAL").arg(SLOW_INCREMENT).arg(1).arg("count").arg(ms).clone();
-    // Longer than a plain write waits for a transaction.
+    // The script runs longer than a plain write is willing to wait for a transaction.
     assert_commits_beside_a_writer(&cluster, "0", &script(1_200));
     assert_commits_beside_a_writer(&cluster, "0", script(300).atomic());
     assert_commits_beside_a_writer(&cluster, "1", &script(300));

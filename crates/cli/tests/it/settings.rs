@@ -120,7 +120,7 @@ fn a_bad_variable_of_the_environment_is_named_and_a_bad_flag_too() {
     assert!(said.contains("--max-clients") && !said.contains("environment"), "{said}");
 }
 
-/// Containers and systemd units set variables this way.
+/// Containers and systemd units often define empty variables, and set switches to 1 or 0.
 #[test]
 fn an_empty_variable_says_nothing_and_a_switch_may_be_a_number() {
     let mut command = binary();
@@ -199,7 +199,7 @@ fn settings_that_can_be_are_told_so() {
     assert!(found, "{table}");
 }
 
-/// Prometheus, for example, is configured with the machine's name.
+/// Clients such as Prometheus address the node by its host name.
 #[test]
 fn http_may_be_asked_by_the_names_that_are_set() {
     let path = file("hosts.toml", "http_host = [\"shop1.internal\", \"shop1\"]\n");

@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The crates of the workspace each crate may depend on. Everything a crate reaches through these is below it.
+/// The workspace crates that each crate may depend on. Crates reachable through these count as lower layers.
 const LAYERS: &[(&str, &[&str])] = &[
     ("allocator", &[]),
     ("term", &[]),
@@ -78,7 +78,7 @@ const LAYERS: &[(&str, &[&str])] = &[
 /// Crates that any tests may depend on, in addition to the layers below the crate under test.
 const FOR_TESTS: &[&str] = &["sim", "bench"];
 
-/// Dev-dependencies that point sideways, and why.
+/// Allowed dev-dependencies on crates that are not in a lower layer, each with its reason.
 const SIDEWAYS_IN_TESTS: &[(&str, &str)] = &[
     // The checkers are tested on real commits of the command layer.
     ("sim", "resp"),
@@ -105,10 +105,10 @@ const MAX_LINES: usize = 500;
 /// Files that may be longer, each with the reason.
 const LONG_FILES: &[(&str, &str)] = &[];
 
-/// The call that makes a test slow and flaky; written in two parts so that this file does not contain it.
+/// The call that makes a test slow and flaky. It is split in two so that this file passes its own check.
 const BLIND_WAIT: &str = concat!("sle", "ep(");
 
-/// Whether a line contains that call, as opposed to a function whose name has the same suffix.
+/// Whether a line calls `BLIND_WAIT`, as opposed to a function whose name only ends the same way.
 fn waits_blindly(code: &str) -> bool {
     let is_name = |before: char| before.is_alphanumeric() || before == '_';
     code.match_indices(BLIND_WAIT).any(|(at, _)| !code[..at].ends_with(is_name))
@@ -168,7 +168,7 @@ fn check_boundary(path: &str, text: &str) -> Vec<String> {
     found.into_iter().map(refused).collect()
 }
 
-/// The words of the path with which `code` begins, and of the list in braces at its end.
+/// The segments of the Rust path at the start of `code`, including the names in a trailing `{...}` list.
 fn path_words(code: &str) -> impl Iterator<Item = &str> {
     let is_word = |char: char| char.is_alphanumeric() || char == '_';
     let end = code.find(|char| !is_word(char) && char != ':').unwrap_or(code.len());

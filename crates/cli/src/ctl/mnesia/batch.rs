@@ -22,7 +22,7 @@ const BATCH_COUNT: usize = 4_000;
 /// Maximum bytes per batch. A batch always has at least one record.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Changes that were not sent yet.
+/// The unsent changes of one table.
 pub(super) struct Batch<'a> {
     target: &'a Target,
     schema: &'a Schema,
@@ -138,7 +138,7 @@ impl<'a> Batch<'a> {
     fn make_room(&mut self, key: &[u8], bytes: usize) -> Result<(), CliError> {
         let is_in_batch = match &self.keys {
             Some(keys) => keys.contains(key),
-            // The keys of the batch are not known yet.
+            // Keys are not tracked before the first deletion, so assume that any buffered record has this key.
             None => self.count > 0,
         };
         let count = self.deletions.len() + self.objects.len();

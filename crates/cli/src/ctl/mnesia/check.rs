@@ -60,7 +60,7 @@ pub(super) fn exceeded_limit(
     text: &mut Vec<u8>,
 ) -> Option<&'static str> {
     if schema.check(record).is_err() {
-        // The attributes have the type `any`, so nothing else can be wrong.
+        // All attributes have the type `any`, so only a length limit can fail the check.
         return Some("a key or indexed value that is too long for a disc_only table");
     }
     if record.as_bytes().len() < BODY_BYTES_MAX / TEXT_FACTOR {

@@ -11,7 +11,7 @@ use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::{note, print, table};
 
-/// The records of one table on both sides.
+/// The record counts of one table, in Mnesia and on the Mnemon node.
 pub(super) struct Count<'a> {
     pub(super) table: &'a str,
     pub(super) there: u64,

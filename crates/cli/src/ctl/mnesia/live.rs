@@ -1,5 +1,5 @@
-//! Copies a running Mnesia: first a backup taken for the purpose, then all changes until the writers have
-//! switched over.
+//! Live import from a running Mnesia node: loads a fresh backup, then applies all later changes until the user
+//! has moved the writers to Mnemon.
 
 mod backup;
 mod changes;
@@ -118,7 +118,8 @@ fn check_places(node: &ErlangNode, tables: &[&str]) -> Result<(), CliError> {
     )))
 }
 
-/// Counts the records of the table at `place` in the plan on both sides. A mismatch is counted again, because a change may be in flight.
+/// Counts a table's records in Mnesia and in Mnemon. `place` is its index in the plan. If the counts differ,
+/// they are taken once more, because a change may have been in flight.
 fn count<'a>(
     (node, spool, target): (&ErlangNode, &Spool, &Target),
     following: &mut Following<'_>,
@@ -128,7 +129,7 @@ fn count<'a>(
     let mut count_both = || {
         let sources = sources(plan).filter(|(_, destination)| *destination == place);
         let there: u64 = sources.map(|(name, _)| node.size(name)).sum::<Result<_, _>>()?;
-        // Changes that arrived before these replies are included in them.
+        // Mnesia's counts include all changes received so far, so apply those before counting in Mnemon.
         following.apply_until(spool.added())?;
         Ok::<_, CliError>((there, records_of(target, planned)?))
     };

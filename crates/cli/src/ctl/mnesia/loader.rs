@@ -29,7 +29,7 @@ pub(super) fn load(
         if place != current
             && let Some(before) = batches.get_mut(std::mem::replace(&mut current, place))
         {
-            // Sending the batch frees its memory.
+            // The backup has moved on to another table, so send the previous table's batch to free its memory.
             before.send()?;
         }
         batches.get_mut(place).map_or(Ok(()), |batch| batch.add(item.change))

@@ -23,18 +23,19 @@ pub(super) struct Plan {
 /// A table to create.
 #[derive(Debug)]
 pub(super) struct TablePlan {
-    /// Its name in Mnesia.
+    /// The table's name in Mnesia.
     pub(super) source: String,
     pub(super) schema: Schema,
     pub(super) is_read_only: bool,
     pub(super) has_ram_copies: bool,
     /// The properties that Mnemon does not support.
     pub(super) unsupported: Vec<String>,
-    /// How many records the backup has for it.
+    /// The number of records of this table in the backup.
     pub(super) records: u64,
-    /// How many deletions the backup has for it. Mnesia adds them for keys that were written during the backup.
+    /// The number of deletions for this table in the backup. Mnesia adds them for keys written during the
+    /// backup.
     pub(super) deletions: u64,
-    /// The records that Mnemon does not support, by the reason.
+    /// The records that Mnemon does not support, grouped by reason.
     pub(super) unsupported_records: BTreeMap<String, Unsupported>,
 }
 
@@ -42,7 +43,7 @@ pub(super) struct TablePlan {
 #[derive(Debug, Default)]
 pub(super) struct Unsupported {
     pub(super) count: u64,
-    /// The number of the first one in the file.
+    /// The position of the first such record in the backup file.
     pub(super) first: u64,
 }
 
@@ -131,7 +132,8 @@ impl TablePlan {
         })
     }
 
-    /// The warning for a table of which a backup file may hold only an old dump. The file does not say whether it does.
+    /// A warning for a `ram_copies` table, whose backup may hold only its last dump to disk and not its current
+    /// records. The backup file does not show which is the case.
     pub(super) fn dump_warning(&self) -> Option<String> {
         let is_empty = self.records == 0 && self.unsupported_records.is_empty();
         let problem = if is_empty { "has no records of" } else { "may have outdated records of" };

@@ -7,20 +7,20 @@ use super::sink::Sink;
 use crate::error::CliError;
 use crate::output::{note, print, table};
 
-/// A mismatch is counted again after this time, because replicas of eventual databases lag.
+/// The delay before differing counts are taken again. Replicas of an eventually consistent database may lag.
 const RECOUNT_AFTER: Duration = Duration::from_secs(1);
 
 /// The number of keys by database.
 pub(super) type Sizes = BTreeMap<u64, u64>;
 
-/// The keys of one database on both sides.
+/// The key counts of one database, at the source and on the Mnemon node.
 struct Count {
     there: u64,
-    /// `None` if the node could not count them.
+    /// The count on the Mnemon node; `None` if the node could not provide it.
     here: Option<u64>,
     /// At most this many keys have expired on the node and are still counted at the source.
     expired: u64,
-    /// At most this many keys on the node have another origin.
+    /// An upper bound on the node's keys that did not come from this import.
     foreign: u64,
 }
 

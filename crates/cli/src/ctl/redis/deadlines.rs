@@ -17,7 +17,8 @@ pub(super) type Times = BTreeMap<u64, HashMap<Vec<u8>, u64>>;
 pub(super) struct Deadlines {
     pub(super) grace_ms: u64,
     pub(super) times: Times,
-    /// Databases and expiry times of keys that were imported without a grace period. These need no correction, so their names are not kept.
+    /// The database and expiry time of each key imported without a grace period. Such keys need no correction,
+    /// so their names are not recorded.
     exact: Vec<(u64, u64)>,
 }
 
@@ -108,7 +109,8 @@ impl Deadlines {
         }
     }
 
-    /// Tracks commands that remove expiry times or pass them to other keys. `None` if the command concerns no recorded time.
+    /// Updates the recorded expiry times for a command that deletes, renames, moves or copies keys. Returns
+    /// `None` if no recorded time is affected.
     fn track(&mut self, database: u64, name: &[u8], arguments: &[&[u8]]) -> Option<()> {
         match (name, arguments) {
             (b"DEL" | b"UNLINK" | b"PERSIST", keys) => {

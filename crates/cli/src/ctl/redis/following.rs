@@ -1,4 +1,5 @@
-//! Copies a running Redis server: first its snapshot, then all changes until the writers have switched over.
+//! Live import from a running Redis server: loads its snapshot, then applies all later changes until the user
+//! has moved the writers to Mnemon.
 
 use std::io;
 use std::time::Duration;
@@ -22,8 +23,8 @@ use crate::stop::Stop;
 /// How long to retry after the connection is lost.
 const TRY_FOR: Duration = Duration::from_secs(60);
 const TRY_EVERY: Duration = Duration::from_secs(1);
-/// How much later than at the source keys expire on the node, until the copy has caught up. Changes may be
-/// delayed for this long.
+/// The grace period added to every expiry time until the import has caught up. Replication may lag this long
+/// without a key expiring early on the node.
 const CATCH_UP_GRACE_MS: u64 = 24 * 3_600_000;
 /// The grace period after the copy has caught up. It is long enough to detect a lost connection and reconnect.
 const IN_STEP_GRACE_MS: u64 = 3 * 60_000;
@@ -125,9 +126,10 @@ pub(in super::super) fn follow(
     let bar = drawn(if let Begun::Snapshot(Some(length)) = begun { length } else { 0 });
     let copied = copy(&server, source, &begun, &mut watch, &mut sink, once, &bar);
     bar.finish_and_clear();
-    // Counted during the grace period, while the node still has the expired keys that Redis has not deleted yet.
+    // Count before removing the grace period, so that the node still has the expired keys that Redis also
+    // counts.
     let compared = copied.and_then(|there| counts::report(&mut sink, &there, one_shard));
-    // Also after a failure, because the keys stay on the node.
+    // Restore the true expiry times even if the import failed, because the imported keys stay on the node.
     let corrected = sink.set_grace(0, || ());
     compared.and(corrected).and_then(|()| sink.check_left_out())
 }
@@ -168,12 +170,13 @@ fn copy(
         }
         match step(&mut source, sink, goal.as_ref().map_or(u64::MAX, |(offset, _)| *offset)) {
             Ok(Step::Idle) => {
-                // The reader of the replication stream handles brief outages.
+                // Ignore a failed offset query. If the server is down, the next `step` fails too and triggers a
+                // reconnect.
                 let Ok((offset, _)) = watch.state() else { continue };
                 let behind = offset.saturating_sub(source.place().offset);
                 bar.set_message(format!("{behind} bytes behind; press Ctrl-C to stop"));
                 if behind == 0 && !std::mem::replace(&mut was_in_step, true) {
-                    // The next read detects a lost connection.
+                    // A failed heartbeat is ignored, because the next read detects the lost connection.
                     sink.set_grace(IN_STEP_GRACE_MS, || drop(source.say()))?;
                     tell_in_step(bar, source.url());
                 }
@@ -218,7 +221,7 @@ fn apply(command: &[u8], words: &[Reply], sink: &mut Sink) -> Result<(), CliErro
         // Skip heartbeats and replication control, which `Source` handles. Commands of a transaction run
         // individually, so that an unsupported one does not abort the rest.
         (b"PING" | b"REPLCONF" | b"MULTI" | b"EXEC", _) => Ok(()),
-        // Its keys may be in several partitions here.
+        // Split `MSET` into single `SET`s, because its keys may belong to different Mnemon partitions.
         (b"MSET", _) => words.get(1..).unwrap_or_default().chunks(2).try_for_each(|pair| sink.set(pair)),
         (b"SELECT", Some(Reply::Bulk(number))) => {
             let number = std::str::from_utf8(number).ok().and_then(|number| number.parse().ok());

@@ -218,7 +218,8 @@ impl Sink {
         match reply {
             Reply::Array(replies) => replies.iter().try_for_each(|reply| self.judge(reply, about)),
             Reply::Error(text) => {
-                // An error about one key or command is skipped. An error about the node aborts the import.
+                // An error that affects one key or command only skips that item. Any other error aborts the
+                // import.
                 let is_passing = ["ERR ", "WRONGTYPE ", "EXECABORT ", "BUSYGROUP ", "NOGROUP ", "CROSSSLOT "];
                 if !is_passing.iter().any(|code| text.starts_with(code)) {
                     return Err(CliError::Refused(format!(

@@ -39,13 +39,14 @@ pub(super) enum Begun {
 /// The phase of the replication protocol.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// The handshake. The server starts a snapshot only after several seconds of silence.
+    /// The handshake. No heartbeats are sent, because the server starts the snapshot only after the replica has
+    /// been silent for several seconds.
     Greeting,
     Snapshot,
     Changes,
 }
 
-/// A connection to a server that is copied.
+/// A replication connection to the source server.
 pub(super) struct Source {
     link: Link,
     url: String,

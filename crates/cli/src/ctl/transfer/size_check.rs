@@ -11,11 +11,13 @@ use super::Transfer;
 use crate::ctl::import::text_schema;
 use crate::output::{human_bytes, note, printable};
 
-/// An import sends JSON, where a byte of CSV becomes six at most. A shorter row always fits.
+/// CSV rows below this size always fit in an import request, because converting to JSON grows them at most
+/// sixfold.
 const FITTING_BYTES: usize = BODY_BYTES_MAX / 8;
-/// CSV doubles quotes. A longer row never fits, so no more than this is buffered.
+/// The most bytes buffered per record. A longer CSV row cannot fit in an import request, even if half of it is
+/// quote escaping.
 const KEPT_BYTES: usize = 2 * BODY_BYTES_MAX;
-/// How much of a record is shown. It begins with its key.
+/// The number of leading bytes of a record that a warning shows. They include the key.
 const SHOWN_BYTES: usize = 60;
 
 /// A writer that measures each record.
@@ -24,7 +26,7 @@ pub(super) struct SizeCheck<'t, W> {
     export: &'t Transfer,
     is_csv: bool,
     heading: Vec<u8>,
-    /// Fetched when the first long CSV row is seen.
+    /// The table's schema, fetched when the first long CSV row is seen.
     schema: Option<Schema>,
     /// The current record, and the line where it begins.
     record: Vec<u8>,
@@ -65,7 +67,7 @@ impl<'t, W> SizeCheck<'t, W> {
         self.line = self.lines_ended + 1;
     }
 
-    /// The JSON size of a CSV row, if its CSV size does not determine whether it fits.
+    /// The size of the current CSV row as JSON. `None` if the row is clearly short enough or clearly too long.
     fn converted_bytes(&mut self) -> Option<usize> {
         if !self.is_csv || !(FITTING_BYTES..KEPT_BYTES).contains(&self.record.len()) {
             return None;

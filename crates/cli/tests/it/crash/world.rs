@@ -21,7 +21,7 @@ pub(crate) struct World {
     pub(crate) counter: Option<u64>,
     /// A growing string, which also reveals reordering.
     pub(crate) text: Option<String>,
-    /// Written by transactions only, in two databases and a table with an index, always together.
+    /// Three values that one transaction always writes together: in two databases and in an indexed table.
     pub(crate) trio: [Option<u64>; 3],
     /// Records of a table with an index.
     pub(crate) rows: [Option<u64>; ROWS as usize],
@@ -110,7 +110,8 @@ fn add_element(key: impl Fn(&str) -> String, n: u64) -> Pipeline {
 }
 
 fn remove_elements(key: impl Fn(&str) -> String, n: u64) -> Pipeline {
-    // The element that the previous step made surplus. No element is numbered 0.
+    // The oldest element, which the previous step pushed over the limit. Before the limit is reached this is 0,
+    // which matches no element.
     let oldest = (n - 1).saturating_sub(STEPS * ELEMENTS as u64);
     let mut all = pipe();
     all.atomic().cmd("LTRIM").arg(key("list")).arg(-(ELEMENTS as i64)).arg(-1);

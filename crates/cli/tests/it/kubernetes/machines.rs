@@ -94,7 +94,7 @@ impl Machines {
             pod.is_deleted.store(true, Ordering::SeqCst);
         }
         pods.into_iter().for_each(|(_, life)| drop(life.join()));
-        // After a failure clients may still hold the machines.
+        // Remove the network explicitly, because after a test failure clients may still hold a reference to it.
         self.network.remove();
     }
 
@@ -111,7 +111,7 @@ impl Machines {
         let without_machine = |pod: &&Value| {
             pod["spec"]["nodeName"].is_null() && pod["metadata"]["deletionTimestamp"].is_null()
         };
-        // Schedule one pod per round, so that the next one sees where it went.
+        // Schedule one pod per round, so that each decision takes the previous placement into account.
         if let Some(next) = wanted.iter().find(without_machine) {
             self.schedule(next, wanted);
         }

@@ -56,7 +56,7 @@ impl Pod {
                 break;
             }
             self.report(false);
-            // At once, then after 10 s, 20 s, and so on.
+            // Restart immediately the first time, then back off: 10 s, 20 s, and so on.
             let restarts = self.restarts.fetch_add(1, Ordering::SeqCst);
             start += if restarts == 0 { Duration::ZERO } else { Duration::from_secs(5 << restarts.min(6)) };
             while Instant::now() < start && !self.is_deleted.load(Ordering::SeqCst) {

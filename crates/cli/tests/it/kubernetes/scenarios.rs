@@ -71,7 +71,7 @@ fn nodes_come_with_their_copies_and_hand_over_before_they_go() {
         assert_eq!(found.len(), 100, "the table with {copies} copies");
     }
 
-    // Their old volumes still exist and must not prevent them from joining.
+    // The volumes of the removed pods still exist. They must not prevent the new pods from joining.
     kubernetes.scale(5);
     kubernetes.settle();
     assert_eq!(kubernetes.members().len(), 5);

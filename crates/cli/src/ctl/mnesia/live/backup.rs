@@ -43,7 +43,7 @@ fn characters(text: &str) -> Encoded {
     Encoded::from(Term::list(text.chars().map(|character| Term::from(i64::from(u32::from(character))))))
 }
 
-/// The second element of a reply, after `ok` or `value`.
+/// Extracts the value from a reply such as `{ok, Value}` or `{value, Value, Bindings}`.
 fn second(node: &ErlangNode, question: &str, answer: &Encoded) -> Result<Encoded, CliError> {
     match answer.elements().as_deref() {
         Some([label, value, ..]) if !label.is_atom("error") => Ok(value.clone()),
@@ -97,7 +97,8 @@ impl<'a> RemoteBackup<'a> {
         let length = length.term().and_then(|length| u64::try_from(length.as_int()?).ok()).unwrap_or(0);
         let modes = Encoded::list(["read", "binary"].map(Encoded::atom));
         let request = Encoded::tuple([Encoded::atom("open"), path.clone(), modes]);
-        // Open the file from this program's process, so that it is not owned by one that exits after the call.
+        // Ask the file server directly. An RPC would open the file in a temporary process, whose exit closes
+        // it.
         let opened = node.ask("file_server_2", request)?;
         let file = match opened.elements().as_deref() {
             Some([label, file]) if label.is_atom("ok") => file.clone(),

@@ -79,7 +79,8 @@ fn merge(before: &mut Vec<Change>, change: Change, is_bag: bool) {
                 _ => Change::DeleteObject(gone),
             }
         }
-        // The key has a different record or none, so the deletion has no effect.
+        // The pending change leaves the key with a different record or with none, so this deletion has no
+        // effect.
         (Change::DeleteObject(_), Some(Change::Write(_) | Change::Delete(_))) => return,
         (change @ Change::Write(_), _) => {
             before.clear();

@@ -105,7 +105,7 @@ impl<'a> Following<'a> {
 
     /// Applies all changes made so far.
     fn catch_up(&mut self) -> Result<(), CliError> {
-        // Changes made before the node replies arrive before the reply.
+        // Erlang delivers messages in order, so after a round trip all earlier changes have been received.
         self.node.look()?;
         self.apply_until(self.spool.added())
     }
@@ -192,7 +192,8 @@ impl<'a> Following<'a> {
             Change::Unsupported { key, .. } => key,
             _ => None,
         };
-        // The unsupported record replaced an earlier one, which must be deleted.
+        // In Mnesia the unsupported record overwrote the key's previous record, so delete that record in Mnemon
+        // too.
         if let Some(key) = key.filter(|_| schema.kind() != Kind::Bag) {
             table.add(Change::Delete(key));
         }

@@ -25,7 +25,7 @@ pub(super) struct ErlangNode {
     _serving: oneshot::Sender<Infallible>,
 }
 
-/// Whether this is `ok`, or a tuple that begins with it.
+/// Whether the reply is `ok` or a tuple that begins with `ok`.
 pub(super) fn is_ok(answer: &Encoded) -> bool {
     answer.is_atom("ok")
         || answer.elements().is_some_and(|parts| parts.first().is_some_and(|part| part.is_atom("ok")))
@@ -115,7 +115,7 @@ impl ErlangNode {
         asked.map_err(|cause| self.failed(&cause))
     }
 
-    /// This program's process, as the node sees it.
+    /// The Erlang PID that represents this program on the node.
     pub(super) fn process(&self) -> &Encoded {
         self.client.process()
     }
@@ -185,7 +185,7 @@ impl ErlangNode {
         count.ok_or_else(|| self.unexpected(&format!("the size of table {table}"), &size))
     }
 
-    /// The running nodes that have a table, if this one does not.
+    /// The running nodes that store the table, or `None` if the connected node stores it.
     ///
     /// # Errors
     /// `Refused`.

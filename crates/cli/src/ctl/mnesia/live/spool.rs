@@ -39,11 +39,11 @@ struct State {
     failure: Option<io::Error>,
 }
 
-/// The consumer.
+/// The consuming end of the queue.
 #[derive(Default)]
 pub(super) struct Spool(Arc<(Mutex<State>, Condvar)>);
 
-/// The producer. Dropping it closes the queue.
+/// The producing end of the queue. Dropping it closes the queue.
 pub(super) struct Filling(Arc<(Mutex<State>, Condvar)>);
 
 fn locked(state: &Mutex<State>) -> MutexGuard<'_, State> {
