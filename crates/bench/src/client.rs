@@ -1,5 +1,5 @@
-//! A minimal RESP client, mainly for `PING` and for pipelined `SET`s that fill a server. Using either side's
-//! own client would include that client in the measurement.
+//! A minimal RESP client, mainly for `PING` and for pipelined `SET`s that fill a server. It is independent of
+//! Mnemon's and Redis's client code, so that both servers are measured the same way.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -11,10 +11,10 @@ use crate::error::Error;
 /// The reply timeout. The reply to a backup comes only when the backup is complete.
 const REPLY_LIMIT: Duration = Duration::from_secs(60);
 
-/// The number of `SET`s per pipeline, small enough to fit in both sides' socket buffers.
+/// The number of `SET`s per pipeline, small enough to fit in the socket buffers of the client and the server.
 const BATCH: u64 = 256;
 
-/// The maximum length of a reply line. No request sent here has a longer one.
+/// The maximum length of a reply line. No request of this client produces a longer line.
 const MAX_LINE: u64 = 4096;
 
 /// The size of a value that [`Client::fill`] writes.
@@ -51,7 +51,7 @@ impl Client {
         self.expect("PING", "+PONG")
     }
 
-    /// Sets the keys numbered `keys`, 16 bytes each, to values of 40 bytes.
+    /// Writes one key for each number in `keys`. Keys are 16 bytes long and values 40 bytes.
     ///
     /// # Errors
     /// Fails at the first reply that is not `OK`.
@@ -73,17 +73,19 @@ impl Client {
         Ok(())
     }
 
-    /// Sets the hash fields numbered `fields` to values of 40 bytes, using the load generator's field names.
+    /// Writes one hash field with a 40-byte value for each number in `fields`. The field names match those that
+    /// `redis-benchmark` generates.
     ///
     /// # Errors
-    /// Fails at the first reply that is not 1.
+    /// Fails at the first `HSET` that does not report a new field.
     pub(crate) fn fill_hash(&mut self, key: &str, fields: std::ops::Range<u64>) -> Result<(), Error> {
         self.fill_collection("HSET", key, fields, |field| {
             vec![format!("field:{field:012}").into_bytes(), vec![b'v'; VALUE_LEN]]
         })
     }
 
-    /// Adds elements to a collection, one per command. `words` returns the arguments after the key.
+    /// Runs `command` on `key` once for each number in `elements`. `words` returns the arguments that follow
+    /// the key.
     ///
     /// # Errors
     /// Fails at the first reply that is not the expected integer.
@@ -158,7 +160,7 @@ impl Client {
         Ok(text)
     }
 
-    /// The size in bytes of the reply to a request.
+    /// Sends a request and returns the size of its reply in bytes.
     ///
     /// # Errors
     /// Fails if the reply is an error or does not arrive.
@@ -269,7 +271,7 @@ impl Client {
         number.ok_or(Error::Reply { port, request, expected: "a number", reply: text })
     }
 
-    /// A string, at most [`MAX_LINE`] long.
+    /// Reads a bulk string of at most [`MAX_LINE`] bytes.
     fn bulk(&mut self, request: &'static str) -> Result<Vec<u8>, Error> {
         let length = self.number(request, '$')?.min(MAX_LINE);
         let mut bytes = vec![0; usize::try_from(length + 2).unwrap_or_default()];

@@ -26,7 +26,7 @@ const CLIENTS: usize = 50;
 const PIPELINES: [usize; 2] = [1, 16];
 /// The numbers of concurrently committing tasks.
 const TASKS: [usize; 3] = [1, 16, 64];
-/// Threads of the program's runtime, and schedulers of each of Mnesia's nodes.
+/// The number of worker threads in the benchmark's runtime, and of schedulers on each Mnesia node.
 const THREADS: usize = 2;
 
 /// Runs the three-node benchmarks.

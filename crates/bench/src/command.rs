@@ -21,7 +21,7 @@ pub(crate) struct CommandLine {
 }
 
 impl CommandLine {
-    /// The call of `program` with `arguments`.
+    /// Creates the command line that runs `program` with `arguments`.
     pub(crate) fn new(
         program: impl Into<PathBuf>,
         arguments: impl IntoIterator<Item = impl Into<String>>,
@@ -102,7 +102,7 @@ pub(crate) struct Running(pub(crate) Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // Both calls fail only if it has already exited.
+        // Both calls fail only if the process has already exited.
         drop(self.0.kill());
         drop(self.0.wait());
     }

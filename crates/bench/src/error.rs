@@ -1,4 +1,5 @@
-//! Benchmark errors. A missing peer is not an error: it is reported, and the run continues.
+//! Benchmark errors. A missing peer (a system that Mnemon is compared with) is only reported, and the run
+//! continues.
 
 use std::io;
 use std::path::PathBuf;

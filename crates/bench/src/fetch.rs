@@ -32,7 +32,7 @@ const STRATEGIES: [(&str, Strategy, usize); 4] = [
     ("as they come", Strategy::AsTheyCome(AT_ONCE), DOCUMENTS / AT_ONCE),
 ];
 
-/// Measures each store with each strategy, alternating between both sides.
+/// Measures each store with each strategy, alternating between Mnemon's cache and the `moka` baseline.
 ///
 /// # Errors
 /// Fails if a side cannot be started or cannot fetch the documents, or if the results cannot be written.

@@ -46,7 +46,7 @@ use crate::report::{Format, Record, Report};
 use crate::resp::Peer;
 use crate::server::Launch;
 
-/// The peers found on this machine.
+/// The systems to compare with, and the load generator, as found on this machine.
 struct Peers {
     redis: Presence<Redis>,
     generator: Presence<LoadGenerator>,
@@ -98,7 +98,7 @@ fn measure(options: &Options, mut report: Report<impl Write>) -> Result<usize, E
         Some(Err(error)) => report.failed("server", "start", &error)?,
         None => {}
     }
-    // Runs before the other in-process benchmarks, because it measures memory.
+    // This benchmark measures memory, so it runs before the other in-process benchmarks.
     if options.wants(Bench::Otp)
         && let Err(error) = otp::run(options, &mut report, &peers.erlang)
     {

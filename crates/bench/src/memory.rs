@@ -12,7 +12,7 @@ use crate::resp::{Peer, Plan};
 use crate::server::{Launch, Server};
 use crate::statistics::{median, ratios};
 
-/// Counts of keys at which memory is read, ascending.
+/// The key counts at which memory use is measured, in ascending order.
 const COUNTS: [u64; 3] = [900_000, 1_000_000, 1_200_000];
 
 /// Bytes per key at each count, with one value per run.

@@ -8,23 +8,23 @@ use clap::{Parser, ValueEnum};
 use crate::peer::erlang::ETS_RECORDS;
 use crate::resp::Plan;
 
-/// Measures Mnemon beside its peers on this machine.
+/// Compares the performance of Mnemon with Redis, Mnesia and other systems on this machine.
 #[derive(Debug, Parser)]
 #[command(name = "mnemon-bench", version)]
 pub(crate) struct Options {
-    /// Print one JSON object a line instead of tables
+    /// Print one JSON object per line instead of tables
     #[arg(long)]
     pub(crate) json: bool,
 
-    /// Measure only these
+    /// Run only these benchmarks
     #[arg(long, value_delimiter = ',', value_name = "BENCH,…")]
     pub(crate) only: Vec<Bench>,
 
-    /// A tenth of the work: a first look, not a measurement
+    /// Do a tenth of the work, for a rough first result
     #[arg(long)]
     pub(crate) quick: bool,
 
-    /// Runs of each side, taken in turns; medians of them are reported
+    /// Runs per system; the systems alternate, and medians are reported
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub(crate) runs: u32,
 
@@ -33,44 +33,44 @@ pub(crate) struct Options {
     pub(crate) server: Option<PathBuf>,
 }
 
-/// What can be measured.
+/// The available benchmarks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Bench {
-    /// Requests a second and CPU time a request, beside Redis
+    /// Requests per second and CPU time per request, compared with Redis
     Resp,
-    /// HGETALL of a hundred fields, to clients that only count the bytes of answers, beside Redis
+    /// HGETALL of 100 fields, read by clients that do not parse the replies, compared with Redis
     Answers,
-    /// Lists, sorted sets, streams and scripts in pipelines, beside Redis
+    /// Pipelined list, sorted set, stream and script commands, compared with Redis
     Types,
-    /// SCAN of a million keys, beside Redis
+    /// SCAN of a million keys, compared with Redis
     Walk,
-    /// PUBLISH to a hundred subscribers, beside Redis
+    /// PUBLISH to 100 subscribers, compared with Redis
     Publish,
-    /// GET while ten thousand idle connections are open, beside Redis
+    /// GET latency with 10,000 idle connections open, compared with Redis
     Idle,
-    /// Resident bytes a key, beside Redis
+    /// Resident bytes per key, compared with Redis
     Memory,
-    /// Resident bytes a field of a large hash, beside Redis
+    /// Resident bytes per element of a large collection, compared with Redis
     Fields,
-    /// Operations inside one process, beside ETS and Mnesia
+    /// In-process table operations, compared with ETS and Mnesia
     Embedded,
-    /// Calls, casts, spawning and restarts of processes, beside Erlang
+    /// Calls, casts, spawning and restarts of processes, compared with Erlang
     Otp,
-    /// A backup and a writer beside it, with Redis and Mnesia
+    /// Backup duration and its effect on write latency, compared with Redis and Mnesia
     Backup,
-    /// Setting a field of a large hash beside a small one
+    /// The cost of setting a field in a large hash, compared with a small hash
     Hash,
-    /// What is kept on disc: loading and writing, beside Mnesia and Redis
+    /// Loading and writing tables on disk, compared with Mnesia and Redis
     Disc,
-    /// A table on disc only of eight times its memory: filled, scanned, read at random
+    /// Filling, scanning and random reads of a disk-only table eight times larger than its cache
     DiscOnly,
-    /// Three nodes that share a database, beside Redis with replicas, etcd and Mnesia
+    /// A database replicated on three nodes, compared with Redis replication, etcd and Mnesia
     Cluster,
-    /// Commits to a table that three nodes have in RAM, beside Mnesia's `ram_copies`
+    /// Commits to a RAM table replicated on three nodes, compared with Mnesia's `ram_copies`
     ClusterRam,
-    /// Documents of a slow HTTP service, cached, beside moka
+    /// Cached fetches from a slow HTTP service, compared with moka
     Fetch,
-    /// Ten million rows: the longest operation, and writers beside a scan
+    /// Worst-case latency on ten million rows, and write latency during a scan
     Scan,
 }
 

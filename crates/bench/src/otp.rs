@@ -12,7 +12,7 @@ use crate::peer::erlang::Erlang;
 use crate::report::{Record, Report};
 use crate::statistics::{median, ratios};
 
-/// The results of one side.
+/// The results of one implementation, Mnemon's or Erlang's.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct OtpResults {
     /// Call round trips per second with one caller.

@@ -1,9 +1,9 @@
 //! Commands over RESP: requests per second and server CPU time per request, compared with a peer under the
 //! same load generator.
 //!
-//! Both servers stay running and are measured in alternating pairs of runs. Each ratio comes from one pair,
-//! so a slowdown of the machine affects both of its sides. Each command has a separate run, because CPU time
-//! cannot be attributed afterwards.
+//! Both servers stay running and are measured alternately. Each ratio comes from two consecutive runs, so a
+//! slowdown of the machine affects both servers. Each command has a separate run, because the CPU time of a
+//! mixed run could not be split by command.
 
 pub(crate) mod answers;
 pub(crate) mod fields;
@@ -35,7 +35,7 @@ const COMMANDS: [(&str, &[&str]); 6] = [
 
 const KEY: &str = "key:__rand_int__";
 const MGET: [&str; 11] = ["MGET", KEY, KEY, KEY, KEY, KEY, KEY, KEY, KEY, KEY, KEY];
-/// A hash of a hundred fields.
+/// The key of a hash with a hundred fields.
 const HUNDRED: &str = "hundred";
 /// The number of connections, which is the load generator's default.
 pub(crate) const CLIENTS: u32 = 50;
@@ -48,7 +48,7 @@ pub(crate) const PIPELINES: [u32; 2] = [1, 16];
 /// The amount of load.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
-    /// Pairs of runs.
+    /// The number of runs per server.
     pub(crate) runs: u32,
     /// A short trial run instead of a full measurement.
     pub(crate) quick: bool,
@@ -77,7 +77,7 @@ pub(crate) struct Peer<'a> {
     pub(crate) launch: &'a Launch,
 }
 
-/// The results of one side, with one value per run.
+/// The results of one server, with one value per run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Side {
     pub(crate) ops: Vec<f64>,

@@ -31,7 +31,7 @@ use crate::report::{Record, Report};
 const SNAPSHOT_TTL_MS: u64 = 600_000;
 /// Arithmetic steps per sample, which take about as long as one page of a scan.
 const STEPS: u64 = 60_000;
-/// Inserts between two arithmetic samples, which take about as long as one sample.
+/// The number of inserts between two control samples, chosen to take about as long as one sample.
 const INSERTS_A_TURN: u64 = 128;
 
 /// Runs the benchmark and reports the results.
@@ -67,7 +67,7 @@ struct Times {
     plain: Histogram<u64>,
     /// Operations with a page fault.
     faulting: Histogram<u64>,
-    /// The interleaved arithmetic samples.
+    /// The control samples of plain arithmetic.
     machine: Histogram<u64>,
     /// Page faults of this thread before the next operation.
     faults: Option<i64>,

@@ -77,7 +77,7 @@ impl Server {
                 let output = tail(&fs::read(&log).unwrap_or_default());
                 return Err(Error::Failed { command: command.to_string(), status, output });
             }
-            // A refused connection or any other reply means that it is not ready yet.
+            // A refused connection or a reply other than `PONG` means that the server is not ready yet.
             Ok(Client::connect(port).and_then(|mut client| client.ping()).ok())
         })?;
         if ready.is_none() {

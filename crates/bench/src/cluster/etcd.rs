@@ -20,10 +20,10 @@ const LONGEST_LINE: u64 = 4_096;
 /// The etcd executable.
 pub(super) struct Etcd(PathBuf);
 
-/// A cluster of three.
+/// A running three-member etcd cluster.
 pub(super) struct Members {
     members: Vec<(Running, u16)>,
-    // Dropped after the members.
+    // Declared last, so that the members exit before their directory is removed.
     _scratch: Scratch,
 }
 

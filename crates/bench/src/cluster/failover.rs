@@ -16,7 +16,7 @@ use crate::server::Launch;
 const ROUNDS: u32 = 11;
 const ANSWERED_WITHIN: Duration = Duration::from_secs(30);
 
-/// Measures and reports one line.
+/// Measures the failover time of Mnemon and etcd, and reports the median and the maximum.
 pub(super) fn run(options: &Options, report: &mut Report<impl Write>, mnemon: &Launch) -> Result<(), Error> {
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     let etcd = Etcd::find();

@@ -32,8 +32,8 @@ fn failed(cause: impl std::fmt::Display) -> Error {
 }
 
 impl Embedded {
-    /// Starts the cluster with `threads` threads in this program's runtime. The other nodes have one thread,
-    /// like every server.
+    /// Starts the cluster with `threads` worker threads in this program's runtime. The other two nodes run as
+    /// separate server processes.
     pub(super) fn start(launch: &Launch, threads: usize) -> Result<Self, Error> {
         let scratch = Scratch::new("tasks")?;
         let runtime =

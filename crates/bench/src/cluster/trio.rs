@@ -40,7 +40,7 @@ impl Trio {
             nodes.push(node(name, &["--cluster", "127.0.0.1:0", "--join", &founder])?);
         }
         let trio = Self { nodes };
-        // A node that is ready is a voter.
+        // Wait until every node is ready, which implies that it has become a voter.
         for port in ports {
             let target = format!("http://127.0.0.1:{port}");
             let check = CommandLine::new(&launch.program, ["check", "ready", "--connect", &target]);
@@ -53,7 +53,7 @@ impl Trio {
         Ok(trio)
     }
 
-    /// A Redis with two replicas, each of which syncs every write.
+    /// A Redis primary with two replicas. All three sync every write to disk.
     pub(super) fn redis(launch: &Launch) -> Result<Self, Error> {
         let synced = ["--appendonly", "yes", "--appendfsync", "always"];
         let first = Server::start(&with(launch, &synced))?;

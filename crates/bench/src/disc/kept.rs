@@ -17,9 +17,9 @@ use crate::scratch::Scratch;
 
 /// Tasks that commit durably.
 const WRITERS: u32 = 64;
-/// Threads that write without waiting, as many as the peer's schedulers.
+/// The number of threads that issue dirty writes, equal to the number of Erlang schedulers.
 const THREADS: u32 = 2;
-/// The number of keys that are overwritten, the same as for the peer.
+/// The number of keys that are overwritten, the same as in the Mnesia benchmark.
 const OVER: u32 = 100_000;
 const PATIENCE: Duration = Duration::from_secs(120);
 

@@ -11,7 +11,7 @@ use crate::embedded::load::Ours;
 use crate::error::Error;
 use crate::report::{Record, Report};
 
-/// Increments of each of the eight tasks.
+/// The number of increments performed by each of the eight tasks.
 const INCREMENTS: u64 = 10_000;
 
 /// Runs the benchmark once and reports the result.

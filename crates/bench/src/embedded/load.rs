@@ -1,4 +1,4 @@
-//! Our side of the embedded measurements: the same records and the same random keys as the peers' programs use.
+//! The Mnemon side of the embedded benchmarks. It uses the same records and random keys as the Erlang programs.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use tokio::runtime::Runtime;
 use crate::clock;
 use crate::error::Error;
 
-/// Threads of our side, as many as the peers' schedulers.
+/// The number of worker threads, equal to the number of Erlang schedulers.
 const THREADS: u64 = 2;
-/// Tasks that run transactions, as many as Mnesia's processes.
+/// The number of tasks that run transactions, equal to the number of processes in the Mnesia benchmark.
 const TASKS: i64 = 8;
-/// Rows of each task.
+/// The number of rows per task.
 const ROWS: i64 = 1_000;
 /// The number of operations between clock reads.
 const BATCH: u64 = 1_000;
@@ -62,8 +62,8 @@ impl Ours {
     }
 }
 
-/// A linear congruential generator like the peers'. It is cheap, and just random enough to miss the CPU
-/// cache.
+/// A linear congruential generator, like the one in the Erlang programs. It is cheap, and just random enough to
+/// cause CPU cache misses.
 #[derive(Clone, Copy)]
 pub(crate) struct Walk(u64);
 
@@ -78,7 +78,8 @@ impl Walk {
     }
 }
 
-/// A million records of an integer key, an integer and forty bytes.
+/// The table for the read and write benchmark: a million records, each with an integer key, an integer and 40
+/// bytes.
 pub(crate) struct RecordsPhase {
     table: Arc<Table>,
     records: i64,

@@ -8,7 +8,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// The latency of each response.
 pub(super) const LATENCY: Duration = Duration::from_millis(50);
-/// Entries of a document, which make it 8 KiB long.
+/// The number of entries per document, chosen so that a document is about 8 KiB.
 const ENTRIES: usize = 160;
 
 /// Starts the origin and returns the URLs of its documents.

@@ -1,5 +1,4 @@
-//! A baseline cache such as a team would write in a day: `moka`, with the same HTTP client and the same RFC
-//! 9111 crate.
+//! The baseline: a simple HTTP cache built on `moka`, with the same HTTP client and RFC 9111 crate as Mnemon's.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Our side: the same work as the program in Erlang does, on two threads.
+//! The Mnemon side of the process benchmarks. It does the same work as the Erlang program, on two threads.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ const BATCH: u64 = 1000;
 
 const RESTARTS: usize = 2000;
 
-/// Longer than any expected wait.
+/// A timeout that is longer than any expected wait.
 const LIMIT: Duration = Duration::from_secs(60);
 
 struct Echo(u64);

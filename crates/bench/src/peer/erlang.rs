@@ -34,7 +34,7 @@ pub(crate) const MNESIA_PROCESSES: u32 = 8;
 /// One measurement of ETS.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct EtsResults {
-    /// Runtime: `ets-otp25`.
+    /// The name in results, such as `ets-otp25`.
     pub(crate) name: String,
     /// Random lookups per second, summed over all processes.
     pub(crate) lookups: f64,
@@ -45,7 +45,7 @@ pub(crate) struct EtsResults {
 /// One measurement of Mnesia.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct MnesiaResults {
-    /// Version and runtime: `mnesia-4.21.3-otp25`.
+    /// The Mnesia and OTP versions, such as `mnesia-4.21.3-otp25`.
     pub(crate) name: String,
     /// Read-modify-write transactions per second.
     pub(crate) transactions: f64,
@@ -56,7 +56,7 @@ pub(crate) struct MnesiaResults {
 /// The duration of a Mnesia backup and the latency of a concurrent writer.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct MnesiaBackup {
-    /// Version and runtime.
+    /// The Mnesia and OTP versions.
     pub(crate) name: String,
     /// How long the backup took.
     pub(crate) backup_ms: f64,
@@ -73,7 +73,7 @@ pub(crate) struct MnesiaBackup {
 /// One measurement of Mnesia with `disc_copies`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct MnesiaDiscResults {
-    /// Version and runtime.
+    /// The Mnesia and OTP versions.
     pub(crate) name: String,
     /// The startup time, including loading the table.
     pub(crate) load_ms: f64,

@@ -1,4 +1,5 @@
-//! Redis: its server as a peer, and its load generator for both sides.
+//! Locates and runs `redis-server`, which Mnemon is compared with, and `redis-benchmark`, which loads both
+//! servers.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -36,7 +37,7 @@ fn launch(program: PathBuf) -> Launch {
     Launch { program, arguments: arguments.map(str::to_owned).to_vec() }
 }
 
-/// `Redis server v=7.0.15 sha=…` gives `redis-7.0.15`.
+/// Derives a name such as `redis-7.0.15` from the version line `Redis server v=7.0.15 sha=…`.
 fn name(version: &str) -> String {
     let number = version.split_ascii_whitespace().find_map(|word| word.strip_prefix("v="));
     format!("redis-{}", number.unwrap_or("unknown"))
@@ -51,7 +52,7 @@ pub(crate) struct Load {
     pub(crate) words: &'static [&'static str],
     /// The exclusive upper bound of random keys or fields.
     pub(crate) range: u64,
-    /// Connections.
+    /// The number of connections.
     pub(crate) clients: u32,
     /// Requests a connection sends before it reads replies.
     pub(crate) pipeline: u32,

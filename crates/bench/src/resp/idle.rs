@@ -12,11 +12,11 @@ use crate::resp::{Peer, Plan};
 use crate::server::{Launch, Server};
 
 const CONNECTIONS: u64 = 10_000;
-/// More file descriptors than either side needs.
+/// The open file limit, with a margin for the servers and this program.
 const DESCRIPTORS: u64 = CONNECTIONS + 1_000;
 /// Keys that are read.
 const KEYS: u64 = 1_000;
-/// One client sends the reads sequentially, so that the latency is the server's and includes no queueing.
+/// The number of `GET`s per run. One client sends them sequentially, so the latency includes no queueing.
 const READS: u64 = 100_000;
 const NAMES: [[&str; 2]; 3] = [
     ["mnemon_p999_us", "peer_p999_us"],
@@ -35,14 +35,15 @@ pub(crate) fn run(
     plan: Plan,
 ) -> Result<(), Error> {
     let failed = |source| Error::Network { port: 0, what: "cannot raise the limit of open files", source };
-    // The servers inherit it.
+    // The servers inherit the raised limit.
     rlimit::increase_nofile_limit(DESCRIPTORS).map_err(failed)?;
     let (connections, reads) = if plan.quick { (CONNECTIONS / 10, READS / 10) } else { (CONNECTIONS, READS) };
     let record = Record::new("idle").with("command", "get").with("idle_connections", connections);
     let sides = Sides { mnemon, peer, runs: plan.runs, names: &NAMES };
     let prepare = |server: &Server| {
         let mut client = Client::connect(server.port())?;
-        // Both servers default to ten thousand clients, and this client counts too.
+        // Both servers accept only 10,000 clients by default, and the measuring client needs one more
+        // connection.
         client.allow_clients(CONNECTIONS + 100)?;
         client.fill(0..KEYS)
     };

@@ -1,5 +1,5 @@
-//! A harness for measurements that the load generator cannot make. It alternates between both sides and
-//! collects a few values per run.
+//! A harness for measurements that `redis-benchmark` cannot make. It alternates between Mnemon and the peer,
+//! and collects a few values per run.
 
 use std::io::Write;
 
@@ -14,7 +14,7 @@ use crate::statistics::{median, ratios};
 pub(super) struct Sides<'a> {
     pub(super) mnemon: &'a Launch,
     pub(super) peer: Option<Peer<'a>>,
-    /// Pairs of runs.
+    /// The number of runs per server.
     pub(super) runs: u32,
     /// The result names of each value, for Mnemon and for its peer. The ratio is computed from the first
     /// value.

@@ -16,8 +16,8 @@ const RELEASE: &str =
     "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0";
 const RELEASE_DIGEST: &str = "2e47b373b4dbd63ee966d2eb9fe24ed6a138ad4e";
 
-/// Each measured command, with an unmeasured setup command that provides data for it to remove. The locks
-/// have random names, and two out of three are held.
+/// Each benchmark's name, measured command and unmeasured setup command. The setup creates the data that the
+/// measured command removes. For `evalsha` it sets random lock keys, so about two in three exist.
 const COMMANDS: [(&str, &[&str], &[&str]); 4] = [
     ("lpop", &["LPOP", "queue"], &["RPUSH", "queue", "element-16-bytes"]),
     ("zadd", &["ZADD", "scores", "__rand_int__", "member:__rand_int__"], &[]),
@@ -41,7 +41,8 @@ pub(crate) fn run(
 ) -> Result<(), Error> {
     let requests = if plan.quick { REQUESTS / 10 } else { REQUESTS };
     for (command, words, before) in COMMANDS {
-        // With as many names as requests, most of the keys that the script looks up exist.
+        // With a key range equal to the request count, the setup creates most of the keys that the script looks
+        // up.
         let range = if before.is_empty() { RANGE } else { requests };
         let load = Load { command, words, range, clients: CLIENTS, pipeline: PIPELINE, requests };
         let record = Record::new("types").with("command", command).with("pipeline", PIPELINE);
