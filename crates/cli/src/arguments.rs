@@ -449,7 +449,7 @@ mod tests {
             (&["ctl", "tree", "--limit", "-1"], "invalid value '-1'"),
             (&["--log-format", "xml"], "[possible values: human, json]"),
             (&["dance"], "'dance'"),
-            (&["ctl"], "'ctl' needs one of status, nodes, placement, "),
+            (&["ctl"], "'ctl' needs one of these subcommands: status, nodes, placement, "),
             (&["--name", "a", "serve"], "'serve'"),
             (&["serve", "--name", "a", "--name", "b"], "--name"),
         ] {

@@ -47,8 +47,10 @@ pub(crate) fn run(check: &Check) -> Result<ExitCode, CliError> {
                 text += &tight;
             } else if let Some(group) = placement.groups.iter().min_by_key(|group| group.spare()) {
                 let (spare, nodes) = (group.spare().unwrap_or(0), group.nodes.join(", "));
-                text +=
-                    &format!("among {nodes}, which store {}, {spare} may fail\n", group.tables.join(", "));
+                text += &format!(
+                    "the tables {} can tolerate the failure of {spare} of their nodes ({nodes})\n",
+                    group.tables.join(", ")
+                );
             }
             print(&text);
             let is_safe = tolerates_a_failure(&found.nodes, &placement.groups);
@@ -97,14 +99,14 @@ fn without_spare(group: &Group) -> String {
         1 if group.tables.iter().all(|table| mnemon_table::is_partition(table)) => format!(
             "{up} has the only copy of {tables}; on a graceful shutdown, other nodes take over the partitions in RAM\n"
         ),
-        1 => format!("{up} has the only copy of {tables}; add one with T.COPY ADD\n"),
+        1 => format!("{up} has the only copy of {tables}; add a second copy with T.COPY ADD\n"),
         count if group.spare().is_none() => {
             format!(
-                "{tables} cannot be used: of {count} nodes, only {up} can be reached, and the quorum is {}\n",
+                "{tables} cannot be used: the quorum is {} of {count} nodes, but only {up} can be reached\n",
                 group.needed
             )
         }
-        _ => format!("{up} must not fail: all other nodes that store {tables} are down\n"),
+        _ => format!("{up} must not fail, because all other nodes that store {tables} are down\n"),
     }
 }
 

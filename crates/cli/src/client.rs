@@ -329,7 +329,8 @@ fn refuse_error(reply: Reply) -> Result<(), CliError> {
 
 /// Connects to the first of the host's addresses that accepts the connection.
 fn open(address: &str) -> io::Result<TcpStream> {
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
+    let mut failure =
+        io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve to any address");
     for address in address.to_socket_addrs()? {
         match TcpStream::connect_timeout(&address, CONNECT_WITHIN) {
             Ok(stream) => return Ok(stream),

@@ -153,8 +153,9 @@ impl ClusterFlags {
             node = node.zone(zone);
         }
         let from_file = self.secret_file.as_ref().map(|path| {
-            std::fs::read_to_string(path)
-                .map_err(|cause| CliError::Usage(format!("--secret-file {}: {cause}", path.display())))
+            std::fs::read_to_string(path).map_err(|cause| {
+                CliError::Usage(format!("cannot read --secret-file {}: {cause}", path.display()))
+            })
         });
         Ok(match (&self.secret, from_file.transpose()?) {
             (Some(secret), _) => node.secret(secret),

@@ -345,7 +345,7 @@ fn told_of_cancel(cancelled: &Cancelled) -> &'static str {
     match (cancelled.cancelled, cancelled.ended) {
         (true, true) => "cancelled: the table is unchanged\n",
         (true, false) => "cancelled: the rollback is in progress; follow it with `mnemon ctl changes`\n",
-        (false, _) => "too late: the change has already completed\n",
+        (false, _) => "too late to cancel: the change has already completed\n",
     }
 }
 

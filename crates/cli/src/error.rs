@@ -22,10 +22,10 @@ pub(crate) enum CliError {
     )]
     Unprotected(SocketAddr),
     /// The node's processes have failed permanently.
-    #[error("the node has failed: {0}; acknowledged writes are in its data directory")]
+    #[error("the node has failed: {0}; acknowledged writes are preserved in its data directory")]
     Failed(String),
     /// The log filter is invalid.
-    #[error("bad setting {from}: {cause}; use, for example, info or mnemon_resp=debug")]
+    #[error("bad setting {from}: {cause}; examples of valid log filters are info and mnemon_resp=debug")]
     LogFilter {
         /// The setting or variable that supplied the filter.
         from: &'static str,

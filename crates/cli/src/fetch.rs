@@ -145,7 +145,8 @@ impl Fetch {
     fn addresses(&self) -> Result<Vec<String>, CliError> {
         let mut urls = self.urls.clone();
         if let Some(path) = &self.from {
-            let failed = |cause: std::io::Error| CliError::Usage(format!("{}: {cause}", path.display()));
+            let failed =
+                |cause: std::io::Error| CliError::Usage(format!("cannot read {}: {cause}", path.display()));
             let text = if path.as_os_str() == "-" {
                 let lines: Result<Vec<String>, _> = std::io::stdin().lock().lines().collect();
                 lines.map_err(failed)?.join("\n")

@@ -104,8 +104,9 @@ fn end_on_signal(board: Arc<Mutex<Board>>, place: PathBuf) -> io::Result<()> {
 fn command(lab: &Lab, cluster: &Mutex<Cluster>) -> Result<(), CliError> {
     match &lab.script {
         Some(file) if file.as_os_str() != "-" => {
-            let text = std::fs::read_to_string(file)
-                .map_err(|cause| CliError::Usage(format!("--script {}: {cause}", file.display())))?;
+            let text = std::fs::read_to_string(file).map_err(|cause| {
+                CliError::Usage(format!("cannot read --script {}: {cause}", file.display()))
+            })?;
             run_script(cluster, &mut text.as_bytes())
         }
         None if io::stdin().is_terminal() => converse(cluster),

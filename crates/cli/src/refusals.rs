@@ -48,7 +48,7 @@ fn missing_command(program: &Command, words: &[OsString]) -> String {
         command = command.find_subcommand(word).unwrap_or(command);
     }
     let names: Vec<&str> = command.get_subcommands().map(Command::get_name).collect();
-    format!("'{}' needs one of {}", command.get_name(), names.join(", "))
+    format!("'{}' needs one of these subcommands: {}", command.get_name(), names.join(", "))
 }
 
 /// The invalid argument and its environment variable, if the value did not come from the command line.

@@ -203,7 +203,7 @@ fn banner(name: &str, listeners: &Listeners) -> String {
     let Listeners { resp: address, http, .. } = *listeners;
     let loading = match listeners.loading {
         0 => String::new(),
-        loading => format!("; {loading} tables are still loading and return LOADING"),
+        loading => format!("; {loading} tables are still loading; commands on them return LOADING"),
     };
     let data = match &listeners.data {
         None => "in RAM only: it is lost when this process exits".to_owned(),
@@ -213,9 +213,9 @@ fn banner(name: &str, listeners: &Listeners) -> String {
         }
     };
     let state = match listeners.loading {
-        _ if listeners.awaits_cluster => "waits for its cluster",
+        _ if listeners.awaits_cluster => "is waiting for its cluster",
         0 => "is ready",
-        _ => "answers",
+        _ => "is accepting connections",
     };
     let (host, port) = (address.ip(), address.port());
     let host = if host == std::net::Ipv4Addr::LOCALHOST || host.is_unspecified() {

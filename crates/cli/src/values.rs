@@ -12,7 +12,7 @@ pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
     let found: Vec<SocketAddr> =
         text.to_socket_addrs().map_err(|cause| format!("{cause}; {form}"))?.collect();
     let best = found.iter().find(|address| address.is_ipv4()).or(found.first());
-    best.copied().ok_or_else(|| format!("the host has no address; {form}"))
+    best.copied().ok_or_else(|| format!("the host name does not resolve; {form}"))
 }
 
 /// Parses a host name without a port, as it appears in requests.
@@ -21,7 +21,7 @@ pub(crate) fn host_name(text: &str) -> Result<String, String> {
     if !text.is_empty() && text.chars().all(is_part) {
         Ok(text.to_owned())
     } else {
-        Err("expected only a host name, for example shop1.internal".to_owned())
+        Err("expected only a host name (no scheme or port), for example shop1.internal".to_owned())
     }
 }
 
@@ -41,7 +41,8 @@ pub(crate) fn bytes(text: &str) -> Result<u64, String> {
 
 /// Parses a size that must not be zero. A checkpoint threshold of zero would trigger checkpoints endlessly.
 pub(crate) fn some_bytes(text: &str) -> Result<u64, String> {
-    bytes(text).and_then(|bytes| if bytes > 0 { Ok(bytes) } else { Err("must be at least 1".to_owned()) })
+    bytes(text)
+        .and_then(|bytes| if bytes > 0 { Ok(bytes) } else { Err("must be at least 1 byte".to_owned()) })
 }
 
 pub(crate) fn durability(text: &str) -> Result<Durability, String> {

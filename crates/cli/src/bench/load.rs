@@ -79,7 +79,7 @@ pub(super) fn run(bench: &Bench, test: Test, requests: &Arc<Requests>) -> Result
             .collect();
         threads
             .into_iter()
-            .map(|thread| thread.join().unwrap_or_else(|_| Err(lost(bench, "a thread panicked"))))
+            .map(|thread| thread.join().unwrap_or_else(|_| Err(lost(bench, "a benchmark thread panicked"))))
             .collect()
     });
     let mut latencies = histogram()?;
@@ -139,7 +139,7 @@ fn run_thread(
         }
         match failure {
             Some(cause) => Err(cause),
-            None => whole.ok_or_else(|| lost(bench, "no client ran")),
+            None => whole.ok_or_else(|| lost(bench, "no benchmark client was started")),
         }
     })
 }
@@ -158,7 +158,7 @@ async fn run_client(
     // A client that cannot connect must not keep the others waiting at the barrier.
     let ready = tokio::time::timeout(within, start.wait()).await;
     let mut connection = connected.map_err(|_| timed(std::io::ErrorKind::TimedOut.into()))??;
-    ready.map_err(|_| lost(&bench, "not all clients could connect in time; try fewer with -c"))?;
+    ready.map_err(|_| lost(&bench, "not all clients could connect in time; use -c to run fewer clients"))?;
     let mut latencies = histogram()?;
     let began = Instant::now();
     let mut out = Vec::new();

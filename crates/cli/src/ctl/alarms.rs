@@ -104,7 +104,8 @@ fn present(alarms: &[Alarm]) -> String {
         (!lines.is_empty())
             .then(|| lines.iter().map(|line| printable(line.trim_end()) + "\n").collect::<String>())
     });
-    table(&["severity", "alarm", "of", "seen by", "for", "what"], rows) + &words.collect::<String>()
+    table(&["severity", "alarm", "subject", "seen by", "duration", "message"], rows)
+        + &words.collect::<String>()
 }
 
 fn past(entries: &[AlarmEntry]) -> String {
@@ -130,7 +131,7 @@ fn past(entries: &[AlarmEntry]) -> String {
             text,
         ]
     });
-    table(&["raised (utc)", "lasted", "severity", "alarm", "of", "seen by", "what"], rows)
+    table(&["raised (utc)", "lasted", "severity", "alarm", "subject", "seen by", "message"], rows)
 }
 
 #[cfg(test)]

@@ -71,7 +71,7 @@ fn mode(text: &str) -> Result<Mode, String> {
 }
 
 fn one(text: &str) -> Result<(String, Mode), String> {
-    let (table, way) = text.split_once('=').ok_or("write TABLE=MODE")?;
+    let (table, way) = text.split_once('=').ok_or("expected TABLE=MODE")?;
     Ok((table.to_owned(), mode(way)?))
 }
 

@@ -112,7 +112,7 @@ fn delimiter(text: &str) -> Result<u8, String> {
         b"tab" | b"\\t" => Ok(b'\t'),
         [b'"' | b'\n' | b'\r'] => Err("a quote or a line break cannot be the delimiter".to_owned()),
         [character] if character.is_ascii() => Ok(*character),
-        _ => Err("expected one character, such as ; or |, or tab".to_owned()),
+        _ => Err("expected a single ASCII character such as ';' or '|', or the word tab".to_owned()),
     }
 }
 
@@ -162,9 +162,9 @@ fn import_text(wanted: &Import, table: &str, file: &Path) -> Result<(), CliError
         });
         let ends = !matches!(next, Some(Ok(())));
         if count > 0 && (ends || count >= BATCH_RECORDS || batch.len() + record.len() > BATCH_BYTES) {
-            let taken: Imported = target
-                .understand(&target.post(&path, &batch)?)
-                .map_err(|cause| CliError::Refused(format!("after {}: {cause}", counted(done.records))))?;
+            let taken: Imported = target.understand(&target.post(&path, &batch)?).map_err(|cause| {
+                CliError::Refused(format!("the import failed after {}: {cause}", counted(done.records)))
+            })?;
             done.records += taken.records;
             done.replaced += taken.replaced;
             batch.clear();
@@ -198,7 +198,7 @@ fn check_length(line: u64, bytes: usize) -> Result<(), BackupError> {
     }
     let (has, takes) = (human_bytes(bytes as u64), human_bytes(BODY_BYTES_MAX as u64));
     let cause = format!(
-        "the record is {has} of text, but a node accepts at most {takes}; write it through the library or over RESP"
+        "the record takes {has} as JSON, but the import limit is {takes}; write it with the Rust library or a Redis client"
     );
     Err(BackupError::Line { line, cause })
 }

@@ -31,7 +31,7 @@ pub(super) fn run(if_scaled_down: bool, Options { output, target }: &Options) ->
     let gone = match gone {
         Ok(gone) => gone,
         Err(stays) => {
-            show(*output, &stays, |stays| format!("{} stays: {}\n", stays.name, stays.why));
+            show(*output, &stays, |stays| format!("{} stays in the cluster: {}\n", stays.name, stays.why));
             return Ok(());
         }
     };

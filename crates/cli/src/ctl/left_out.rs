@@ -26,7 +26,7 @@ impl LeftOut {
     /// Formats one summary line per reason.
     pub(super) fn lines(&self) -> String {
         let line = |(reason, (count, first)): (&String, &(u64, Option<String>))| {
-            let first = first.as_ref().map(|first| format!(", first {first}")).unwrap_or_default();
+            let first = first.as_ref().map(|first| format!(" (first affected: {first})")).unwrap_or_default();
             format!("\n  {count}: {}{first}", printable(reason))
         };
         self.0.iter().map(line).collect()

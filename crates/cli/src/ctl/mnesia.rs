@@ -63,7 +63,7 @@ pub(super) struct MnesiaImport {
 }
 
 fn renaming(text: &str) -> Result<(String, String), String> {
-    let (table, name) = text.split_once('=').ok_or("write TABLE=NAME")?;
+    let (table, name) = text.split_once('=').ok_or("expected TABLE=NAME")?;
     Ok((table.to_owned(), name.to_owned()))
 }
 
@@ -137,7 +137,7 @@ impl MnesiaImport {
         if is_supported || self.skip_unsupported {
             return Ok(());
         }
-        let cause = "the tables contain features or values that Mnemon does not support; nothing was changed; --skip-unsupported imports the rest";
+        let cause = "the tables contain features or values that Mnemon does not support; nothing was changed. Pass --skip-unsupported to import the rest";
         Err(CliError::Refused(cause.to_owned()))
     }
 }

@@ -34,7 +34,7 @@ impl Recovering {
             let mut answer = String::new();
             let read = io::stdout().flush().and_then(|()| io::stdin().lock().read_line(&mut answer));
             if read.is_err() || answer.trim() != self.keep {
-                return Err(CliError::Refused("nothing was changed".to_owned()));
+                return Err(CliError::Refused("recovery was not confirmed; nothing was changed".to_owned()));
             }
         }
         let wanted = serde_json::to_vec(&Recover { keep: self.keep.clone() }).unwrap_or_default();

@@ -55,7 +55,9 @@ fn read(name: &str) -> Result<String, CliError> {
     let path = Path::new(ACCOUNT).join(name);
     match std::fs::read_to_string(&path) {
         Ok(text) => Ok(text.trim().to_owned()),
-        Err(cause) => refuse(format!("{}: {cause}; is this a pod with a service account?", path.display())),
+        Err(cause) => {
+            refuse(format!("cannot read {}: {cause}; is this a pod with a service account?", path.display()))
+        }
     }
 }
 
@@ -98,9 +100,9 @@ impl StatefulSet {
         match answer {
             Ok((200, text)) => serde_json::from_str(&text)
                 .or_else(|cause| refuse(format!("invalid response from {url}: {cause}"))),
-            Ok((403, _)) => {
-                refuse(format!("{url} returned 403: the pod's service account needs a role with `get` on it"))
-            }
+            Ok((403, _)) => refuse(format!(
+                "{url} returned 403: the pod's service account needs the `get` permission on the StatefulSet"
+            )),
             Ok((status @ 400..=428, _)) => refuse(format!("{url} returned {status}")),
             Ok((status, _)) => Err(CliError::Unreachable { url, cause: format!("HTTP status {status}") }),
             Err(cause) => Err(CliError::Unreachable { url, cause: cause.to_string() }),

@@ -44,7 +44,7 @@ impl LateStore {
     ) -> StoreFuture<'s, T> {
         match self.0.get() {
             Some(store) => ask(store.as_ref()),
-            None => Box::pin(ready(Err(FetchError::Store("it is being opened".to_owned())))),
+            None => Box::pin(ready(Err(FetchError::Store("it has not been opened yet".to_owned())))),
         }
     }
 }

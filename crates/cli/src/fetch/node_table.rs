@@ -46,7 +46,8 @@ impl NodeTable {
     /// `Store` if they cannot be created.
     pub(crate) async fn open(connection: Connection, kind: StoreKind) -> Result<Self, FetchError> {
         let Some(options) = options(kind) else {
-            let cause = format!("the store {kind} exists only in a program's own memory; remove --connect");
+            let cause =
+                format!("--store {kind} is private to one process and cannot be on a node; remove --connect");
             return Err(FetchError::Store(cause));
         };
         let answers = kind.table();

@@ -92,7 +92,7 @@ impl Machine {
     pub(super) fn start(&mut self, join: &[String]) -> Result<(), CliError> {
         if self.process.is_some() {
             return Err(CliError::Refused(format!(
-                "n{} is already started; it is {}",
+                "cannot start n{}: it is already {}",
                 self.number, self.state
             )));
         }
@@ -224,7 +224,9 @@ impl Machine {
     pub(super) fn client(&self) -> Result<Client, CliError> {
         match self.listen_address() {
             Some(listen_address) => listen_address.client(),
-            None => Err(CliError::Refused(format!("n{} is {}", self.number, self.state))),
+            None => {
+                Err(CliError::Refused(format!("cannot connect to n{}: it is {}", self.number, self.state)))
+            }
         }
     }
 

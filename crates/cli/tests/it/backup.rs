@@ -290,7 +290,7 @@ fn a_node_that_is_killed_in_a_restore_has_all_of_it_or_nothing() {
         let size = crate::operator::get(&node, "/api/v1/tables/db0");
         let size: serde_json::Value = serde_json::from_str(&size).expect("JSON");
         match size["rows"].as_u64() {
-            // `FLUSHDB` and `SET` survive the kill, because they were synced before the backup.
+            // `FLUSHDB` and `SET` survive the kill, because the earlier backup made them durable.
             Some(1) => old += 1,
             Some(rows) if rows == ROWS as u64 => new += 1,
             other => panic!("after {wait_ms} ms: {other:?} rows"),

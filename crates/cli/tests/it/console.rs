@@ -365,7 +365,7 @@ fn three_copies_in_a_cluster_of_five_have_one_node_to_spare() {
         let output = finished(binary().args(["check", "quorum", "--connect", &cluster.node(0).http()]));
         output.status.code() == Some(status) && String::from_utf8_lossy(&output.stdout).contains(text)
     };
-    wait_until(|| check(&cluster, 0, "which store three, 1 may fail"));
+    wait_until(|| check(&cluster, 0, "three can tolerate the failure of 1 of their nodes"));
     cluster.kill(2);
     wait_until(|| check(&cluster, 1, "n1, n2 must not fail"));
     cluster.kill(1);

@@ -124,7 +124,7 @@ fn tables_of_a_mnesia_arrive_whole() {
         "orders: attribute \"paid?\": renamed to \"paid_\"",
         "orders: user_properties",
         "orders: frag_properties: its 3 fragments become one table",
-        "no records of lost: Mnesia backs up a table in RAM as mnesia:dump_tables/1",
+        "no records of lost: for a ram_copies table, Mnesia backs up only the last dump (mnesia:dump_tables/1)",
         "--skip-unsupported",
     ] {
         refused(&node, &words, message);

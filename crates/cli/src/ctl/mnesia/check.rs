@@ -68,5 +68,5 @@ pub(super) fn exceeded_limit(
     }
     text.clear();
     let written = put_json(record, &schema.attribute_names(), None, text);
-    (written.is_err() || text.len() > BODY_BYTES_MAX).then_some("more than 4 MiB of text")
+    (written.is_err() || text.len() > BODY_BYTES_MAX).then_some("more than 4 MiB of text as JSON")
 }

@@ -39,7 +39,7 @@ pub(super) fn report(header: &[&str; 3], counts: &[Count<'_>]) -> Result<(), Cli
         return Ok(());
     }
     Err(CliError::Refused(format!(
-        "the record counts of {} differ. Another client may have written to the node, or records that differ in Mnesia are equal here. \
+        "the record counts of {} differ between Mnesia and Mnemon. Another client may have written to the node, or distinct Mnesia records became identical. \
          Import again with --replace",
         unexplained.join(", ")
     )))

@@ -113,7 +113,7 @@ fn check_places(node: &ErlangNode, tables: &[&str]) -> Result<(), CliError> {
     }
     let (name, elsewhere) = (node.name(), elsewhere.join("; "));
     Err(CliError::Refused(format!(
-        "{name} does not store all of the tables: {elsewhere}; import those from their nodes, and select \
+        "{name} does not store all of the tables: {elsewhere}; import each from a node that stores it, and select \
          the tables of {name} with --tables"
     )))
 }

@@ -65,7 +65,7 @@ impl Plan {
         let wanted = chosen.into_iter().flatten().chain(renamed.iter().map(|(table, _)| table));
         if let Some(absent) = wanted.into_iter().find(|name| place_of(name).is_none()) {
             let names: Vec<&str> = definitions.iter().map(|definition| definition.name.as_str()).collect();
-            return refused(format!("Mnesia has no table {absent:?}; it has {}", names.join(", ")));
+            return refused(format!("Mnesia has no table {absent:?}; its tables are {}", names.join(", ")));
         }
         // A fragment is merged into its base table if that is in the backup.
         let whole_of = |place: usize, definition: &Definition| {
@@ -77,7 +77,9 @@ impl Plan {
             place_of(name).is_some_and(|place| wholes.get(place).is_some_and(|whole| *whole != place))
         };
         if let Some(fragment) = chosen.into_iter().flatten().find(is_fragment) {
-            return refused(format!("{fragment} is a fragment; choose the table that it belongs to"));
+            return refused(format!(
+                "{fragment} is a fragment of another table; name its base table in --tables instead"
+            ));
         }
         let mut planned = BTreeMap::new();
         let mut tables: Vec<TablePlan> = Vec::new();
@@ -90,7 +92,7 @@ impl Plan {
             if let Some(other) = tables.iter().find(|table| table.schema.name() == next.schema.name()) {
                 let (one, two) = (&other.source, &next.source);
                 return refused(format!(
-                    "{one} and {two} would have the same name; rename one with --rename"
+                    "the tables {one} and {two} would have the same name; rename one with --rename"
                 ));
             }
             planned.insert(place, tables.len());
@@ -107,7 +109,7 @@ impl TablePlan {
         let name = renamed.iter().find(|(table, _)| table == source).map_or(source, |(_, name)| name);
         if database_number(name).is_some() {
             return refused(format!(
-                "{name} is reserved for a numbered database; pass --rename {source}=NAME"
+                "the name {name} is reserved for a numbered database; pass --rename {source}=NAME"
             ));
         }
         let attributes = definition.attributes.iter().map(|name| Attribute::new(name, AttributeType::Any));
@@ -139,7 +141,7 @@ impl TablePlan {
         let problem = if is_empty { "has no records of" } else { "may have outdated records of" };
         self.has_ram_copies.then(|| {
             format!(
-                "the backup {problem} {}: Mnesia backs up a table in RAM as mnesia:dump_tables/1 last wrote it, \
+                "the backup {problem} {}: for a ram_copies table, Mnesia backs up only the last dump (mnesia:dump_tables/1), \
                  unless the checkpoint has {{ram_overrides_dump, true}}; --mnesia-node copies the current records",
                 self.source
             )

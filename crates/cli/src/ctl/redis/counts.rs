@@ -74,7 +74,7 @@ pub(super) fn report(sink: &mut Sink, there: &Sizes, is_shard: bool) -> Result<(
         let here = count.here.map_or_else(|| "unknown".to_owned(), |here| here.to_string());
         vec![name.clone(), count.there.to_string(), here]
     });
-    print(&table(&["database", "keys there", "keys here"], rows));
+    print(&table(&["database", "source keys", "imported keys"], rows));
     sink.check_left_out()?;
     let mut unexplained = Vec::new();
     for (name, count) in counts.iter().filter(|(_, count)| !count.is_equal()) {
@@ -87,7 +87,7 @@ pub(super) fn report(sink: &mut Sink, there: &Sizes, is_shard: bool) -> Result<(
         return Ok(());
     }
     Err(CliError::Refused(format!(
-        "the key counts of {} differ. The node may have evicted keys, or another client may have written to it. \
+        "the key counts of {} differ between Redis and Mnemon. The node may have evicted keys, or another client may have written to it. \
          Empty these databases and import again",
         unexplained.join(", ")
     )))

@@ -34,7 +34,7 @@ fn server_of(url: &str) -> Result<Server, CliError> {
     let wrong = |what: &str| {
         CliError::Usage(format!("--from: {what}; expected redis://[[USER]:PASSWORD@]HOST[:PORT]"))
     };
-    let (scheme, rest) = url.split_once("://").ok_or_else(|| wrong("no URL"))?;
+    let (scheme, rest) = url.split_once("://").ok_or_else(|| wrong("the value is not a URL"))?;
     let is_secure = match scheme {
         "redis" => false,
         "rediss" => true,
@@ -51,7 +51,7 @@ fn server_of(url: &str) -> Result<Server, CliError> {
     if let Some(login) = login {
         let (user, password) = login.split_once(':').unwrap_or(("", login));
         let plain =
-            |text| decoded(text).ok_or_else(|| wrong("a % must be followed by two hexadecimal digits"));
+            |text| decoded(text).ok_or_else(|| wrong("a % in the URL must be followed by two hex digits"));
         server.password = Some(plain(password)?);
         if !user.is_empty() {
             server.user = plain(user)?;
@@ -146,7 +146,7 @@ fn copy(
 ) -> Result<Sizes, CliError> {
     if let Begun::Snapshot(length) = begun {
         let url = source.url().to_owned();
-        let refused = |cause| CliError::Refused(format!("the snapshot of {url}: {cause}"));
+        let refused = |cause| CliError::Refused(format!("cannot read the snapshot from {url}: {cause}"));
         let mut snapshot = Snapshot::open(source).map_err(refused)?;
         take_over(&mut snapshot, sink, bar).map_err(|failed| match failed {
             Failed::Reading(cause) => refused(cause),

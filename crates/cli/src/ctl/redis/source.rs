@@ -122,7 +122,7 @@ impl Source {
                 Ok(Ok(Begun::Changes))
             }
             ["+FULLRESYNC", ..] => Ok(Err(
-                "the server no longer has the changes made since the connection was lost; empty the node \
+                "the Redis server no longer has the changes made since the connection was lost; empty the Mnemon node \
                  with FLUSHALL and import again"
                     .to_owned(),
             )),

@@ -83,10 +83,10 @@ impl<'a> RemoteBackup<'a> {
             node.call_within("erl_eval", "exprs", [expressions, Encoded::list(variables)], BACKUP_WITHIN)?;
         let made = second(node, "erl_eval", &made)?;
         let Some(Ok([result, file])) = made.elements().map(<[Encoded; 2]>::try_from) else {
-            return Err(node.unexpected("the backup", &made));
+            return Err(node.unexpected("the backup request", &made));
         };
         if !is_ok(&result) {
-            return Err(node.unexpected(&format!("the backup {}", text_of(&file)), &result));
+            return Err(node.unexpected(&format!("the backup to {}", text_of(&file)), &result));
         }
         Self::open(node, file)
     }

@@ -171,7 +171,7 @@ impl<'a> Following<'a> {
         let name = self.plan.definitions.get(source).map_or("a table", |table| table.name.as_str());
         let node = self.node.name();
         Err(CliError::Refused(format!(
-            "{name} {what} on {node}, which cannot be replicated; restart the import with --replace"
+            "{name} {what} on {node}; the import cannot apply this change, so restart the import with --replace"
         )))
     }
 

@@ -140,7 +140,7 @@ impl ErlangNode {
     }
 
     pub(super) fn unexpected(&self, question: &str, answer: &Encoded) -> CliError {
-        CliError::Refused(format!("{}: {question}: {answer:?}", self.name))
+        CliError::Refused(format!("{} returned an unexpected reply for {question}: {answer:?}", self.name))
     }
 
     /// All Mnesia tables, including those stored only on other nodes.
