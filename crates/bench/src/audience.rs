@@ -113,7 +113,7 @@ impl Idle {
     /// Fails if a connection cannot be opened, for example because the file descriptor limit is too low.
     pub(crate) fn open(port: u16, count: u64) -> Result<Self, Error> {
         let runtime = runtime(port)?;
-        let failed = |source| Error::Network { port, what: "cannot keep an idle connection", source };
+        let failed = |source| Error::Network { port, what: "cannot open an idle connection", source };
         let streams = runtime.block_on(async {
             let mut streams = Vec::new();
             for _ in 0..count {

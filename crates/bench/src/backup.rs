@@ -135,7 +135,7 @@ fn save(client: &mut Client, _: u32) -> Result<(), Error> {
         let ended = info.contains("rdb_bgsave_in_progress:0") && info.contains("rdb_last_bgsave_status:ok");
         Ok::<_, Error>(ended.then_some(()))
     })?;
-    saved.ok_or_else(|| Error::Embedded(format!("no save since {before:?}")))
+    saved.ok_or_else(|| Error::Embedded(format!("BGSAVE did not finish in time; LASTSAVE was {before:?}")))
 }
 
 fn mnesia(options: &Options, report: &mut Report<impl Write>, erlang: &Erlang) -> Result<(), Error> {

@@ -148,7 +148,8 @@ impl Client {
     pub(crate) fn ask_bulk(&mut self, words: &[&str]) -> Result<String, Error> {
         let head = self.ask(words, 1)?;
         let length = head.first().and_then(|head| head.strip_prefix('$')?.parse::<usize>().ok());
-        let length = length.ok_or_else(|| Error::Embedded(format!("{words:?} answers {head:?}")))?;
+        let length = length
+            .ok_or_else(|| Error::Embedded(format!("expected a bulk string from {words:?}, got {head:?}")))?;
         let mut text = String::new();
         while text.len() < length {
             text.push_str(&self.line()?);
@@ -242,7 +243,7 @@ impl Client {
                     return Err(Error::Reply {
                         port,
                         request: "PUBLISH",
-                        expected: "every subscriber",
+                        expected: "the number of subscribers",
                         reply,
                     });
                 }
@@ -284,7 +285,7 @@ impl Client {
 
     fn send(&mut self, bytes: &[u8]) -> Result<(), Error> {
         let port = self.port;
-        let failed = |source| Error::Network { port, what: "cannot send", source };
+        let failed = |source| Error::Network { port, what: "cannot send a request", source };
         self.stream.get_mut().write_all(bytes).map_err(failed)
     }
 

@@ -57,7 +57,7 @@ impl Crowd {
     /// time.
     pub(crate) fn ask(self, batches: u64, pipeline: u32) -> Result<(), Error> {
         let Self { streams, runtime, port, request, answer } = self;
-        let failed = |source| Error::Network { port, what: "an answer did not come", source };
+        let failed = |source| Error::Network { port, what: "cannot read the expected replies", source };
         let questions = request.repeat(pipeline as usize);
         let answers = answer * u64::from(pipeline);
         let all = async {

@@ -40,7 +40,7 @@ pub(crate) enum Error {
     #[error("{0}")]
     Embedded(String),
     /// A program exited with a failure.
-    #[error("`{command}` ended with {status}: {output}")]
+    #[error("`{command}` failed with {status}: {output}")]
     Failed {
         /// The command line in shell syntax.
         command: String,
@@ -62,7 +62,7 @@ pub(crate) enum Error {
         output: String,
     },
     /// A program's output cannot be parsed.
-    #[error("`{command}` printed what cannot be read as {expected}: {output}")]
+    #[error("cannot parse the output of `{command}`; expected {expected}, got: {output}")]
     Output {
         /// The command line in shell syntax.
         command: String,
@@ -82,7 +82,7 @@ pub(crate) enum Error {
         source: io::Error,
     },
     /// A server sent an unexpected reply.
-    #[error("server at 127.0.0.1:{port} answered {reply:?} to {request}; expected {expected:?}")]
+    #[error("server at 127.0.0.1:{port} replied {reply:?} to {request}; expected {expected:?}")]
     Reply {
         /// The server's port.
         port: u16,
@@ -95,7 +95,7 @@ pub(crate) enum Error {
     },
     /// A value is missing from `/proc`.
     #[error(
-        "cannot read {what} from {path}: measurements of a process need Linux's /proc, and the process alive"
+        "cannot read {what} from {path}: this requires Linux's /proc and a process that is still running"
     )]
     Proc {
         /// The name of the value.

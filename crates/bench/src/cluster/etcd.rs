@@ -79,7 +79,7 @@ impl Members {
             let answers = |port: u16| Connection::open(port).and_then(|mut to| to.put("ready")).is_ok();
             Ok::<_, Error>(self.members.iter().any(|(_, port)| answers(*port)).then_some(()))
         })?;
-        answered.ok_or_else(|| Error::Embedded("etcd answers no write in time".to_owned()))
+        answered.ok_or_else(|| Error::Embedded("etcd did not acknowledge a write in time".to_owned()))
     }
 
     /// Acknowledged writes per second from `clients` clients of the first member.
@@ -117,7 +117,7 @@ impl Members {
             .members
             .iter()
             .position(|(_, port)| Connection::open(*port).is_ok_and(|mut to| to.leads()))
-            .ok_or_else(|| Error::Embedded("no member of etcd leads".to_owned()))?;
+            .ok_or_else(|| Error::Embedded("the etcd cluster has no leader".to_owned()))?;
         drop(self.members.remove(leader));
         let began = clock::now();
         self.wait()?;

@@ -51,6 +51,8 @@ fn outage(mut trio: Trio) -> Result<Duration, Error> {
         let answer = Client::connect(port)?.ask(&["SET", "key", "value"], 1)?;
         Ok::<_, Error>(answer.first().filter(|answer| *answer == "+OK").map(drop))
     })?;
-    answered.ok_or_else(|| Error::Embedded("no write was answered in time".to_owned()))?;
+    answered.ok_or_else(|| {
+        Error::Embedded("no write succeeded in time after the leader was killed".to_owned())
+    })?;
     Ok(began.elapsed())
 }

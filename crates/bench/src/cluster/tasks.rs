@@ -33,7 +33,7 @@ fn failed(cause: impl std::fmt::Display) -> Error {
 
 impl Embedded {
     /// Starts the cluster with `threads` worker threads in this program's runtime. The other two nodes run as
-    /// separate server processes.
+    /// separate server processes with one thread each.
     pub(super) fn start(launch: &Launch, threads: usize) -> Result<Self, Error> {
         let scratch = Scratch::new("tasks")?;
         let runtime =

@@ -83,6 +83,7 @@ impl Trio {
             let answer = Client::connect(self.port(node))?.ask(words, 1)?;
             Ok::<_, Error>(answer.first().filter(|answer| *answer == expected).map(drop))
         })?;
-        answered.ok_or_else(|| Error::Embedded(format!("{words:?} was not answered with {expected} in time")))
+        answered
+            .ok_or_else(|| Error::Embedded(format!("timed out waiting for {words:?} to return {expected}")))
     }
 }

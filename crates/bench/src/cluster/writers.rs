@@ -26,7 +26,7 @@ pub(super) struct Work {
 
 /// Completed commands per second.
 pub(super) fn rate(port: u16, work: Work, phase: Duration) -> Result<f64, Error> {
-    let failed = |source| Error::Network { port, what: "the clients have failed", source };
+    let failed = |source| Error::Network { port, what: "a load client failed", source };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.map_err(failed)?.block_on(async move {
         let (done, is_over) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));

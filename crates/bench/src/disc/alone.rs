@@ -45,7 +45,7 @@ pub(crate) fn run(options: &Options, report: &mut Report<impl Write>) -> Result<
         let (fill, ()) = timed(async { fill(&table, rows) }).await?;
         let (scan, found) = timed(async { Ok(table.fold(0_u64, |count, _| count + 1).await?) }).await?;
         if found != rows {
-            return Err(failed(format!("{found} of {rows} records are there")));
+            return Err(failed(format!("the scan found {found} records, expected {rows}")));
         }
         let reads = rows / 20;
         let (read, ()) = timed(async { read(&table, rows, reads) }).await?;

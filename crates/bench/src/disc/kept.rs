@@ -109,7 +109,7 @@ impl Kept {
             let load_ms = began.elapsed().as_secs_f64() * 1e3;
             let rows = node.catalog().table("rows")?;
             if rows.size() != self.records as usize {
-                return Err(failed(format!("{} of {} records are there", rows.size(), self.records)));
+                return Err(failed(format!("loaded {} records, expected {}", rows.size(), self.records)));
             }
             let writes = write_over(&rows, phase, self.records.min(OVER))?;
             let (commits, group) = commit(&node, phase).await?;

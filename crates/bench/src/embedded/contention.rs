@@ -43,7 +43,9 @@ pub(crate) fn run(report: &mut Report<impl Write>) -> Result<(), Error> {
     let found = table.dirty_read(&Term::Int(1))?;
     let sum = found.and_then(|object| object.record().get(1)?.as_int()).unwrap_or(0);
     if sum.unsigned_abs() != done {
-        return Err(Error::Embedded(format!("{done} increments were acknowledged and the sum is {sum}")));
+        return Err(Error::Embedded(format!(
+            "{done} increments were acknowledged, but the counter is {sum}"
+        )));
     }
     let record = Record::new("embedded").with("command", "one row, 8 tasks").with("increments", done);
     report.add(record.with("aborted", 0).figure("mnemon_ops", Some(done as f64 / seconds)))

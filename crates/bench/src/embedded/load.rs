@@ -149,7 +149,7 @@ fn row(key: i64, value: i64) -> Result<Record, TableError> {
 }
 
 fn missing() -> TableError {
-    TableError::Aborted("a row of the benchmark is gone".to_owned())
+    TableError::Aborted("a benchmark row is missing".to_owned())
 }
 
 impl<'o> TransactionsPhase<'o> {

@@ -97,7 +97,7 @@ fn runtime() -> Result<tokio::runtime::Runtime, Error> {
         .worker_threads(THREADS)
         .enable_time()
         .build()
-        .map_err(|error| Error::Embedded(format!("no runtime for the processes: {error}")))
+        .map_err(|error| Error::Embedded(format!("cannot start the tokio runtime: {error}")))
 }
 
 /// Measures everything except memory once: four phases of `phase` each, and restarts.
@@ -148,10 +148,7 @@ where
         done += 1;
     }
     if done < workers {
-        return Err(Error::Embedded(format!(
-            "{} of {workers} processes failed at their work",
-            workers - done
-        )));
+        return Err(Error::Embedded(format!("{} of {workers} worker processes failed", workers - done)));
     }
     Ok(total as f64 / (now() - started).as_secs_f64())
 }
@@ -221,9 +218,9 @@ async fn restarts(system: &System) -> Result<f64, Error> {
     })?;
     let times = receiver.recv().await.unwrap_or_default();
     top.stop(LIMIT).await?;
-    median(&times)
-        .filter(|_| times.len() == RESTARTS)
-        .ok_or_else(|| Error::Embedded(format!("only {} of {RESTARTS} restarts happened", times.len())))
+    median(&times).filter(|_| times.len() == RESTARTS).ok_or_else(|| {
+        Error::Embedded(format!("the supervisor completed only {} of {RESTARTS} restarts", times.len()))
+    })
 }
 
 async fn fill(system: &System, processes: u32) -> Result<Memory, Error> {

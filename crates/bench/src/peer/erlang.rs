@@ -213,7 +213,7 @@ fn run(command: &CommandLine, file: &str, source: &str, phase: Duration) -> Resu
 
 fn unreadable(command: &CommandLine, output: &str) -> Error {
     let output = tail(output.as_bytes());
-    Error::Output { command: command.to_string(), expected: "a line of JSON with its figures", output }
+    Error::Output { command: command.to_string(), expected: "a line of JSON with the results", output }
 }
 
 /// The first line that is a JSON object. The runtime may print warnings before it.

@@ -98,7 +98,7 @@ impl LoadGenerator {
         let title = if load.words.is_empty() { load.command.to_owned() } else { load.words.join(" ") };
         parse(&output, &title).ok_or_else(|| Error::Output {
             command: command.to_string(),
-            expected: "a line of CSV with the test and its rate",
+            expected: "a CSV line with the test name and its request rate",
             output: tail(output.as_bytes()),
         })
     }

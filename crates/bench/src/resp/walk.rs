@@ -54,7 +54,7 @@ fn walk(server: &Server, keys: u64, step: u64) -> Result<Vec<f64>, Error> {
     let used = server.cpu_us()?.saturating_sub(before);
     // There are no concurrent writes, but Redis may return a key twice while it rehashes.
     if found < keys {
-        let text = format!("a SCAN of {keys} keys on port {} found {found}", server.port());
+        let text = format!("SCAN on port {} returned only {found} of {keys} keys", server.port());
         return Err(Error::Embedded(text));
     }
     Ok(vec![keys as f64 / seconds, used as f64 * 1000.0 / keys as f64])
