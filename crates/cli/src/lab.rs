@@ -93,7 +93,7 @@ fn end_on_signal(board: Arc<Mutex<Board>>, place: PathBuf) -> io::Result<()> {
         let (_, status) = signals.next().await;
         let pids: Vec<String> =
             board.lock().nodes.iter().filter_map(|node| Some(node.pid?.to_string())).collect();
-        // Some may have exited already.
+        // Ignore failures, because some nodes may have exited already.
         drop(std::process::Command::new("kill").arg("-KILL").args(pids).output());
         drop(std::fs::remove_dir_all(place));
         std::process::exit(status)
@@ -104,8 +104,9 @@ fn end_on_signal(board: Arc<Mutex<Board>>, place: PathBuf) -> io::Result<()> {
 fn command(lab: &Lab, cluster: &Mutex<Cluster>) -> Result<(), CliError> {
     match &lab.script {
         Some(file) if file.as_os_str() != "-" => {
-            let text = std::fs::read_to_string(file)
-                .map_err(|cause| CliError::Usage(format!("--script {}: {cause}", file.display())))?;
+            let text = std::fs::read_to_string(file).map_err(|cause| {
+                CliError::Usage(format!("cannot read --script {}: {cause}", file.display()))
+            })?;
             run_script(cluster, &mut text.as_bytes())
         }
         None if io::stdin().is_terminal() => converse(cluster),
@@ -193,7 +194,7 @@ impl Cluster {
     /// Kills all nodes and removes their data.
     fn end(&mut self) {
         self.machines.clear();
-        // Any leftovers are in the system's temporary directory.
+        // Ignore a failure: the files are in the system's temporary directory anyway.
         drop(std::fs::remove_dir_all(&self.place));
     }
 
@@ -317,7 +318,7 @@ impl Cluster {
         let join: Vec<String> = others.filter_map(|machine| machine.cluster.clone()).collect();
         let machine = &mut self.machines[number - 1];
         machine.start(&join)?;
-        // A node cannot become ready without a quorum, so wait only if there is one.
+        // A node cannot become ready without a quorum, so wait only if a majority of the nodes is running.
         let running = self.machines.iter().filter(|machine| machine.state == State::Running).count();
         let machine = &self.machines[number - 1];
         if running * 2 > self.machines.len() {

@@ -16,7 +16,7 @@ use crate::server::Launch;
 const ROUNDS: u32 = 11;
 const ANSWERED_WITHIN: Duration = Duration::from_secs(30);
 
-/// Measures and reports one line.
+/// Measures the failover time of Mnemon and etcd, and reports the median and the maximum.
 pub(super) fn run(options: &Options, report: &mut Report<impl Write>, mnemon: &Launch) -> Result<(), Error> {
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     let etcd = Etcd::find();
@@ -51,6 +51,8 @@ fn outage(mut trio: Trio) -> Result<Duration, Error> {
         let answer = Client::connect(port)?.ask(&["SET", "key", "value"], 1)?;
         Ok::<_, Error>(answer.first().filter(|answer| *answer == "+OK").map(drop))
     })?;
-    answered.ok_or_else(|| Error::Embedded("no write was answered in time".to_owned()))?;
+    answered.ok_or_else(|| {
+        Error::Embedded("no write succeeded in time after the leader was killed".to_owned())
+    })?;
     Ok(began.elapsed())
 }

@@ -17,9 +17,9 @@ use crate::scratch::Scratch;
 
 /// Tasks that commit durably.
 const WRITERS: u32 = 64;
-/// Threads that write without waiting, as many as the peer's schedulers.
+/// The number of threads that issue dirty writes, equal to the number of Erlang schedulers.
 const THREADS: u32 = 2;
-/// The number of keys that are overwritten, the same as for the peer.
+/// The number of keys that are overwritten, the same as in the Mnesia benchmark.
 const OVER: u32 = 100_000;
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -109,7 +109,7 @@ impl Kept {
             let load_ms = began.elapsed().as_secs_f64() * 1e3;
             let rows = node.catalog().table("rows")?;
             if rows.size() != self.records as usize {
-                return Err(failed(format!("{} of {} records are there", rows.size(), self.records)));
+                return Err(failed(format!("loaded {} records, expected {}", rows.size(), self.records)));
             }
             let writes = write_over(&rows, phase, self.records.min(OVER))?;
             let (commits, group) = commit(&node, phase).await?;

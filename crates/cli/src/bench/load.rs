@@ -79,14 +79,14 @@ pub(super) fn run(bench: &Bench, test: Test, requests: &Arc<Requests>) -> Result
             .collect();
         threads
             .into_iter()
-            .map(|thread| thread.join().unwrap_or_else(|_| Err(lost(bench, "a thread panicked"))))
+            .map(|thread| thread.join().unwrap_or_else(|_| Err(lost(bench, "a benchmark thread panicked"))))
             .collect()
     });
     let mut latencies = histogram()?;
     let (mut first, mut last) = (None::<Instant>, None::<Instant>);
     for part in parts {
         let part = part?;
-        // Both have the same bounds, so this cannot fail.
+        // Both histograms have the same bounds, so merging cannot fail.
         let _ = latencies.add(&part.latencies);
         first = Some(first.map_or(part.began, |first| first.min(part.began)));
         last = Some(last.map_or(part.ended, |last| last.max(part.ended)));
@@ -101,7 +101,7 @@ struct Part {
     ended: Instant,
 }
 
-/// Runs the clients of one thread, which is every `threads`-th client.
+/// Runs this thread's share of the clients. Clients are assigned to threads round-robin.
 fn run_thread(
     bench: &Bench,
     test: Test,
@@ -139,7 +139,7 @@ fn run_thread(
         }
         match failure {
             Some(cause) => Err(cause),
-            None => whole.ok_or_else(|| lost(bench, "no client ran")),
+            None => whole.ok_or_else(|| lost(bench, "no benchmark client was started")),
         }
     })
 }
@@ -158,7 +158,7 @@ async fn run_client(
     // A client that cannot connect must not keep the others waiting at the barrier.
     let ready = tokio::time::timeout(within, start.wait()).await;
     let mut connection = connected.map_err(|_| timed(std::io::ErrorKind::TimedOut.into()))??;
-    ready.map_err(|_| lost(&bench, "not all clients could connect in time; try fewer with -c"))?;
+    ready.map_err(|_| lost(&bench, "not all clients could connect in time; use -c to run fewer clients"))?;
     let mut latencies = histogram()?;
     let began = Instant::now();
     let mut out = Vec::new();

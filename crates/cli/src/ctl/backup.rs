@@ -71,7 +71,7 @@ fn mode(text: &str) -> Result<Mode, String> {
 }
 
 fn one(text: &str) -> Result<(String, Mode), String> {
-    let (table, way) = text.split_once('=').ok_or("write TABLE=MODE")?;
+    let (table, way) = text.split_once('=').ok_or("expected TABLE=MODE")?;
     Ok((table.to_owned(), mode(way)?))
 }
 
@@ -201,7 +201,8 @@ fn list(backups: &[Backup]) -> String {
     table(&header, rows)
 }
 
-/// `chosen` is the value of `--tables`. Tables outside it are not listed as skipped.
+/// Formats the result of a restore. `chosen` is the value of `--tables`; other tables are not listed as
+/// skipped.
 fn list_restored(restored: &Restored, chosen: Option<&[String]>) -> String {
     let done = restored.tables.iter().map(|done| {
         let what = if done.made { "made".to_owned() } else { done.mode.to_string() };

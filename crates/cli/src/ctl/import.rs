@@ -72,8 +72,8 @@ pub(super) struct Import {
     /// CSV: comma-separated names of columns to ignore.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     ignore_columns: Vec<String>,
-    /// CSV from other programs: the values "" and "7" keep their quotes [default: they are read as the empty
-    /// string and the string 7, as in exports].
+    /// CSV: keeps the quotes in values such as "" and "7", for files from other programs [default: they are
+    /// read as the empty string and the string 7, as in exports].
     #[arg(long)]
     keep_quotes: bool,
     #[command(flatten)]
@@ -112,14 +112,15 @@ fn delimiter(text: &str) -> Result<u8, String> {
         b"tab" | b"\\t" => Ok(b'\t'),
         [b'"' | b'\n' | b'\r'] => Err("a quote or a line break cannot be the delimiter".to_owned()),
         [character] if character.is_ascii() => Ok(*character),
-        _ => Err("expected one character, such as ; or |, or tab".to_owned()),
+        _ => Err("expected a single ASCII character such as ';' or '|', or the word tab".to_owned()),
     }
 }
 
 /// Imports from a file, a Redis server or a Mnesia database.
 ///
 /// # Errors
-/// `Unreachable`, `Refused` with the line or the record, `System`; `Source` for a Redis server, `ErlangNode` for one with Mnesia.
+/// `Unreachable`, `System`; `Refused`, naming the invalid line or record; `Source` if the Redis server cannot
+/// be read; `ErlangNode` if the Erlang node is unreachable.
 pub(super) fn import(wanted: &Import) -> Result<(), CliError> {
     let present = if wanted.replace { Present::Replaced } else { Present::Refused };
     if wanted.mnesia.is_wanted() {
@@ -161,9 +162,9 @@ fn import_text(wanted: &Import, table: &str, file: &Path) -> Result<(), CliError
         });
         let ends = !matches!(next, Some(Ok(())));
         if count > 0 && (ends || count >= BATCH_RECORDS || batch.len() + record.len() > BATCH_BYTES) {
-            let taken: Imported = target
-                .understand(&target.post(&path, &batch)?)
-                .map_err(|cause| CliError::Refused(format!("after {}: {cause}", counted(done.records))))?;
+            let taken: Imported = target.understand(&target.post(&path, &batch)?).map_err(|cause| {
+                CliError::Refused(format!("the import failed after {}: {cause}", counted(done.records)))
+            })?;
             done.records += taken.records;
             done.replaced += taken.replaced;
             batch.clear();
@@ -197,7 +198,7 @@ fn check_length(line: u64, bytes: usize) -> Result<(), BackupError> {
     }
     let (has, takes) = (human_bytes(bytes as u64), human_bytes(BODY_BYTES_MAX as u64));
     let cause = format!(
-        "the record is {has} of text, but a node accepts at most {takes}; write it through the library or over RESP"
+        "the record takes {has} as JSON, but the import limit is {takes}; write it with the Rust library or a Redis client"
     );
     Err(BackupError::Line { line, cause })
 }
@@ -216,7 +217,7 @@ pub(super) fn text_schema(target: &Target, table: &str) -> Result<Schema, CliErr
 
 /// The parts of a table's schema that are needed to validate records.
 fn schema_of(found: &Table) -> Result<Schema, mnemon_table::TableError> {
-    // Attributes are listed with their type after the name. Index names do not include the type.
+    // The API reports each attribute as `name:type`, but an index is declared by the name alone.
     let written: Vec<&str> = found.attributes.iter().map(|attribute| attribute.name.as_str()).collect();
     let attributes = parse_attributes(&written.join(","))?;
     let pairs = attributes.iter().zip(&found.attributes);

@@ -15,7 +15,7 @@ use crate::operator::Target;
 const AGREED_WITHIN: Duration = Duration::from_secs(60);
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
-/// A node that remains a member.
+/// A node that does not leave the cluster, and the reason.
 #[derive(Debug, Serialize)]
 struct Stays {
     name: String,
@@ -31,7 +31,7 @@ pub(super) fn run(if_scaled_down: bool, Options { output, target }: &Options) ->
     let gone = match gone {
         Ok(gone) => gone,
         Err(stays) => {
-            show(*output, &stays, |stays| format!("{} stays: {}\n", stays.name, stays.why));
+            show(*output, &stays, |stays| format!("{} stays in the cluster: {}\n", stays.name, stays.why));
             return Ok(());
         }
     };

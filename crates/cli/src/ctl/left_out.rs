@@ -23,10 +23,10 @@ impl LeftOut {
         self.0.is_empty()
     }
 
-    /// A line for each reason.
+    /// Formats one summary line per reason.
     pub(super) fn lines(&self) -> String {
         let line = |(reason, (count, first)): (&String, &(u64, Option<String>))| {
-            let first = first.as_ref().map(|first| format!(", first {first}")).unwrap_or_default();
+            let first = first.as_ref().map(|first| format!(" (first affected: {first})")).unwrap_or_default();
             format!("\n  {count}: {}{first}", printable(reason))
         };
         self.0.iter().map(line).collect()

@@ -11,7 +11,7 @@ use crate::error::CliError;
 use crate::operator::Target;
 use crate::output::{note, print, table};
 
-/// The records of one table on both sides.
+/// The record counts of one table, in Mnesia and on the Mnemon node.
 pub(super) struct Count<'a> {
     pub(super) table: &'a str,
     pub(super) there: u64,
@@ -39,7 +39,7 @@ pub(super) fn report(header: &[&str; 3], counts: &[Count<'_>]) -> Result<(), Cli
         return Ok(());
     }
     Err(CliError::Refused(format!(
-        "the record counts of {} differ. Another client may have written to the node, or records that differ in Mnesia are equal here. \
+        "the record counts of {} differ between Mnesia and Mnemon. Another client may have written to the node, or distinct Mnesia records became identical. \
          Import again with --replace",
         unexplained.join(", ")
     )))

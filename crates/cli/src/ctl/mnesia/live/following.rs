@@ -105,7 +105,7 @@ impl<'a> Following<'a> {
 
     /// Applies all changes made so far.
     fn catch_up(&mut self) -> Result<(), CliError> {
-        // Changes made before the node replies arrive before the reply.
+        // Erlang delivers messages in order, so after a round trip all earlier changes have been received.
         self.node.look()?;
         self.apply_until(self.spool.added())
     }
@@ -171,7 +171,7 @@ impl<'a> Following<'a> {
         let name = self.plan.definitions.get(source).map_or("a table", |table| table.name.as_str());
         let node = self.node.name();
         Err(CliError::Refused(format!(
-            "{name} {what} on {node}, which cannot be replicated; restart the import with --replace"
+            "{name} {what} on {node}; the import cannot apply this change, so restart the import with --replace"
         )))
     }
 
@@ -192,7 +192,8 @@ impl<'a> Following<'a> {
             Change::Unsupported { key, .. } => key,
             _ => None,
         };
-        // The unsupported record replaced an earlier one, which must be deleted.
+        // In Mnesia the unsupported record overwrote the key's previous record, so delete that record in Mnemon
+        // too.
         if let Some(key) = key.filter(|_| schema.kind() != Kind::Bag) {
             table.add(Change::Delete(key));
         }
