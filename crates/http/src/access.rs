@@ -114,7 +114,9 @@ pub(crate) async fn admit(
         Ok(caller) => caller,
         Err(refused) => {
             let mut response = refused.into_response();
-            // The browser opens the live stream itself, so that request lacks the console's header.
+            // Omit the challenge so that the browser does not show its password prompt over the console's
+            // login form. The browser opens the live stream itself, so that request lacks the console's
+            // header and is recognised by its path.
             if console::is_asking(request.headers()) || gate.path == "/api/v1/live" {
                 response.headers_mut().remove(WWW_AUTHENTICATE);
             }
@@ -200,8 +202,8 @@ fn identify(shared: &Shared, via: Via, method: &Method, headers: &HeaderMap) -> 
         }
         return Caller::of(node, DEFAULT.to_owned());
     }
-    // Browsers send `Origin` with every change. A change without it is not from a browser and needs a
-    // password.
+    // Browsers send `Origin` with every POST. A POST without it is not from a browser, so it must
+    // authenticate with a password instead of a session cookie.
     if (!is_change || guard::has_origin(headers))
         && let Some(user) =
             shared.sessions.user(node.name(), headers, |user, password| node.admits(user, password))

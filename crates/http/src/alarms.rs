@@ -38,8 +38,8 @@ const KEPT: usize = 1_000;
 const FILE_MAX: usize = 2 * KEPT;
 /// How long a condition must be gone for its alarm to be cleared.
 const GONE_MS: u64 = 2_000;
-/// How long after startup a node leaves its earlier alarms open, unless it knows that they have ended. Some
-/// conditions take time to appear.
+/// How long after startup a node keeps the alarms of its previous run active, unless it knows that they have
+/// ended. Some conditions take time to be detected again.
 const SETTLE_MS: u64 = 20_000;
 /// How long a newly started node may need to detect that another node is missing.
 const WHOLE_MS: u64 = 4_000;
@@ -47,7 +47,7 @@ const WHOLE_MS: u64 = 4_000;
 /// The alarms known to a node.
 #[derive(Default)]
 pub struct AlarmLog {
-    /// Held while records change, so that the file has them in order.
+    /// The alarm file. Its lock is held while records change, so that changes are written in order.
     file: Mutex<Option<Journal>>,
     state: Mutex<State>,
     limits: AlarmLimits,
@@ -62,7 +62,7 @@ struct State {
     seen: HashMap<Key, Seen>,
     /// The monotonic time of the first evaluation.
     began_ms: Option<u64>,
-    /// Since when the node has been in its cluster with all members reachable.
+    /// The time since which this node has been able to reach all members of its cluster.
     whole_since_ms: Option<u64>,
     /// The number of record changes made by this node.
     changes: u64,
@@ -95,7 +95,8 @@ impl AlarmLog {
     pub fn open(directory: Option<&Path>, limits: AlarmLimits) -> Self {
         let path = directory.map(|directory| directory.join(FILE));
         let opened =
-            // The file is private because its commands reveal how the nodes are started.
+            // Only the owner may read the file, because the remedy commands in alarms reveal how the nodes
+            // are started.
             path.and_then(|path| Journal::open(path, "the alarm history", FILE_MAX, draft::PRIVATE));
         let Some((journal, text)) = opened else { return Self { limits, ..Self::default() } };
         let mut state = State::default();
@@ -250,7 +251,8 @@ impl State {
         lines
     }
 
-    /// `is_whole`: the node is in its cluster and reaches all others.
+    /// Raises and clears alarms according to `conditions`, and returns the lines to append to the file.
+    /// `is_whole` means that this node is in a cluster and can reach all other members.
     fn look(
         &mut self,
         node: &str,
@@ -334,8 +336,8 @@ impl State {
         now_ms: u64,
         is_up: impl Fn(&str) -> bool,
     ) -> Vec<Alarm> {
-        // A raised alarm that is no longer open was cleared manually. A condition with a long hold time is
-        // not shown until it is raised.
+        // Hide a condition whose alarm was raised but is no longer active, because an operator cleared it.
+        // Also hide a condition with a long hold time until its alarm is raised.
         conditions.retain(|alarm| {
             let key = Key::of(alarm);
             let is_raised = self.seen.get(&key).is_some_and(|seen| seen.raised.is_some());

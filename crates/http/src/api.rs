@@ -50,7 +50,7 @@ pub struct Status {
     /// The uptime in milliseconds. Absent in older versions.
     #[serde(default)]
     pub uptime_ms: Option<u64>,
-    /// The members of its cluster that it cannot reach; absent in older versions.
+    /// The cluster members that this node cannot reach. Absent in older versions.
     #[serde(default)]
     pub unreachable: Option<Vec<String>>,
     /// The long-running table changes on this node.
@@ -154,7 +154,7 @@ pub struct TableSummary {
 /// `GET /api/v1/tables/NAME`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Table {
-    /// Its sizes.
+    /// The table's name, kind and sizes.
     #[serde(flatten)]
     pub summary: TableSummary,
     /// The attributes, the key first.
@@ -257,7 +257,7 @@ pub struct Node {
     /// As seen by the queried node: `up`, `down` (the machine responds but the node is not running) or
     /// `silent` (no response).
     pub state: String,
-    /// `leader`, `voter`, or `follower`, which has all tables and no vote.
+    /// `leader`, `voter` or `follower`. A follower holds the replicated tables but does not vote.
     pub role: String,
     /// Whether it is the queried node.
     pub is_this: bool,
@@ -321,11 +321,11 @@ pub struct Group {
     pub nodes: Vec<String>,
     /// The reachable nodes among them.
     pub up: Vec<String>,
-    /// How many of the nodes must be up for the tables to be available, whichever ones fail. Older nodes do
-    /// not report it.
+    /// The number of these nodes that must be up to guarantee that the tables are available. Older versions
+    /// do not report it.
     #[serde(default)]
     pub needed: usize,
-    /// The partitions among these tables that move next, each with its destination nodes.
+    /// The partitions in `tables` that are waiting to be moved, each with its destination nodes.
     #[serde(default)]
     pub moving: std::collections::BTreeMap<String, Vec<String>>,
 }

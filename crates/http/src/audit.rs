@@ -33,7 +33,8 @@ const KEPT: usize = 1_000;
 const FILE_MAX: usize = 2 * KEPT;
 /// The maximum number of characters in a text field.
 const TEXT_MAX: usize = 256;
-/// The timeout of each wait for a job. A stopped node's `Backups` stays in memory for at most this long.
+/// The timeout of each wait for a job to end. A wait holds a reference to `Backups`, so this limits how long
+/// that outlives a stopped node.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
 /// The latest changes made over HTTP, on this node and on the others of its cluster.
@@ -151,7 +152,7 @@ impl AuditLog {
 pub(crate) struct AuditedAction(Arc<Mutex<(String, Option<u64>)>>);
 
 impl AuditedAction {
-    /// An empty `what` means that the request changes nothing.
+    /// Creates the description. An empty `what` means that the request changes nothing and is not logged.
     pub(crate) fn new(what: String) -> Self {
         Self(Arc::new(Mutex::new((what, None))))
     }
@@ -160,7 +161,7 @@ impl AuditedAction {
         self.0.lock().0 = what;
     }
 
-    /// Records that the change continues as this job after the response.
+    /// Records that the request started this background job, so that the job's result is logged too.
     pub(crate) fn is_job(&self, job: &Job) {
         *self.0.lock() = (job.what.clone(), Some(job.id));
     }

@@ -32,8 +32,8 @@ use crate::stream::{Piece, Stream};
 /// The chunk size. At most `CHUNKS` chunks are buffered for a slow reader.
 const CHUNK: usize = 64 << 10;
 const CHUNKS: usize = 16;
-/// How long an export may hold its snapshot. A stalled reader is disconnected much earlier, and the store
-/// bounds the data retained for all readers.
+/// How long an export may hold its snapshot. A long limit is safe, because a stalled reader is disconnected
+/// much earlier and the store limits the memory that snapshots retain.
 const MOMENT_TTL_MS: u64 = 24 * 3_600_000;
 
 /// `GET /api/v1/backups`

@@ -27,11 +27,11 @@ struct CopyReport {
     summary: TableSummary,
     is_shared: bool,
     is_leader: bool,
-    /// Set only for a table that was requested by name.
+    /// The table's schema and sizes. Set only if the query named this table.
     details: Option<api::Table>,
 }
 
-/// The names of a table's partitions; its own name if it has none.
+/// Returns the names of a table's partitions, or just the table's name if it is not partitioned.
 fn parts_of(catalog: &Catalog, name: &str) -> Vec<String> {
     show::partitions(catalog, name).map_or_else(|| vec![name.to_owned()], |of| of.names().to_vec())
 }
@@ -64,11 +64,11 @@ pub(crate) fn answer(node: &dyn MonitoredNode, wanted: &str) -> String {
 /// The reports of all nodes that responded.
 #[derive(Default)]
 pub(crate) struct Reports {
-    /// By table or partition, then by node.
+    /// The reports on replicated tables and partitions, keyed by table or partition name and then by node.
     shared: BTreeMap<String, BTreeMap<String, CopyReport>>,
     /// Local tables, each with its node.
     local: Vec<(String, CopyReport)>,
-    /// The nodes of the tables and partitions that are not on all members.
+    /// For each table or partition that is placed on only some of the nodes, the names of those nodes.
     placed: BTreeMap<String, Vec<String>>,
     members: Vec<String>,
 }
@@ -93,7 +93,7 @@ impl Reports {
         all
     }
 
-    /// The copy that is most up to date.
+    /// Returns the report of the most up-to-date replica: the leader, or else the replica with the most rows.
     fn best(&self, part: &str) -> Option<&CopyReport> {
         self.shared.get(part)?.values().max_by_key(|copy| (copy.is_leader, copy.summary.rows))
     }
@@ -102,7 +102,8 @@ impl Reports {
         self.placed.get(part).unwrap_or(&self.members)
     }
 
-    /// A shared table, summed over its partitions.
+    /// Builds the summary of a replicated or partitioned table. Row and byte counts are the totals over its
+    /// partitions, using one replica of each.
     pub(crate) fn sum(&self, catalog: &Catalog, name: &str) -> ClusterTableSummary {
         let parts = parts_of(catalog, name);
         let mut sum = TableSummary { name: name.to_owned(), ..TableSummary::default() };
@@ -173,7 +174,8 @@ impl Reports {
             let placement = vec![api::ReplicaSet { name: name.to_owned(), leader: None, replicas }];
             return Some(api::ClusterTable { table: copy.details.clone()?, placement });
         }
-        // A node without a copy may know an older schema.
+        // Prefer the schema that a replica reported. If this node has no replica, its own schema may be
+        // outdated.
         let mut table = match self.best(name) {
             Some(copy) => copy.details.clone()?,
             None => show::details(catalog, &*catalog.table_as_whole(name).ok()?),

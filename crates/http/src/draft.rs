@@ -26,7 +26,8 @@ pub(crate) fn replace(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     });
     let replaced = written.and_then(|()| fs::rename(&draft, path));
     if replaced.is_err() {
-        // The draft would waste space on a full disk. If removing it fails, the next start removes it.
+        // Remove the temporary file, which would waste space on a full disk. If that fails, the next start
+        // removes it.
         let _ = fs::remove_file(&draft);
     }
     replaced

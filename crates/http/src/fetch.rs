@@ -48,15 +48,15 @@ pub struct NotFetched {
     pub failure: Failure,
 }
 
-/// The forwarded headers, which only describe the body. Others could set cookies or redirect browsers in this
-/// node's name.
+/// The response headers that are forwarded to the client. They only describe the body. Other headers would
+/// let the origin set cookies or redirect browsers on this node's behalf.
 const PASSED_ON: [HeaderName; 5] = [CONTENT_TYPE, CONTENT_LANGUAGE, ETAG, LAST_MODIFIED, AGE];
 
 /// The request headers forwarded to the origin, for content negotiation.
 const ASKED_WITH: [HeaderName; 2] = [ACCEPT, ACCEPT_LANGUAGE];
 
-/// Third-party content must not run in a browser that has a session here, or be usable by a cross-origin
-/// page.
+/// Security headers added to every fetched response. They stop third-party content from running in a browser
+/// that is logged in to this node, and from being used by a cross-origin page.
 const OWN: [(HeaderName, &str); 6] = [
     (CACHE_CONTROL, "no-store"),
     (CONTENT_SECURITY_POLICY, "default-src 'none'; sandbox"),

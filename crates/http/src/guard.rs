@@ -74,8 +74,8 @@ fn is_json(kind: &HeaderValue) -> bool {
     kind.split(';').next().is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json"))
 }
 
-/// DNS rebinding protection: checks that the `Host` header is an address or one of `hosts`. The check is
-/// unnecessary only if a password is set.
+/// DNS rebinding protection: checks that the `Host` header is an IP address, `localhost` or one of `hosts`.
+/// Needed only while no password is set.
 ///
 /// # Errors
 /// 403.

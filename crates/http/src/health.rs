@@ -10,9 +10,9 @@ use crate::monitored_node::{Check, Weight};
 pub(crate) enum Probe {
     /// The checks whose failure calls for a restart of the process.
     Live,
-    /// All checks. Clients should use another node if any check other than a notice fails.
+    /// All checks. If one fails, clients should use another node, unless the check has the severity `Notice`.
     Ready,
-    /// All checks, under the older name.
+    /// The same as `Ready`. `/healthz` is the older name that Kubernetes used for this probe.
     Health,
 }
 
@@ -33,9 +33,15 @@ pub(crate) struct Finding {
     pub(crate) text: String,
 }
 
-/// Evaluates the checks. In `query`, `verbose` lists them even if all pass, and `exclude=NAME` ignores one. A
-/// failed notice is listed but does not fail the probe, unless the query has `require=NAME`. A verbose probe
-/// also reports the last clock step and the progress of running table changes.
+/// Evaluates the health checks and builds the probe's response. The probe fails if a check fails, unless that
+/// check has the severity `Notice`.
+///
+/// `query` is the URL's query string, which accepts these parameters:
+///
+/// - `verbose` lists the checks even if all pass. Except on `/livez`, it also reports the last adjustment of
+///   the node's clock and the progress of running table changes.
+/// - `exclude=NAME` ignores the check `NAME`.
+/// - `require=NAME` makes a failure of the check `NAME` fail the probe even if its severity is `Notice`.
 pub(crate) fn judge(
     probe: Probe,
     checks: &[Check],

@@ -37,7 +37,7 @@ const WIDTH: usize = NODE_SERIES + (TABLES_MAX + 1) * OF_EACH;
 /// The maximum memory for the values: 1,140 rows of 156 values at 4 bytes each, plus the overhead per row.
 pub const HISTORY_BYTES_MAX: usize = tiers::ROWS_MAX * (WIDTH * 4 + size_of::<Row>());
 
-/// The minimum interval for a meaningful rate.
+/// The shortest interval between two samples from which a rate is computed.
 const RATE_OVER_MS: u64 = 1_000;
 
 /// The per-table series: name prefix, unit and description.
@@ -132,7 +132,7 @@ impl History {
     /// Queries a node's history; see [`History::answer`].
     ///
     /// # Errors
-    /// Additionally `NOHISTORY` if the node has no history.
+    /// The errors of [`History::answer`], or `NOHISTORY` if the node records no history.
     pub fn ask(node: &dyn MonitoredNode, question: &str) -> Result<String, Failure> {
         let Some(history) = node.history() else {
             let message = "this node stores no metrics history; /metrics has the current values";
@@ -163,7 +163,7 @@ impl History {
     }
 }
 
-/// Serialising strings and numbers cannot fail.
+/// Serialises a reply as JSON. This cannot fail, because replies contain only strings and numbers.
 fn text(answer: &impl serde::Serialize) -> String {
     serde_json::to_string(answer).unwrap_or_default()
 }
@@ -197,7 +197,8 @@ impl State {
         self.tiers.push_minute(row, &|at| series::all().nth(at).is_some_and(series::Series::is_highest_kept))
     }
 
-    /// Records a live sample, because a client is watching.
+    /// Takes an extra sample at the 5-second resolution if one is due. Called when a client queries the
+    /// history.
     fn look(&mut self, node: &dyn MonitoredNode, now_ms: u64) {
         if self.latest.as_ref().is_some_and(|latest| !latest.is_older(node, RATE_OVER_MS)) {
             return;

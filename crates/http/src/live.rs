@@ -117,7 +117,8 @@ impl Follower {
                     return;
                 }
             }
-            // Each further poll would count as another wrong password and lock the user out.
+            // Stop after an authentication failure. Each further poll would count as another wrong password
+            // and lock the user out.
             if !is_admitted {
                 break;
             }
@@ -144,7 +145,7 @@ impl Follower {
         let Ok(response) = service.call(request).await;
         let status = response.status().as_u16();
         let body = axum::body::to_bytes(response.into_body(), BYTES_MAX).await;
-        // On 413 the client requests the path directly.
+        // Report an oversized response as 413. The console then requests the path directly.
         body.map_or_else(|_| (413, Bytes::new()), |body| (status, body))
     }
 }

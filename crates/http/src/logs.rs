@@ -33,7 +33,7 @@ struct Position {
 struct NodeLines {
     /// The position of the next line to be logged.
     end: Position,
-    /// In the requested direction.
+    /// The matching lines, ordered in the direction that the query asked for.
     lines: Vec<NodeLine>,
     /// Whether more lines follow.
     has_more: bool,

@@ -17,8 +17,9 @@ use crate::exposition::{Exposition, Kind};
 use crate::monitored_node::{Check, Counts, Latency, MonitoredNode};
 use crate::process;
 
-/// The number of tables with a separate label. The oldest tables are chosen, so that labels are stable unless
-/// a table is dropped. All other tables are summed under `(other)`, which is not a valid table name.
+/// The maximum number of tables that get their own `table` label. The oldest tables are chosen, so that
+/// labels are stable unless a table is dropped. All other tables are summed under `(other)`, which is not a
+/// valid table name.
 pub const TABLE_LABELS_MAX: usize = 1_000;
 
 const OTHER: &str = "(other)";

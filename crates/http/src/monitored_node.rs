@@ -29,7 +29,7 @@ pub enum Weight {
     Vital,
     /// Clients should use another node.
     Ready,
-    /// Operators should look; clients are served.
+    /// Clients are still served, but an operator should investigate.
     Notice,
 }
 
@@ -76,8 +76,8 @@ pub struct Load {
     pub waiting_messages: u64,
     /// The length of the longest mailbox.
     pub longest_mailbox: u64,
-    /// Entries of the cluster's logs that some node has yet to receive or apply, as far as this node knows.
-    /// `None` if it is not in a cluster.
+    /// The replication lag: the number of log entries that some node has yet to receive or apply, as far as
+    /// this node knows. `None` if this node is not in a cluster.
     pub replication_lag: Option<u64>,
 }
 
@@ -117,7 +117,7 @@ pub fn no_cluster() -> Failure {
     Failure { error: "NOCLUSTER".to_owned(), message }
 }
 
-/// A node as seen by its operators. Every method returns immediately.
+/// The view of a node that the HTTP server needs. No method may block.
 pub trait MonitoredNode: Send + Sync + 'static {
     /// The node's name.
     fn name(&self) -> &str;
@@ -194,7 +194,7 @@ pub trait MonitoredNode: Send + Sync + 'static {
         None
     }
 
-    /// The audit log that it shares with its cluster. If `None`, the server uses a private one.
+    /// The audit log that the node shares with its cluster. If `None`, the HTTP server creates its own.
     fn audit_log(&self) -> Option<&Arc<AuditLog>> {
         None
     }

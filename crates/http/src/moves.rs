@@ -58,7 +58,7 @@ pub(crate) async fn drain(
     let work = async move {
         loop {
             match peers::ask(node.clone(), &name, "leave?".to_owned()).await {
-                // The node already waited before it replied, so retry without a delay.
+                // The node is still moving its tables. It waited before replying, so retry without a delay.
                 Err(failure) if failure.error == "MOVING" => {}
                 // The links of a node that has left may close before it answers.
                 Err(failure) if failure.error == "UNREACHABLE" => {
@@ -102,7 +102,8 @@ async fn run(
             ..AuditEntry::default()
         };
         audit.record(entry("started")).await;
-        // A node that drains itself cannot send the entry afterwards.
+        // Send the audit entry to the other nodes now. If this node is the one being drained, it cannot do so
+        // later.
         audit.share(&node).await;
         let result = tokio::select! {
             biased;

@@ -59,7 +59,7 @@ pub(crate) struct Entry {
     pub(crate) answers: Answers,
 }
 
-/// Describes a type of the API.
+/// A function that generates the JSON schema of an API type.
 pub(crate) type SchemaOf = fn(&mut SchemaGenerator) -> Schema;
 
 /// The type of a route's response.

@@ -3,7 +3,7 @@
 
 /// CPU time in seconds, in user and system mode together.
 pub(crate) fn cpu_seconds() -> Option<f64> {
-    /// Linux counts these in hundredths of a second on every platform it runs on today.
+    /// Linux reports CPU times in hundredths of a second on all current platforms.
     const TICKS_PER_SECOND: f64 = 100.0;
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
     // The second field is the program's name in parentheses and may hold blanks.

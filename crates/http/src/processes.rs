@@ -1,7 +1,7 @@
 //! Inspecting the processes of any node (as a tree, ranked by load, or individually), and stopping a process.
 //!
-//! Invariant: inspection does not disturb any process. Only behaviours are asked for their state, because any
-//! other process would leave the request in its mailbox.
+//! Invariant: inspection does not disturb any process. Only OTP behaviours such as `gen_server` are asked for
+//! their state, because a plain process would leave the request in its mailbox.
 
 use std::time::Duration;
 
@@ -85,7 +85,7 @@ fn failure(error: &str, message: String) -> Failure {
     Failure { error: error.to_owned(), message }
 }
 
-/// Serialising strings, numbers and lists cannot fail.
+/// Serialises a reply as JSON. This cannot fail, because replies contain only strings, numbers and lists.
 fn text(answer: &impl serde::Serialize) -> String {
     serde_json::to_string(answer).unwrap_or_default()
 }
@@ -205,7 +205,8 @@ fn size(tree: &ProcessTree) -> u64 {
     1 + tree.children.iter().map(size).sum::<u64>()
 }
 
-/// The recursion depth is bounded as in [`size`].
+/// Converts a process tree to its API type, with at most `limit` children per process. The recursion depth is
+/// bounded as in [`size`].
 fn shown_tree(tree: ProcessTree, limit: usize) -> api::Process {
     let hidden = tree.children.len().saturating_sub(limit) as u64;
     let children = tree.children.into_iter().take(limit).map(|child| shown_tree(child, limit)).collect();

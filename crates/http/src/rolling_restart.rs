@@ -19,7 +19,7 @@ use crate::route::{Shared, json};
 
 /// The tolerated replication lag in entries. Some lag is normal under load.
 const LAG_MAX: u64 = 10_000;
-/// The maximum number of tables named in a risk.
+/// The maximum number of table names listed in a warning about an unsafe restart.
 const NAMED: usize = 8;
 
 /// `GET /api/v1/rolling-restart?since=TIME`
@@ -66,7 +66,8 @@ async fn plan(shared: &Shared, since_ms: Option<u64>) -> RollingRestart {
     let node = &shared.node;
     let members = members(&**node);
     let names = members.iter().map(|member| member.name.clone()).collect();
-    // Read first, so that a slow answer cannot make an earlier start look like a restart.
+    // Read the time before querying the nodes. Otherwise a slow reply could make a node appear to have
+    // started after the rolling restart began.
     let now_ms = node.catalog().now_ms();
     let answers = peers::ask_all(node, names, |_| "status?".to_owned()).await;
     // Without a start time, no node counts as restarted.
@@ -81,7 +82,7 @@ async fn plan(shared: &Shared, since_ms: Option<u64>) -> RollingRestart {
     // The leader goes last, so that leadership changes only once. The queried node goes just before it, so
     // that the guide stays available as long as possible.
     nodes.sort_by_key(|of| (!of.is_restarted, of.role == "leader", of.name == node.name()));
-    // Wait for any node that is down, whatever stopped it.
+    // A node that is down comes next, whatever stopped it, so that no second node is restarted meanwhile.
     let away = nodes.iter().find(|of| of.version.is_none());
     let next = away.or_else(|| nodes.iter().find(|of| !of.is_restarted)).map(|of| of.name.clone());
     let risks = next.as_deref().map(|next| risks(&nodes, &node.placement(), lag(shared), next));
@@ -108,7 +109,7 @@ fn describe(member: Node, asked: Option<&Asked>, passed_ms: u64) -> NodeToRestar
         Ok(status) => NodeToRestart {
             version: Some(status.version),
             uptime_s: Some(status.uptime_s),
-            // An older version reports whole seconds.
+            // Older versions report their uptime only in whole seconds, so round it up.
             is_restarted: status.uptime_ms.unwrap_or((status.uptime_s + 1).saturating_mul(1_000)) < passed_ms,
             problem: (!status.ready).then(|| format!("it is not ready: {}", status.failures.join("; "))),
             ..of

@@ -22,7 +22,7 @@ const TOKEN_BYTES: usize = 32;
 
 struct Session {
     until: Instant,
-    /// The credentials are checked again on every request.
+    /// The user name and password, which are checked again on every request.
     user: String,
     password: String,
 }

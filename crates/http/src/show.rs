@@ -124,7 +124,7 @@ pub(crate) fn is_writable(node: &dyn MonitoredNode, caller: &Caller, name: &str)
     caller.role == Role::Admin && node.may_write(&caller.user, name)
 }
 
-/// A table's schema and sizes, as shown to a user who may not write it.
+/// A table's schema and sizes. `writable` is `false`; the caller sets it from the user's permissions.
 pub(crate) fn details(catalog: &Catalog, table: &Table) -> api::Table {
     let name = table.name();
     let layout = partitions(catalog, &name).map(|of| of.partition_layout);

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use axum::body::Bytes;
 use tokio::sync::mpsc;
 
-/// A part of the body; `None` is its end.
+/// A chunk of the body. `Ok(None)` marks the end of the body.
 pub(crate) type Piece = io::Result<Option<Bytes>>;
 
 /// A response body fed from a channel. If the channel closes without an end marker, the body fails and the

@@ -27,7 +27,7 @@ fn write_locked(table: String) -> Alarm {
 fn failed(check: Check) -> Option<Alarm> {
     let severity = match check.weight {
         Weight::Notice => Severity::Warning,
-        // Every start and stop passes through these states.
+        // These checks fail during every normal startup and shutdown, so they are only warnings.
         _ if ["loading", "stopping"].contains(&check.name) => Severity::Warning,
         Weight::Vital | Weight::Ready => Severity::Critical,
     };
@@ -39,9 +39,9 @@ fn failed(check: Check) -> Option<Alarm> {
 pub(super) fn hold_ms(name: &str) -> Option<u64> {
     match name {
         "stopping" => None,
-        // Nodes pass through these while they start, or join one after another.
+        // These conditions occur briefly while nodes start, or join a cluster one after another.
         "loading" | "cluster" | "two_nodes" => Some(10_000),
-        // Elections and restarts interrupt a table briefly.
+        // Elections and restarts make a table unavailable briefly.
         "table_unavailable" => Some(10_000),
         // Every transform, move and restore locks its table for a while.
         "write_locked" => Some(12_000),

@@ -13,7 +13,8 @@ use crate::history::Machine;
 use crate::monitored_node::{Load, MonitoredNode};
 use crate::process;
 
-/// Measuring visits every process and file descriptor, so it runs less often than the other checks.
+/// The interval between measurements. They visit every process and file descriptor, so they run less often
+/// than the other checks.
 const MEASURE_EVERY_MS: u64 = 10_000;
 /// Hysteresis: the fraction of its threshold that a value must fall below to end the alarm.
 const CALM: f64 = 0.95;
@@ -44,7 +45,8 @@ struct Totals {
     syncs: u64,
     sync_seconds: f64,
     refused: u64,
-    /// Clients refused or cut off at the limits on connections and on waiting replies.
+    /// Clients rejected at the connection limit, or disconnected because too many replies were queued for
+    /// them.
     shed: u64,
     evicted: u64,
 }
@@ -310,7 +312,8 @@ fn fullness((used, all): (f64, f64), was_full: bool, limits: &AlarmLimits) -> Op
     })
 }
 
-/// The reading for the longest mailbox. Its process is searched for only if the length can trigger an alarm.
+/// The reading for the longest mailbox. Searches for the mailbox's process only if the length is high enough
+/// for an alarm.
 fn queue(node: &dyn MonitoredNode, load: Load, limits: &AlarmLimits) -> Option<Reading> {
     let limit = limits.of("queue");
     let least = limit.warning.or(limit.critical)? * CALM;

@@ -10,7 +10,7 @@ const TEXT_MAX: usize = 1_000;
 /// Alarms that different nodes raise within this window are treated as one event.
 const TOGETHER_MS: u64 = 15_000;
 
-/// An alarm that a node has raised. Readers ignore unknown fields.
+/// An alarm that a node has raised. Unknown fields are ignored when it is deserialised.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AlarmRecord {

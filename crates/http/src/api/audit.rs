@@ -41,8 +41,8 @@ pub struct AuditEntry {
     /// `ok`, `started` for a long-running job (its end gets a separate entry), `unknown` if the client
     /// disconnected before the response, or the error code.
     pub result: String,
-    /// How often the action was repeated, each time within a minute. A large import, for example, arrives in
-    /// many parts.
+    /// How often the action was repeated, each time within a minute of the last. A large import, for example,
+    /// is sent as many requests.
     pub repeats: u64,
     /// The time of the last repetition.
     pub last_ms: u64,

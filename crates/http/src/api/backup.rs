@@ -7,17 +7,17 @@ use serde::{Deserialize, Serialize};
 /// The backup status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupStatus {
-    /// The last backup since the start.
+    /// The last backup taken since the node started.
     pub last: Option<BackupReport>,
-    /// The age of the newest known backup, which may predate the start.
+    /// The age of the newest known backup, which may have been taken before the node started.
     pub age_s: Option<u64>,
-    /// Taken since the start.
+    /// The number of backups taken since the node started.
     pub taken: u64,
-    /// Failed since the start.
+    /// The number of backups that failed since the node started.
     pub failed: u64,
     /// The error of the last backup, if none has succeeded since.
     pub failure: Option<String>,
-    /// Restores since the start.
+    /// The number of restores since the node started.
     pub restored: u64,
     /// The operation in progress.
     pub running: Option<String>,
@@ -41,13 +41,13 @@ pub struct Backup {
     pub bytes: u64,
     /// When it was taken, in milliseconds since the epoch.
     pub created_ms: u64,
-    /// The commit clock of its snapshot.
+    /// The value of the store's commit clock when the backup's snapshot was taken.
     pub clock: u64,
     /// The node that the tables came from.
     pub node: String,
     /// The tables in it.
     pub tables: Vec<String>,
-    /// Why its header cannot be read.
+    /// The error, if the backup's header cannot be read.
     pub failure: Option<String>,
 }
 

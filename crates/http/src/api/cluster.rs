@@ -28,7 +28,8 @@ pub struct NodeReport {
 /// `GET /api/v1/cluster/tables?limit=N&after=NAME`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterTables {
-    /// The tables, by name. Local tables of the same name are on the same page.
+    /// The tables, sorted by name. Local tables that have the same name on different nodes are never split
+    /// across pages.
     pub tables: Vec<ClusterTableSummary>,
     /// The `after` value for the next page, if there is one.
     pub next: Option<String>,
@@ -37,14 +38,14 @@ pub struct ClusterTables {
 /// A table in the cluster-wide list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterTableSummary {
-    /// The sizes of one copy, summed over its partitions.
+    /// The table's sizes, counting one replica of each partition.
     #[serde(flatten)]
     pub summary: TableSummary,
-    /// The nodes that have it, or a partition of it.
+    /// The nodes that hold a replica of the table or of one of its partitions.
     pub nodes: Vec<String>,
     /// Whether it is a local table of another node. Only that node can read its records.
     pub is_foreign: bool,
-    /// Whether a copy of every partition responded. If not, the sizes are too low.
+    /// Whether at least one replica of every partition responded. If not, the sizes are too low.
     pub is_complete: bool,
 }
 
@@ -54,7 +55,7 @@ pub struct ClusterTable {
     /// Its schema, and the sizes of one copy.
     #[serde(flatten)]
     pub table: Table,
-    /// Its partitions; if it has none, one entry with the table's name.
+    /// The replicas of each partition. An unpartitioned table has one entry, named after the table.
     pub placement: Vec<ReplicaSet>,
 }
 

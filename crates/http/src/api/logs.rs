@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// `GET /api/v1/logs?level=warn&text=TEXT&node=NAME&limit=N`, and `&before=` or `&after=` for another page.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Logs {
-    /// The newest first.
+    /// The log lines, newest first.
     pub lines: Vec<LogLine>,
     /// Nodes whose lines are missing from the result.
     pub missing: Vec<MissingNode>,

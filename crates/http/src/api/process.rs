@@ -102,7 +102,7 @@ pub struct ProcessDetails {
     pub mailbox_limit: u64,
     /// Whether it receives exit signals as messages.
     pub traps_exits: bool,
-    /// A description of its state, if it provides one. Only for operators.
+    /// A description of the process's state, if it provides one. Requires the operator role.
     pub state: Option<String>,
 }
 

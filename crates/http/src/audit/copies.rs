@@ -32,7 +32,8 @@ impl Copies {
         copies
     }
 
-    /// Returns whether the entry is new, or was repeated since it was copied.
+    /// Inserts or updates an entry. Returns whether it is new or has a higher repeat count than the stored
+    /// copy.
     fn insert(&mut self, entry: &AuditEntry) -> bool {
         let end = self.entries.partition_point(|known| known.time_ms <= entry.time_ms);
         let mut same_time =
@@ -73,11 +74,12 @@ impl AuditLog {
     }
 }
 
-/// Returns `false` if the entries have to be sent again.
+/// Sends audit entries to the node `to`. Returns `false` if they have to be sent again.
 async fn send(node: &Arc<dyn MonitoredNode>, to: &str, entries: &[AuditEntry]) -> bool {
     let sending = peers::ask(node.clone(), to, format!("audit?{}", line_of(&entries)));
     let answer = tokio::time::timeout(ANSWER_WITHIN, sending).await;
-    // An older version rejects them permanently, so retry only if the node was unreachable.
+    // A node that runs an older version always rejects the entries, so retry only if the node was
+    // unreachable.
     answer.is_ok_and(|answer| !answer.is_err_and(|failure| failure.error == "UNREACHABLE"))
 }
 

@@ -97,7 +97,7 @@ impl Page {
         ))
     }
 
-    /// Writing to a string cannot fail.
+    /// Appends the main heading. Write errors are ignored, because writing to a string cannot fail.
     fn heading(&mut self, text: &str) {
         let _ = write!(self.0, "<h1>{}</h1>", escaped(text));
     }

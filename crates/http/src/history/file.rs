@@ -14,17 +14,17 @@ pub(super) const NAME: &str = "metrics-history";
 /// Identifies the file type.
 const MAGIC: &[u8; 8] = b"MNEMHIST";
 const FORMAT: u16 = 1;
-/// A larger file cannot be a valid history.
+/// The maximum file size. A larger file cannot be a valid history and is ignored.
 const BYTES_MAX: u64 = 64 << 20;
 
-/// Rows in their order: their times, and a value for each name.
+/// The rows of one resolution, in order. Each row has a timestamp and one value per series name.
 pub(super) type SavedRows = Vec<(u64, Vec<f32>)>;
 
 /// The saved values, by series name.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Saved {
     pub(super) names: Vec<String>,
-    /// For each step in milliseconds, its rows.
+    /// For each resolution, the sample interval in milliseconds and the rows.
     pub(super) tiers: Vec<(u64, SavedRows)>,
 }
 
@@ -69,7 +69,8 @@ fn encode(saved: &Saved) -> Vec<u8> {
     bytes
 }
 
-/// Counts always fit: names have at most 1,000 bytes, and the ring buffers bound the rest.
+/// Encodes a length or count as 4 bytes. It always fits: names have at most 1,000 bytes, and the ring buffers
+/// bound the other counts.
 fn length(count: usize) -> [u8; 4] {
     u32::try_from(count).unwrap_or(u32::MAX).to_le_bytes()
 }

@@ -28,7 +28,8 @@ impl Histogram {
         all
     }
 
-    /// `all` is the total count. Durations that are in no bucket are counted as longer.
+    /// Creates a histogram of `all` durations. Those not counted in `buckets` are taken to exceed the highest
+    /// bucket.
     pub(super) fn new(buckets: Vec<Bucket>, all: u64) -> Self {
         let counted: u64 = buckets.iter().map(|bucket| bucket.count).sum();
         Self { buckets, longer: all.saturating_sub(counted) }

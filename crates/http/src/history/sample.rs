@@ -27,7 +27,7 @@ pub(super) struct Removed {
     evicted: u64,
 }
 
-/// The commands of one family since the start.
+/// The latency statistics of one command family since the node started.
 #[derive(Clone, Debug)]
 pub(super) struct Family {
     pub(super) durations: Histogram,

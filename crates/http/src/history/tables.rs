@@ -11,7 +11,7 @@ use super::sample::TableSize;
 
 /// The number of tables with separate series.
 pub(super) const TABLES_MAX: usize = 32;
-/// Values of each table: its bytes and its rows.
+/// The number of values recorded per table: its size in bytes and its row count.
 pub(super) const OF_EACH: usize = 2;
 /// The name for all other tables together. It is not a valid table name.
 pub(super) const OTHER: &str = "(other)";
@@ -46,8 +46,8 @@ impl Slots {
         }
     }
 
-    /// The values of all slots. Calls `vacate` for each slot that is reassigned to another table. O(tables
-    /// log tables).
+    /// Assigns slots to the largest tables and returns the values of all slots. Calls `vacate` for each slot
+    /// that is reassigned to another table. O(n log n) for n tables.
     pub(super) fn values(&mut self, tables: &mut [TableSize], mut vacate: impl FnMut(usize)) -> Vec<f32> {
         tables.sort_unstable_by(|a, b| b.bytes.cmp(&a.bytes).then_with(|| a.name.cmp(&b.name)));
         let all = tables.iter().fold((0, 0), |(bytes, rows), table| (bytes + table.bytes, rows + table.rows));
@@ -86,7 +86,7 @@ impl Slots {
     }
 }
 
-/// The index range of a slot's values in a row, after `first` other values.
+/// The index range of a slot's values in a row. `first` is the index at which the per-table values begin.
 pub(super) fn range(first: usize, slot: usize) -> Range<usize> {
     let from = first + slot * OF_EACH;
     from..from + OF_EACH

@@ -166,8 +166,9 @@ impl Tiers {
     }
 }
 
-/// Downsamples into `coarse` the steps that the last row of `fine` completes: the row's own step if the row
-/// is at its end, and the previous row's step if that is a different one.
+/// Downsamples `fine` into `coarse` after a row was added to `fine`. Up to two coarse intervals are now
+/// complete: the previous row's interval, if the new row lies in a different one, and the new row's interval,
+/// if the row is exactly at its end. Returns whether `coarse` gained a row.
 fn thin(fine: &Tier, coarse: &mut Tier, is_highest: &dyn Fn(usize) -> bool) -> bool {
     let end_of = |time_ms: u64| time_ms.div_ceil(coarse.step_ms) * coarse.step_ms;
     let mut latest = fine.rows.iter().rev().map(|row| row.time_ms);
@@ -197,7 +198,7 @@ fn combine(rows: &[&Row], is_highest: &dyn Fn(usize) -> bool) -> Option<Box<[f32
         if is_highest(at) {
             return known.copied().fold(f32::NAN, f32::max);
         }
-        // Sum in `f64`, because sums of byte counts need more precision than their mean.
+        // Sum in `f64`, because a sum of large byte counts would lose precision in `f32`.
         let (sum, count) =
             known.fold((0.0, 0.0), |(sum, count), value| (sum + f64::from(*value), count + 1.0));
         (sum / count) as f32
@@ -217,7 +218,7 @@ mod tests {
         Row { time_ms, values: Box::new([value, value]) }
     }
 
-    /// The second value is downsampled by maximum.
+    /// Adds a minute's row. Its second column is downsampled by maximum instead of mean.
     fn push(tiers: &mut Tiers, time_ms: u64, value: f32) {
         tiers.push_minute(row(time_ms, value), &|at| at == 1);
     }

@@ -17,10 +17,10 @@ const LINES_MAX: usize = 1_000;
 /// The direction in which to read from a position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Direction {
-    /// Lines before it, the newest first.
+    /// The lines before the position, newest first.
     #[default]
     Older,
-    /// Lines from it on, the oldest first.
+    /// The lines at and after the position, oldest first.
     Newer,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct Filter {
     /// `None` starts at the newest or the oldest line, depending on the direction.
     pub(super) from: Option<Position>,
     pub(super) limit: usize,
-    /// The least severe level.
+    /// The minimum level of the lines to return.
     pub(super) level: String,
     /// A substring that the line or its target must contain, ignoring case.
     pub(super) text: String,

@@ -40,13 +40,14 @@ impl Source {
     }
 }
 
-/// A page of the list.
+/// Merges the nodes' replies into one page of log lines.
 pub(super) fn merge(query: &Query, replies: Vec<Reply>) -> Logs {
     let is_older = query.filter.direction == Direction::Older;
     let mut sources: Vec<Source> = replies.into_iter().map(|reply| source(query, reply)).collect();
     let mut lines = Vec::new();
     while lines.len() < query.filter.limit {
-        // This node's unsent lines might sort before the other nodes' lines.
+        // Stop if a node's reply is used up but the node has more lines. Those might sort before the
+        // remaining lines of the other nodes.
         if sources.iter().any(|source| source.lines.is_empty() && source.has_more) {
             break;
         }
@@ -66,7 +67,7 @@ pub(super) fn merge(query: &Query, replies: Vec<Reply>) -> Logs {
         lines.push(LogLine { node: source.node.clone(), time_ms, level, target, text });
     }
     if !is_older {
-        // All lines of these nodes have been examined.
+        // Where a node has no more matching lines, move its cursor to the end of its log.
         let done = sources.iter_mut().filter(|source| source.lines.is_empty() && !source.has_more);
         done.for_each(|source| source.next = source.end);
     }

@@ -9,11 +9,11 @@ pub struct DiscStatistics {
     pub directory: String,
     /// The size of the log on disk.
     pub log_bytes: u64,
-    /// Entries handed to the operating system.
+    /// Log entries written, whether or not they are synced yet.
     pub log_entries: u64,
-    /// Bytes handed to the operating system.
+    /// Log bytes written, whether or not they are synced yet.
     pub log_written_bytes: u64,
-    /// Bytes that are reserved or wait to be written.
+    /// Log bytes that are reserved or queued, but not yet written.
     pub waiting_bytes: u64,
     /// Syncs of the log.
     pub syncs: u64,

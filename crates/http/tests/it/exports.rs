@@ -31,7 +31,7 @@ fn an_export_that_breaks_off_does_not_look_complete() {
         let mut stream = site.connect();
         let head = format!("GET /api/v1/tables/t/export HTTP/{version}\r\nhost: localhost\r\n\r\n");
         stream.write_all(head.as_bytes()).unwrap();
-        // More than the head, so the first page has been read.
+        // Read more than the response headers, to be sure that the export has read its first page of rows.
         let mut begin = [0; 4096];
         stream.read_exact(&mut begin).unwrap();
         assert!(begin.starts_with(format!("HTTP/{version} 200").as_bytes()), "{version}");

@@ -12,7 +12,7 @@ use mnemon_term::{Record, Term};
 use crate::stand_in::{Answer, Site, StandIn};
 
 const MINUTE_MS: u64 = 60_000;
-/// The beginning of a quarter of an hour.
+/// A time that is aligned to a 15-minute boundary.
 const START_MS: u64 = 1_767_225_600_000;
 
 /// A node that starts at `at_ms` with its previously saved history.
@@ -60,7 +60,7 @@ fn counters_are_told_as_rates_and_one_that_begins_anew_as_a_gap() {
     let node = node(START_MS, None);
     pass_minute(&node, 600);
     pass_minute(&node, 60);
-    // CONFIG RESETSTAT
+    // Reset the counter, as `CONFIG RESETSTAT` does.
     node.commands.store(0, Relaxed);
     pass_minute(&node, 5);
     pass_minute(&node, 120);
@@ -87,7 +87,8 @@ fn a_restart_keeps_what_was_and_is_a_gap() {
     rates.extend([(7, Some(2.0)), (9, None), (10, Some(1.0))]);
     assert_eq!(told(&second, "commands", 30), rates);
 
-    // After a kill, the last complete file is intact and the partial draft is harmless.
+    // Simulate a kill during a write. The last complete file is intact, and the partial temporary file is
+    // ignored.
     std::fs::write(directory.join("metrics-history.draft"), "half of").expect("a file");
     let third = node(START_MS + 12 * MINUTE_MS, Some(&directory));
     assert_eq!(told(&third, "commands", 30).iter().filter(|(_, rate)| rate.is_some()).count(), 9);
@@ -141,7 +142,7 @@ fn the_largest_tables_are_told_by_name() {
 fn a_week_is_told_whole_from_bounded_memory() {
     let node = node(START_MS, None);
     for _ in 0..8 * 24 * 60 / 15 {
-        // One sample per quarter of an hour is enough to record it.
+        // One sample every 15 minutes is enough to fill the coarsest resolution.
         node.clock.advance(15 * MINUTE_MS);
         note(&node);
     }

@@ -80,7 +80,7 @@ fn what_changes_something_is_taken_only_as_json() {
             "{path}"
         );
     }
-    // The stand-in takes no backups and has no such table.
+    // The mock node has no backup directory and no table `t`.
     assert_eq!(ask("/api/v1/backups", "content-type: application/json\r\n"), 400);
     assert_eq!(ask("/api/v1/tables/t/import", "content-type: application/json\r\n"), 404);
     assert_eq!(ask("/api/v1/status", "content-type: application/json\r\n"), 405);
@@ -113,7 +113,7 @@ fn who_says_nothing_is_sent_away() {
     {
         let mut stream = site.connect();
         stream.write_all(said.as_bytes()).unwrap();
-        // This returns only because the server closes the connection. The client did not request that.
+        // The read returns only if the server closes the idle connection.
         let mut told = String::new();
         stream.read_to_string(&mut told).unwrap();
         assert_eq!(told.starts_with("HTTP/1.1 200"), said.ends_with("\r\n\r\n"), "{told}");
@@ -126,7 +126,7 @@ fn connections_are_bounded_and_their_places_come_back() {
     let asked = |stream: &mut std::net::TcpStream| {
         stream.write_all(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
         let mut answer = Vec::new();
-        // Its body is `ok`.
+        // Read until the response body, `ok`, has arrived.
         while !answer.ends_with(b"\r\n\r\nok") {
             let mut byte = [0];
             stream.read_exact(&mut byte).unwrap();
@@ -138,7 +138,7 @@ fn connections_are_bounded_and_their_places_come_back() {
     assert!(asked(&mut first));
     assert!(asked(&mut second));
     let mut told = String::new();
-    // The connection could be reset instead if the client had sent unread data, but it sent nothing.
+    // The client sends nothing, so closing the connection cannot cause a reset that discards the 503.
     site.connect().read_to_string(&mut told).unwrap();
     assert!(told.starts_with("HTTP/1.1 503"), "{told}");
     drop(first);

@@ -1,4 +1,4 @@
-//! The HTTP server over a stand-in of a node with real tables.
+//! Tests of the HTTP server against a mock node with real tables.
 
 #![allow(clippy::disallowed_methods, reason = "these tests do not run in the simulator")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]

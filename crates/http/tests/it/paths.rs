@@ -47,7 +47,7 @@ fn probes_say_what_is_wrong() {
 #[test]
 fn a_change_of_a_table_is_told_by_verbose_probes_and_by_the_table() {
     let (site, node) = site();
-    // While this is held, other changes are queued.
+    // While this bulk load is open, other changes to the table are queued.
     let held = site.runtime.block_on(node.catalog.bulk_load_in_place("users")).expect("a refill");
     let catalog = node.catalog.clone();
     let changing = site.runtime.spawn(async move { catalog.add_table_index("users", "id").await });
@@ -190,7 +190,7 @@ fn what_is_not_there_is_told_in_json() {
 #[test]
 fn a_restart_counts_from_the_first_millisecond_of_the_guide() {
     let (site, _) = Site::start(HttpConfig::default(), StandIn::new());
-    // The node has started at 998,500.
+    // The mock node started at 998,500 ms.
     for (since, next) in [(998_499, None), (998_501, Some("shop1"))] {
         let guide: mnemon_http::api::RollingRestart =
             read(&site.get(&format!("/api/v1/rolling-restart?since={since}")));

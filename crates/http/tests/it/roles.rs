@@ -169,7 +169,8 @@ fn a_page_from_elsewhere_changes_nothing_whatever_it_knows() {
         let login = "authorization: Bearer default\r\n";
         site.raw(&format!("POST /api/v1/leave HTTP/1.1\r\n{head}{login}origin: {origin}\r\n\r\n"))
     };
-    // The stand-in is in no cluster.
+    // A same-origin request passes the check, and then fails with 409 because the mock node is not in a
+    // cluster.
     assert_eq!(post(&format!("http://{}", site.addr)).status, 409);
     for origin in ["http://evil.example", "null", "http://127.0.0.1:1"] {
         let refused = post(origin);

@@ -96,7 +96,7 @@ fn both_addresses_are_free_after_a_shutdown_that_waits_for_no_handshake() {
     let identity = Identity::new("stop");
     let (site, _) = Site::start(identity.config(Some(([127, 0, 0, 1], 0).into())), StandIn::new());
     let secure = site.server.tls_addr().unwrap();
-    // It never begins its handshake.
+    // This client never starts its TLS handshake.
     let mut silent = TcpStream::connect(secure).unwrap();
     silent.set_read_timeout(Some(DEADLINE)).unwrap();
     assert!(identity.get(secure, "/livez").ends_with("ok"), "the one before has been accepted");
@@ -116,7 +116,7 @@ fn connections_that_shake_no_hands_take_places_and_give_them_back() {
     let silent = TcpStream::connect(site.addr).unwrap();
     let mut refused = TcpStream::connect(site.addr).unwrap();
     refused.set_read_timeout(Some(DEADLINE)).unwrap();
-    // Closed without a response, which would have to be encrypted.
+    // The server closes the connection without a 503, because sending one would require a TLS handshake.
     assert!(is_closed(&mut refused));
     drop(silent);
     let freed = (0..10_000).find(|_| {

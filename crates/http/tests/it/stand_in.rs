@@ -1,4 +1,5 @@
-//! A stand-in node with real tables and otherwise test-controlled values, and a client for its server.
+//! A mock node, which has real tables and returns test-controlled values otherwise, and an HTTP client for
+//! its server.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -1,4 +1,4 @@
-//! Series that split a total: commands by their family, refusals by their limit.
+//! Series that break down a total: commands by command family, and refusals by the limit that caused them.
 
 use super::{Measure, PER_SECOND, PERCENT, SECONDS, Series, series};
 
