@@ -38,8 +38,8 @@ impl Source {
 /// A response with a 2xx status.
 #[derive(Clone, Debug)]
 pub struct Answer {
-    /// The store key, if the response came from the cache. The request headers that identify a variant follow
-    /// a line break.
+    /// The URL, or the store key if the response came from the cache. A store key may have a suffix after a
+    /// line break or `#`.
     pub(crate) url: String,
     pub(crate) status: u16,
     pub(crate) headers: Headers,

@@ -25,7 +25,7 @@ pub(crate) struct AnswerIndex {
     pub(crate) kept_stale: Duration,
 }
 
-/// A cache entry with its decoded terms.
+/// A cache entry with its decoded metadata.
 #[derive(Clone)]
 pub(crate) struct Found {
     pub(crate) kept: Kept,
@@ -59,7 +59,7 @@ pub(crate) struct Fresh<'a> {
     pub(crate) asked_at: u64,
 }
 
-/// Serialises the terms and the policy as the two lines that [`lines`] reads.
+/// Serialises the metadata and the policy as the two JSON lines that [`lines`] splits.
 fn text(terms: &Terms, policy: Option<&CachePolicy>) -> serde_json::Result<Bytes> {
     let mut text = serde_json::to_vec(terms)?;
     text.push(b'\n');

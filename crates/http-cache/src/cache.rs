@@ -108,8 +108,9 @@ impl HttpCache {
         Box::pin(self.follow_redirects(url, headers, until, found)).await
     }
 
-    /// Whether a URL can be looked up as written, without parsing it. Credentials (`@`) must not be sent to the store, and a caller must
-    /// not reach an entry by naming its variant (line break) or the digest of its credentials (`#`).
+    /// Whether a URL can be used as a store key without parsing it. It must not contain `@`, which may
+    /// indicate credentials that the store must not see. Nor may it contain a line break or `#`, which would
+    /// let a caller forge the key of a variant or of another user's entry.
     fn may_be_key(&self, url: &str) -> bool {
         url.starts_with("http")
             && !url.bytes().any(|byte| matches!(byte, b'\n' | b'@' | b'#'))
@@ -117,7 +118,8 @@ impl HttpCache {
                 || parse(url).is_ok_and(|url| self.0.origins.check(&url).is_ok()))
     }
 
-    /// `found` is the result of looking up the URL as written, if that lookup was done.
+    /// Fetches a URL and follows its redirects. `found` is the result of the fast-path lookup, if there was
+    /// one.
     async fn follow_redirects(
         &self,
         url: &str,

@@ -1,4 +1,5 @@
-//! Invalidation channels, through which a cache follows changes in the database behind its origins.
+//! Invalidation channels: a Redis or Postgres server publishes messages that name the cache entries to
+//! invalidate.
 
 #[cfg(feature = "postgres")]
 mod postgres;

@@ -8,7 +8,7 @@ use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 /// Fields that are lists of directives.
 const DIRECTIVES: [&str; 2] = ["cache-control", "pragma"];
 
-/// Other lists that the cache interprets.
+/// Other list-valued fields that the cache interprets.
 const NAME_LISTS: [&str; 3] = ["cache-tag", "surrogate-key", "vary"];
 
 /// Fields that are not lists. If one is repeated, its first line is used (RFC 9111, section 4.2.1).
@@ -52,7 +52,7 @@ fn normalised(headers: &HeaderMap, field: &HeaderName) -> Option<HeaderValue> {
         bytes.iter_mut().filter(|byte| !byte.is_ascii()).for_each(|byte| *byte = b'?');
     }
     if DIRECTIVES.contains(&name) {
-        // The library also splits at commas inside quoted strings.
+        // Ignore quoting, because `http-cache-semantics` also splits at commas inside quoted strings.
         for directive in bytes.split_mut(|byte| *byte == b',') {
             directive.iter_mut().take_while(|byte| **byte != b'=').for_each(u8::make_ascii_lowercase);
         }

@@ -80,7 +80,7 @@ impl Grace {
 }
 
 /// Whether an entry can be served without revalidation for a request with these headers. This fast path
-/// agrees with the entry's policy.
+/// avoids decoding the entry's policy, and returns `true` only if the policy would also allow it.
 pub(crate) fn is_fresh(found: &Found, headers: &HeaderMap, now_ms: u64) -> bool {
     now_ms < found.kept.fresh_until_ms
         && !is_of_later(found, now_ms)
@@ -119,8 +119,8 @@ pub(crate) fn stale_head(policy: &CachePolicy, request: &Request, now: SystemTim
     }
 }
 
-/// Restores the lines of `Set-Cookie` in a head that the library built from `policy`. The library returns only the last line, and
-/// exposes the others only in its serialised form.
+/// Restores all `Set-Cookie` lines in a head that `http-cache-semantics` built from `policy`. That library
+/// returns only the last line, so the others are read from the serialised policy.
 fn with_all_cookies(mut head: Head, policy: &CachePolicy) -> Head {
     if head.headers.contains_key("set-cookie")
         && let Ok(stored) = serde_json::to_value(policy)
@@ -140,7 +140,8 @@ fn with_cache_control(request: &Request, directive: &'static str) -> Request {
     request
 }
 
-/// Adds the request's validators to a 304 that has none. Many origins omit them.
+/// If a 304 response has neither `ETag` nor `Last-Modified`, copies them from the request's conditional
+/// headers. Many origins omit them.
 pub(crate) fn name_unchanged(head: &mut Head, asked: &HeaderMap) {
     let is_named = head.headers.contains_key("etag") || head.headers.contains_key("last-modified");
     if head.status != http::StatusCode::NOT_MODIFIED || is_named {
@@ -168,11 +169,13 @@ pub(crate) fn renewed(
     (CachePolicy::new_options(request, &head, now, options), head, is_unchanged)
 }
 
-/// The stored head updated by `response`, or `None` unless that is a 304 which validates it.
+/// Returns the stored head updated with the fields of `response`, or `None` if `response` is not a 304 that
+/// validates the stored entry.
 fn updated_head(old: &CachePolicy, request: &Request, response: &Head, now: SystemTime) -> Option<Head> {
     let AfterResponse::NotModified(_, head) = old.after_response(request, response, now) else { return None };
     let mut head = with_all_cookies(head, old);
-    // The library ignores fields that the stored response lacks, such as a new `Cache-Control`.
+    // `http-cache-semantics` ignores fields that the stored response lacks, such as a new `Cache-Control`, so
+    // copy them here.
     let mut fields = response.headers.clone();
     for name in BODY_FIELDS {
         fields.remove(name);

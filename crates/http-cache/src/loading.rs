@@ -34,7 +34,8 @@ impl HttpCache {
             let Some(claim) = self.claim(&asked.key).await else {
                 return Ok(self.ask_origin(asked, stale, until).await?.0);
             };
-            // Needed even for an unshared store: another request may have completed since this caller's miss.
+            // Look in the store again, even if it is not shared: another request may have completed since
+            // this caller's cache miss.
             if let Some(answer) = self.answer_of_another(asked, stale.as_ref(), pause > LOOK_EVERY[0]).await {
                 if claim == Claim::Own {
                     self.release(&asked.key, true).await;
@@ -109,7 +110,7 @@ impl HttpCache {
             return (self.stale_for(&found) == Duration::ZERO).then_some(Err(failed));
         };
         let now_ms = self.0.time.now_ms();
-        // This may be a stale entry that the caller's earlier lookup failed to read.
+        // If the caller's earlier lookup failed, this may be an old, stale entry instead of a new response.
         if stale.is_none() && !has_waited && !is_fresh(&found, headers, now_ms) {
             return None;
         }
@@ -145,7 +146,7 @@ impl HttpCache {
         }
         let (policy, head, is_unchanged) = found;
         let is_good = head.status.is_success() || head.status.is_redirection();
-        // Nothing will overwrite the superseded entry, which could still be served as fresh or stale.
+        // The new response cannot be stored, so remove the old entry. Otherwise it could still be served.
         if let Some(kept) = kept.filter(|_| is_good && !policy.is_storable())
             && let Err(cause) = self.0.answer_index.store.remove(&kept.url).await
         {
@@ -157,7 +158,7 @@ impl HttpCache {
         };
         let age = policy.age(now);
         let is_for_others = stale_head(&policy, request, now).is_some();
-        // The policy treats the response as fresh if `Vary` lists `*` together with other names.
+        // `Vary: *` forbids reuse, but the policy misses the `*` if the header also lists other names.
         let fits_others = !varies_by_all(&head.headers);
         let fresh_for =
             if fits_others { policy.time_to_live(now).min(LONGEST_FRESH) } else { Duration::ZERO };

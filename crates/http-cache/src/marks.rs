@@ -1,5 +1,5 @@
-//! Tag marks (version tokens). A response is valid while the store still holds the marks that it was stored
-//! with.
+//! Invalidation by tag. Each tag has a mark: a random token in the store. A response records the marks of its
+//! tags, and is valid only while the store still holds those marks.
 //!
 //! Replacing a mark invalidates the responses that refer to it, so only one caller at a time may create a
 //! mark. A lock ensures this within a cache. Between caches a claim does, if the store supports claims.
@@ -20,8 +20,8 @@ const LOCKS: usize = 32;
 /// The retry interval for a claim that another cache holds.
 const RETRY_AFTER: Duration = Duration::from_millis(5);
 
-/// How long new responses receive the same mark for a tag. The mark lives for one more period, so it outlasts
-/// the storing of each response by at least this long.
+/// The period after which new responses get a new mark for a tag. A mark is retained for one further period,
+/// so it remains valid for at least this long after a response is stored.
 const MARK_PERIOD_MS: u64 = 4 * 24 * 3_600 * 1_000;
 
 /// The two keys of a tag's marks. Responses of the current period use one, and responses of the previous
@@ -51,7 +51,8 @@ impl Marks {
         if let Some(mark) = read(store, &key, now_ms).await? {
             return Ok((key, mark));
         }
-        // Waits are bounded. Continuing without the lock or the claim costs a few misses at worst.
+        // Both waits have a timeout. Continuing without the lock or the claim causes a few cache misses at
+        // worst.
         let lock = &self.locks[(self.hasher.hash_one(tag) % LOCKS as u64) as usize];
         let _locked = timeout(CLAIM_TIME, lock.lock()).await;
         if let Some(mark) = read(store, &key, now_ms).await? {
@@ -60,7 +61,7 @@ impl Marks {
         let is_claimed = timeout(CLAIM_TIME, claim(store, &key)).await.unwrap_or(false);
         let mark = read_or_make(store, &key, now_ms).await;
         if is_claimed {
-            // A claim that is not released expires.
+            // Ignore a failed release, because the claim expires anyway.
             drop(timeout(CLAIM_TIME, store.release(&key, true)).await);
         }
         Ok((key, mark?))

@@ -42,7 +42,8 @@ impl fmt::Debug for Policies {
     }
 }
 
-/// Splits the text into two JSON lines: the terms, and the policy (empty for a failure).
+/// Splits an entry's policy text into its two JSON lines: the metadata, and the RFC 9111 policy (empty for a
+/// cached failure).
 pub(crate) fn lines(text: &[u8]) -> Option<(&[u8], &[u8])> {
     let end = text.iter().position(|byte| *byte == b'\n')?;
     Some((&text[..end], &text[end + 1..]))

@@ -1,4 +1,4 @@
-//! The terms of a cached response: its age, the requests that it matches, and the tags that invalidate it.
+//! The metadata of a cached response: its age, the requests that it matches, and the tags that invalidate it.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -11,8 +11,8 @@ use crate::request::{distinguishing, is_of_cache};
 /// variants and tags may be wrong.
 pub(crate) const VERSION: u8 = 1;
 
-/// The first line of [`Kept::policy`](crate::Kept::policy), as JSON. This line alone decides a hit. Most
-/// responses have only the first two fields.
+/// The metadata of an entry, stored as JSON in the first line of [`Kept::policy`](crate::Kept::policy). A
+/// cache hit needs to decode only this line. Most responses have only the first two fields.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Terms {
     /// Entries of any other version than [`VERSION`] are treated as missing.
@@ -23,7 +23,8 @@ pub(crate) struct Terms {
     /// The age of the response on receipt, in milliseconds.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) age_ms: u64,
-    /// The headers of its request that `Vary` names, sorted, with their values. Secret values are digests.
+    /// The request headers named by the response's `Vary`, as sorted name-value pairs. Secret values are
+    /// replaced by digests.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) varies: Vec<(String, String)>,
     /// An ID that the variants of a URL share with the first variant. Removing the first variant invalidates

@@ -18,7 +18,7 @@ use crate::tls::tls;
 
 /// Parses a connection URL.
 pub(super) fn settings(url: &str) -> Result<Config, String> {
-    // The certificate is always verified, so these modes are equivalent.
+    // The certificate is always verified, so `verify-full` and `verify-ca` are equivalent to `require`.
     let url =
         url.replace("sslmode=verify-full", "sslmode=require").replace("sslmode=verify-ca", "sslmode=require");
     let mut settings: Config = url.parse().map_err(|cause| describe(&cause))?;

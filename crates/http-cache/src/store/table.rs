@@ -11,7 +11,7 @@ use crate::store::{AnswerStore, Kept, StoreFuture, StoreKind, failed};
 
 /// How long a response in a disk table may remain unsynced.
 const SYNC_EVERY: Durability = Durability::Interval(1_000);
-/// Enough for a dozen nodes.
+/// The number of partitions of a partitioned store. Enough to spread the data over a dozen nodes.
 const PARTITIONS: u32 = 64;
 
 /// Applies the storage and placement options of a store kind.
@@ -71,7 +71,7 @@ impl AnswerStore for Table<Kept> {
             };
             match in_place(object) {
                 Some(kept) => Ok(Some(kept)),
-                // The attributes are in a different order.
+                // The table's attributes are in a different order, so fall back to decoding by name.
                 None => Table::read(self, url).await.map_err(failed),
             }
         })

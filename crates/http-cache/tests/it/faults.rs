@@ -51,7 +51,7 @@ async fn hosts_that_may_not_be_asked_are_not_however_an_address_leads_there() {
     assert_eq!(private.get(&by_name).await.unwrap().body(), b"{}");
     let led = private.get(&by_name.replace("/fresh", "/elsewhere")).await.unwrap_err();
     assert!(matches!(&led, FetchError::Forbidden { url, .. } if url.contains("127.0.0.2")), "{led}");
-    // A response that another cache stored in the same table is forbidden too.
+    // A forbidden URL is refused even if another cache has stored its response in the same table.
     HttpCache::open(&node).await.unwrap().get(&origin.url("/fresh")).await.unwrap();
     assert!(matches!(private.get(&origin.url("/fresh")).await, Err(FetchError::Forbidden { .. })));
 }

@@ -17,7 +17,7 @@ pub(crate) struct Origin {
     pub(crate) most: Arc<AtomicUsize>,
     /// While set, the server responds with errors.
     pub(crate) is_down: Arc<AtomicBool>,
-    /// Releases the responses that are blocked on it.
+    /// Notifying this releases the responses that the server is holding back.
     pub(crate) go_on: Arc<Notify>,
 }
 
@@ -202,7 +202,7 @@ pub(crate) fn said<'r>(request: &'r str, header: &str) -> &'r str {
     value.unwrap_or("nothing")
 }
 
-/// 4 GiB of zeros in 4 MiB.
+/// A decompression bomb: 4 GiB of zeros compressed to 4 MiB.
 fn bomb() -> Vec<u8> {
     let mut packed = flate2::Compress::new(flate2::Compression::best(), false);
     let mut piece = Vec::with_capacity(1 << 16);

@@ -1,4 +1,4 @@
-//! Runs the same program on every kind of store.
+//! Runs the same tests against every kind of store.
 
 use std::path::PathBuf;
 
