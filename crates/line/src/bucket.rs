@@ -1,4 +1,4 @@
-//! The client-facing operations on a bucket, for either backing.
+//! The client-facing operations on a bucket, which is stored in either a process or a table.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::feed::{self, Feed};
 
 /// A handle to an existing bucket.
 pub(crate) enum Bucket {
-    /// A process.
+    /// A bucket stored in a process.
     Process(Agent<BucketState>),
     /// A local table and its key limit.
     Table(Arc<Table>, usize),
@@ -22,7 +22,7 @@ pub(crate) enum Bucket {
 pub(crate) enum BucketError {
     /// The bucket does not exist.
     NotFound,
-    /// Anything else.
+    /// Any other failure, with its description.
     Failed(String),
 }
 

@@ -49,7 +49,7 @@ pub(crate) struct Inner {
     pub(crate) registry: Registry<Bytes>,
     /// Buckets with a `Create` event but no `Exit` event yet.
     pub(crate) announced: Mutex<HashMap<Pid, Bytes>>,
-    /// The same for table-backed buckets.
+    /// Table-backed buckets with a `Create` event but no `Exit` event yet.
     pub(crate) announced_tables: Mutex<HashMap<Bytes, TableId>>,
     pub(crate) backing: Backing,
     /// The placement of table-backed buckets.

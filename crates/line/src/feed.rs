@@ -1,4 +1,4 @@
-//! The stream of one bucket's changes to a subscriber, for either backing.
+//! The stream of a bucket's changes to one subscriber.
 
 use mnemon_table::{Event, Subscription};
 use mnemon_term::RecordRef;

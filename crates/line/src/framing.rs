@@ -6,7 +6,7 @@
 /// The size of one socket read.
 const READ_BYTES: usize = 8 << 10;
 
-/// The buffer.
+/// A receive buffer that yields complete lines.
 #[derive(Debug)]
 pub(crate) struct Lines {
     bytes: Vec<u8>,

@@ -30,7 +30,7 @@ pub(crate) enum Word {
     Started(Bytes),
 }
 
-/// The server.
+/// The `GenServer` that creates and monitors buckets.
 pub(crate) struct Registrar {
     buckets: Buckets,
 }
@@ -204,7 +204,7 @@ fn watch_tables(catalog: &Catalog, me: &Context) -> mnemon_otp::Result<()> {
     let registrar = ServerRef::<Registrar>::of(me.system(), me.pid())?;
     let options = SpawnOptions::new().link().module("line::TableWatch");
     let body = move |_| async move {
-        // Until the catalog is gone.
+        // The loop ends when the catalog is dropped.
         while changes.changed().await.is_ok() {
             registrar.cast_within(Word::Tables, START_WITHIN).await?;
         }

@@ -12,7 +12,7 @@ use mnemon_otp::{ExitReason, Pid, System};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Longer than any wait in a passing test.
+/// A timeout that no wait in a passing test reaches.
 const LIMIT: Duration = Duration::from_secs(30);
 
 async fn server(change: impl FnOnce(&mut LineConfig)) -> (System, LineServer) {
