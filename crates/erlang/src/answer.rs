@@ -70,7 +70,7 @@ impl Answer {
         Self(encoded)
     }
 
-    /// Encodes the result of an application function, which may be nested more deeply than any decoded term.
+    /// Encodes the result of an application function. Unlike a decoded term, it may exceed the nesting limit.
     ///
     /// # Errors
     /// `TooDeep`, `TooLarge`.

@@ -29,7 +29,7 @@ use crate::{dialling, encoding};
 
 /// The maximum size of an incoming message.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
-/// Erlang's `net_ticktime` plus its margin.
+/// The read timeout: Erlang's default `net_ticktime` of 60 s, plus 25 %.
 const SILENCE: Duration = Duration::from_secs(75);
 const IDLE: Duration = Duration::from_secs(15);
 const WRITE_WITHIN: Duration = Duration::from_secs(60);
@@ -207,7 +207,7 @@ impl<F: FnMut(Encoded)> Inbox<F> {
                     return Err(io::Error::other(cause));
                 }
             }
-            // Monitors of this process fire when the connection closes.
+            // Other signals need no reply. Remote monitors of this process fire when the connection closes.
             _ => {}
         }
         Ok(())

@@ -7,7 +7,7 @@ use mnemon_table::schema::{Placement, SchemaBuilder, Storage};
 
 use crate::answer::ErrorReply;
 
-/// The options that were read so far.
+/// The storage and placement options parsed so far.
 #[derive(Debug, Default)]
 pub(crate) struct Copies {
     storage: Option<Storage>,
@@ -22,7 +22,7 @@ impl Copies {
         self.storage = Some(if is_mixed { Storage::Disc } else { storage });
     }
 
-    /// Adds nodes, given in the text form of a [`Placement`]. An empty list requests nothing, not even its storage type.
+    /// Adds nodes, given in the text form of a [`Placement`]. If the list is empty, `storage` is ignored too.
     ///
     /// # Errors
     /// `bad_schema` if the placement is invalid or cannot be combined with an earlier one.

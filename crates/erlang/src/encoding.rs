@@ -21,7 +21,8 @@ pub(crate) fn tuple(arity: usize, out: &mut Vec<u8>) {
     }
 }
 
-/// Writes a list header. The elements must follow, then [`end_of_list`], which alone encodes the empty list.
+/// Writes a list header. The caller then writes the elements and calls [`end_of_list`]. An empty list has no
+/// header.
 pub(crate) fn list(length: usize, out: &mut Vec<u8>) {
     if length > 0 {
         head(LIST, length, out);
@@ -52,7 +53,7 @@ pub(crate) fn atom(name: &str, out: &mut Vec<u8>) {
 /// Writes a term that is within Mnemon's nesting limit for decoded terms.
 pub(crate) fn term<'t>(term: impl Into<TermRef<'t>>, out: &mut Vec<u8>) {
     if encode_bare(term, out).is_err() {
-        // The value was built in code and is nested more deeply than a record allows.
+        // Only a term built in code can exceed the nesting limit. Encode it as `nil`.
         atom("nil", out);
     }
 }

@@ -5,7 +5,7 @@ use mnemon_etf::{Limits, Reader};
 use crate::encoding;
 use crate::signal::{self, Raw};
 
-/// The head of an improper list of one element and a tail, as `[alias | Ref]` is.
+/// The encoded header of an improper list with one element and a tail, such as `[alias | Ref]`.
 const PAIR: &[u8] = &[108, 0, 0, 0, 1];
 
 /// The kind of a request, and its sender if known.

@@ -77,7 +77,7 @@ impl Identity {
     /// # Errors
     /// `NoRandomness`.
     pub(crate) fn new(name: NodeName, cookie: Cookie) -> Result<Self, ErlangError> {
-        // Avoid small values, which legacy nodes use.
+        // Avoid small creation numbers, because older Erlang versions use those.
         let creation = random().map_err(|_| ErlangError::NoRandomness)? | 0x100;
         Ok(Self { name, cookie, creation })
     }
@@ -241,7 +241,7 @@ impl<'a> Fields<'a> {
         self.take(N)?.try_into().map_err(io::Error::other)
     }
 
-    /// A number of at most 8 bytes.
+    /// Reads a big-endian integer of `N` bytes, where `N` is at most 8.
     fn number<const N: usize>(&mut self) -> io::Result<u64> {
         Ok(self.array::<N>()?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }

@@ -35,16 +35,17 @@ pub(crate) enum Wanted {
     Call(Call),
 }
 
-/// `erpc:execute_call` and `execute_cast`, by which Erlang's `rpc` and `erpc` call functions.
+/// A remote function call. Erlang's `rpc` and `erpc` send it as a request to spawn `erpc:execute_call` or
+/// `erpc:execute_cast`.
 pub(crate) struct Call {
     pub(crate) module: Name,
     pub(crate) function: Name,
-    /// The process that it runs in.
+    /// The encoded pid allocated for this call.
     pub(crate) process: Vec<u8>,
     pub(crate) caller: Box<[u8]>,
     /// The reference that identifies the result to the caller, or `None` for a cast.
     pub(crate) result: Option<Box<[u8]>>,
-    /// The monitor of the caller.
+    /// The reference of the caller's monitor on `process`.
     pub(crate) monitor: Box<[u8]>,
 }
 
@@ -67,7 +68,7 @@ impl Job {
                 reader.clone().atom().or_else(|_| reader.tuple().and_then(|_| reader.atom()))
             }
         };
-        // A transaction's reads are nested inside its request.
+        // A transaction is also long if it contains a long read, such as `select`.
         self.bytes() > LONG
             || verb.is_ok_and(|verb| {
                 is_long(verb.as_str()) || verb.as_str().starts_with("transaction") && has_long(self.request())

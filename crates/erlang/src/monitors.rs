@@ -30,7 +30,8 @@ impl Monitored {
 }
 
 impl Monitors {
-    /// Adds a monitor on a name. Returns the signal to reply with if there is no such process.
+    /// Adds a monitor on a registered name. If the name does not exist or the monitor limit is reached,
+    /// returns a `DOWN` signal to send instead.
     pub(crate) fn add(
         &self,
         by: Raw<'_>,
@@ -38,7 +39,8 @@ impl Monitors {
         reference: Raw<'_>,
         is_there: impl FnOnce(&str) -> bool,
     ) -> Option<Vec<u8>> {
-        // Unnamed processes run one function and exit, and their caller already monitors them.
+        // A pid as target is treated as nonexistent. The only processes with pids run one function and exit,
+        // and their caller has monitored them since the spawn.
         let name = Reader::new(target, Limits::default()).atom().ok();
         let name = name.as_ref().map(|name| name.as_str()).unwrap_or_default();
         let monitored = Monitored { name: name.to_owned(), target: target.into(), by: by.into() };

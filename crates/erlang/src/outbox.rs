@@ -13,9 +13,10 @@ use tokio::time::timeout;
 
 /// The maximum number of queued frames.
 const QUEUE: usize = 1_024;
-/// The byte budget for queued frames that are not short. A larger frame takes the whole budget.
+/// The total byte budget for queued frames longer than `SHORT`. A frame that exceeds the budget takes all of
+/// it.
 const QUEUE_BYTES: u32 = 32 << 20;
-/// Frames up to this length are short.
+/// Frames up to this length do not count against the byte budget.
 const SHORT: usize = 64 << 10;
 /// Frames shorter than this are batched into one write.
 const TOGETHER: usize = 16 << 10;
@@ -29,7 +30,7 @@ pub(crate) struct Outbox {
     room: Arc<Semaphore>,
 }
 
-/// A frame with the capacity that it holds until it is written.
+/// A queued frame, with the share of the byte budget that it holds until it is written.
 pub(crate) type Waiting = (Vec<u8>, Option<OwnedSemaphorePermit>);
 
 /// The receiving side of the queue.

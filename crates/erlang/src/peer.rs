@@ -116,7 +116,8 @@ impl Peer {
         std::future::pending().await
     }
 
-    /// If `oversized` is set, it is the full length of the message and `frame` is only its start.
+    /// Handles one incoming message. If `oversized` is set, it is the full length of the message and `frame`
+    /// is only its start.
     async fn take(&self, frame: &[u8], oversized: Option<usize>) -> io::Result<()> {
         let signal = signal::read(frame, self.service.limits);
         match signal.map_err(|cause| io::Error::new(io::ErrorKind::InvalidData, cause))? {
@@ -138,7 +139,8 @@ impl Peer {
                 self.answer(refused).await;
             }
             Signal::Demonitor { reference } => self.monitors.remove(reference),
-            // Registered names have no process to link to, and all other processes have exited.
+            // Links are not supported. A registered name has no real process, and the process of a function
+            // call exits as soon as it returns, so reply with `noproc`.
             Signal::Link { from, to } => self.answer(Some(signal::exit(to, from, "noproc"))).await,
             Signal::Unlink { id, from, to } => self.answer(Some(signal::unlinked(id, to, from))).await,
             Signal::Spawn { id, from, module, function, arguments } => {
@@ -158,7 +160,7 @@ impl Peer {
                     None => self.answer(Some(signal::spawned(id, from, Err("notsup")))).await,
                 }
             }
-            // The processes of this node that had a pid have already exited.
+            // Signals addressed to a pid are dropped, because no process of this node has a mailbox.
             Signal::Deliver { .. } | Signal::Exited { .. } | Signal::Other => {
                 tracing::debug!("an Erlang node sent an unsupported signal")
             }
@@ -184,7 +186,8 @@ impl Peer {
         let result = if has_result { Some(reader.skip().ok()?.into()) } else { None };
         let (module, function) = (reader.atom().ok()?, reader.atom().ok()?);
         let begin = head.len() + reader.offset();
-        // An oversized message is truncated.
+        // The arguments of an oversized message are truncated and cannot be skipped, so use all remaining
+        // bytes.
         let end = reader.skip().map_or(arguments.len(), |given| begin + given.len());
         let (process, caller, monitor) = (self.service.new_process(), from.into(), id.into());
         Some((Call { module, function, process, caller, result, monitor }, begin..end))
@@ -287,8 +290,8 @@ mod tests {
 
     #[tokio::test]
     async fn each_signal_is_answered_as_it_wants() {
-        // A tick, the exits of a link and of a call, the spawn reply, two replies, and the unlink
-        // acknowledgement.
+        // The expected signals: a tick, the exit for the link, the `DOWN` for the call, the spawn reply, two
+        // replies, and the unlink acknowledgement.
         let expected = [None, Some(3), Some(21), Some(31), Some(33), Some(33), Some(36)];
         let (mut theirs, ours) = tokio::io::duplex(1 << 20);
         let (_open, replaced) = oneshot::channel();

@@ -31,7 +31,8 @@ impl Read {
             ("read", [key]) => Self::Key(schema.spell(0, key.clone())),
             ("index_read", [attribute, value]) => {
                 let attribute = text_of(attribute, "an attribute")?;
-                // An unknown attribute is refused by the read itself.
+                // For an unknown attribute, use a position that does not exist. Running the read reports the
+                // error.
                 let place = schema.place_of(&attribute).unwrap_or(u16::MAX);
                 Self::Index { attribute, value: schema.spell(place, value.clone()) }
             }
@@ -100,7 +101,7 @@ pub(crate) fn token(objects: &[Object]) -> Vec<u8> {
     [&(objects.len() as u64).to_be_bytes()[..], &sum.to_be_bytes()].concat()
 }
 
-/// A name, which may be an atom or a binary.
+/// Converts an atom or a binary to a name. `what` says in the error message what the name is for.
 pub(crate) fn text_of(term: &Term, what: &str) -> Result<String, ErrorReply> {
     match term {
         Term::Atom(name) => Ok(name.as_str().to_owned()),

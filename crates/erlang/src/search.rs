@@ -104,8 +104,8 @@ impl Search {
         Ok(Self { query: Query::new(condition)?, clauses, limit })
     }
 
-    /// The pattern, if the table should match it directly. The query would return many records that do not
-    /// match.
+    /// Returns the pattern if the search has one clause without guards that the query can only approximate.
+    /// Matching that pattern directly avoids fetching many records that do not match.
     fn lone_pattern(&self) -> Option<&Pattern> {
         match &*self.clauses {
             [clause] if !clause.is_exact() && clause.guard == Condition::all() => Some(&clause.head),
@@ -114,7 +114,8 @@ impl Search {
     }
 
     fn query(&self) -> Query {
-        // The query ignores arity, so a head of the wrong arity would use up the limit on records that it does not match.
+        // Apply the limit in the query only if every record it returns is a match. The query ignores arity,
+        // so this also requires all clause heads to have the same arity.
         let arity = |clause: &Clause| clause.head.slots().len();
         let is_exact = self.clauses.iter().all(Clause::is_exact)
             && self.clauses.windows(2).all(|pair| arity(&pair[0]) == arity(&pair[1]));

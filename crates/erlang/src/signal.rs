@@ -139,12 +139,12 @@ pub(crate) fn send_to_alias(from: Raw<'_>, alias: Raw<'_>, message: &[&[u8]]) ->
     encoding::frame(&[&small(number::ALIAS_SEND), from, alias], Some(message))
 }
 
-/// Sends the exit reason of a process to a process that monitors it.
+/// Builds the signal that reports a process's exit reason to a process that monitors it.
 pub(crate) fn down(process: Raw<'_>, to: Raw<'_>, reference: Raw<'_>, reason: Raw<'_>) -> Vec<u8> {
     encoding::frame(&[&small(number::MONITOR_P_EXIT), process, to, reference, reason], None)
 }
 
-/// Sends the exit reason of a process to a linked process.
+/// Builds the signal that reports a process's exit reason to a linked process.
 pub(crate) fn exit(process: Raw<'_>, to: Raw<'_>, reason: &str) -> Vec<u8> {
     encoding::frame(&[&small(number::EXIT), process, to, &atom(reason)], None)
 }

@@ -14,10 +14,10 @@ use crate::rights::Rights;
 use crate::write::Write;
 use crate::{schema, transaction};
 
-/// The requests to one table.
+/// The names of the per-table requests, for error messages.
 const OF_A_TABLE: &str = "read, write, insert_new, delete, delete_object, match_object, select, index_read, update_counter, first, last, next, prev, \
                           all_keys, clear_table, table_info";
-/// The requests that concern no single table.
+/// The names of the requests that are not sent to a table, for error messages.
 const OF_ALL: &str = "tables, create_table, delete_table, add_table_index, del_table_index, wait_for_tables, transaction, transaction_read";
 
 /// Requests that examine many records.
@@ -51,14 +51,15 @@ pub(crate) fn is_long(verb: &str) -> bool {
     LONG.contains(&verb.strip_prefix("dirty_").unwrap_or(verb))
 }
 
-/// Whether the name of a long request occurs anywhere in these encoded requests. A value can cause a false
-/// positive, which only gives the requests more resources than they need.
+/// Whether the name of a long request occurs anywhere in these encoded requests. A value that contains such a
+/// name causes a harmless false positive: the requests run on a separate thread.
 pub(crate) fn has_long(requests: &[u8]) -> bool {
     LONG.iter().any(|verb| requests.windows(verb.len()).any(|part| part == verb.as_bytes()))
 }
 
 impl Tables {
-    /// Whether a process of this name exists. Always `true` for a table that the caller has no access to.
+    /// Whether the table exists, so that its name counts as a registered process. Always `true` if the caller
+    /// has no access to the table, to avoid revealing whether it exists.
     pub(crate) fn is_there(&self, table: &str) -> bool {
         !self.may_know(table) || !matches!(self.catalog.table_anywhere(table), Err(TableError::NoTable(_)))
     }
@@ -182,7 +183,8 @@ impl Tables {
         match verb {
             "write" | "insert_new" | "delete" | "delete_object" | "update_counter" => {
                 let table = self.writable(name, verb)?;
-                // Taken before the write is prepared, so that it forwards the write if the table moves in between.
+                // Get the table version before parsing the write. If the table moves in between, that version
+                // forwards the write to the table's new location.
                 let version: &TableVersion = &table;
                 if let Some(write) = self.write(&table, verb, args)? {
                     return Ok(Answer::from(write.run(version).await?).into());

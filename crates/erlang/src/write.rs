@@ -93,7 +93,7 @@ impl Write {
         }))
     }
 
-    /// Whether it may make the table larger.
+    /// Whether this write may make the table larger.
     pub(crate) fn needs_memory(&self) -> bool {
         !matches!(self, Self::Delete(_) | Self::DeleteObject(_))
     }

@@ -19,7 +19,7 @@ impl Variables {
         Self(places.collect())
     }
 
-    /// A guard as a condition on records.
+    /// Compiles a guard to a condition on records.
     pub(super) fn condition(&self, guard: &Term) -> Result<Condition, ErrorReply> {
         let refused = || {
             let text = format!(
@@ -48,7 +48,7 @@ impl Variables {
         }
     }
 
-    /// The attribute of a variable; `None` for a value.
+    /// Returns the attribute position that a variable is bound to, or `None` if the term is not a variable.
     fn place(&self, term: &Term) -> Result<Option<u16>, ErrorReply> {
         let Some(variable) = variable(term)? else { return Ok(None) };
         let known = self.0.iter().find(|(known, _)| *known == variable).map(|(_, place)| *place);

@@ -110,7 +110,7 @@ async fn who_monitors_a_table_hears_when_it_is_dropped() {
         .await;
 }
 
-/// The idle period spans several of the Erlang node's ticks and of the server's read timeouts.
+/// The connection stays idle for several tick intervals, which is longer than the server's read timeout.
 #[tokio::test]
 async fn a_connection_without_requests_stays_open() {
     let short = |config| ErlangConfig { tick_time: Duration::from_secs(4), ..config };

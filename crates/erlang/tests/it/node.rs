@@ -10,7 +10,7 @@ use mnemon_otp::{Supervisor, System};
 use mnemon_store::SystemClock;
 use mnemon_table::Catalog;
 
-/// Longer than any successful wait.
+/// A timeout that no wait in a passing test reaches.
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Prepended to every script. `Node` is the server, and `Call` calls one of its registered names.

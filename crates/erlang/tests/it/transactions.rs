@@ -45,7 +45,7 @@ async fn a_transaction_sees_its_own_writes_and_nobody_else_does() {
         .await;
 }
 
-/// Erlang runs the compiled module without Elixir.
+/// Uses the Elixir client, which is compiled first and then runs in a plain Erlang node.
 #[tokio::test]
 async fn transfers_of_many_processes_lose_nothing() {
     let (Some(server), Some(client)) = (Server::start().await, compiled_client()) else { return };
