@@ -34,7 +34,7 @@ pub struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
     limits: Limits,
-    /// The remaining budget of terms.
+    /// How many more terms may be decoded before the limit is reached.
     terms: usize,
 }
 
