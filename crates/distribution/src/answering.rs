@@ -14,7 +14,7 @@ use crate::functions::{Work, run};
 use crate::network::BoxFuture;
 use crate::wire::{Message, RemoteError, Reply, Request, open, seal};
 
-/// The timeout for a function whose caller does not wait for it.
+/// The timeout for a cast, that is, a function call whose caller does not wait for the result.
 const CAST_LIMIT: Duration = Duration::from_secs(24 * 3_600);
 
 impl Cluster {

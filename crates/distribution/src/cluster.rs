@@ -31,7 +31,7 @@ pub(crate) struct Inner {
     pub(crate) servers: RwLock<BTreeMap<String, Arc<dyn Exposed>>>,
     /// The other nodes.
     pub(crate) others: watch::Sender<Nodes>,
-    /// The cluster-wide table of global names. `held` has the names that this node holds.
+    /// The cluster-wide table of global names. The `held` field lists the names that this node holds.
     pub(crate) names: Arc<dyn GlobalNames>,
     pub(crate) held: Mutex<Held>,
     pub(crate) groups: Groups,
@@ -43,7 +43,7 @@ pub(crate) struct Inner {
 pub struct NodeStatus {
     /// Its name.
     pub name: String,
-    /// The reason that the node is unreachable, or `None` if it is up.
+    /// The reason why the node is unreachable, or `None` if it is up.
     pub down: Option<DownReason>,
     /// Whether this is the local node.
     pub is_this: bool,

@@ -80,7 +80,7 @@ pub enum Error {
     /// No quorum is reachable to agree on a global name. Nothing was done.
     #[error("global names are currently unavailable: {0}")]
     NoQuorum(String),
-    /// The two programs disagree about a type.
+    /// A value cannot be decoded, because the two nodes use different types for it.
     #[error("cannot decode {what}: {cause}; check that both nodes run the same version of the program")]
     Mismatch {
         /// A description of the value.

@@ -85,7 +85,7 @@ pub(crate) fn note(nodes: &mut Nodes, mut now: BTreeMap<String, Option<DownReaso
             leaving_after: None,
         });
         if !is_new && seen.down.is_some() == down.is_some() {
-            // A more precise down reason is not an event.
+            // The node was already up or already down. A changed down reason alone produces no event.
             seen.down = down;
             continue;
         }

@@ -221,7 +221,8 @@ where
             };
             match answer {
                 Err(cause) if cause.is_retryable() && Instant::now() + ASK_AGAIN < until => {
-                    // Also poll, because the start of the server does not change the name table.
+                    // Retry after a short delay even if the name table is unchanged: a name is claimed before
+                    // its server starts, and the start itself sends no notification.
                     drop(timeout(ASK_AGAIN, changed).await);
                 }
                 done => return done,

@@ -70,9 +70,9 @@ impl Change<'_> {
 #[derive(Debug, Default)]
 struct Said {
     members: Members,
-    /// The last change included in `members`.
+    /// The sequence number of the last change applied to `members`.
     known: ChangeNumber,
-    /// The latest change announced.
+    /// The sequence number of the latest change that the node has announced.
     last: ChangeNumber,
     is_asked: bool,
 }
@@ -85,7 +85,7 @@ pub(crate) struct ChangeNumber {
     changes: u64,
 }
 
-/// The groups as one node knows them.
+/// This node's view of all process groups: its own members, and those announced by other nodes.
 pub(crate) struct Groups {
     own: Mutex<Own>,
     others: Mutex<BTreeMap<String, Said>>,
@@ -220,7 +220,7 @@ impl Cluster {
     fn tell_others(&self, message: &Message<'_>) {
         for node in self.nodes().iter().filter(|node| !node.is_this && node.down.is_none()) {
             if let Err(error) = self.tell(&node.name, message) {
-                // The node detects the gap from the next sequence number.
+                // The other node detects the missed update from the next sequence number that it receives.
                 tracing::debug!(node = node.name, %error, "cannot send a process group update");
             }
         }

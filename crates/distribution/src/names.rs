@@ -20,7 +20,8 @@ use crate::network::BoxFuture;
 
 /// The interval at which a node that holds names renews its lease.
 const CONFIRM_EVERY: Duration = Duration::from_millis(500);
-/// How often a node that holds names checks its lease, and so how soon it stops their servers after a suspend.
+/// How often a node that holds names checks its lease. This bounds the delay between resuming from a machine
+/// suspend and stopping the servers whose lease has expired.
 const CHECK_LEASE_EVERY: Duration = Duration::from_millis(100);
 /// How long a server that has lost its name may take to exit before it is killed.
 const END_WITHIN: Duration = Duration::from_secs(1);
@@ -63,7 +64,8 @@ pub trait GlobalNames: Send + Sync {
     /// How long a claim stays valid after the start of the last successful `confirm`.
     fn lease(&self) -> Duration;
 
-    /// The reading of the monotonic clock that the lease is measured with. It must include time in which the machine was suspended.
+    /// The current time on the monotonic clock that measures the lease. The clock must keep counting while
+    /// the machine is suspended.
     fn now(&self) -> Duration;
 }
 
@@ -133,11 +135,12 @@ impl GlobalNames for OwnNames {
 /// The names that this node holds.
 pub(crate) struct Held {
     names: BTreeMap<String, (u64, Option<Pid>)>,
-    /// When the last request that a quorum confirmed was sent, by [`GlobalNames::now`].
+    /// The start time of the last lease renewal that a quorum confirmed, as read from [`GlobalNames::now`].
     confirmed: Duration,
     /// The number of claims in progress.
     taking: usize,
-    /// A claim or release has an unknown outcome, so the cluster may list more names for this node.
+    /// Set if a claim or release has an unknown outcome. The cluster-wide table may then assign names to this
+    /// node that are missing from `names`.
     may_have_more: bool,
 }
 
@@ -296,7 +299,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until this node holds names whose lease has expired. It polls the lease clock, because tokio's timers stop during a suspend.
+    /// Waits until this node holds names whose lease has expired. Polls the lease clock, because tokio's
+    /// timers stop while the machine is suspended.
     async fn lease_expired(&self) {
         loop {
             let confirmed = {

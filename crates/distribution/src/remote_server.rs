@@ -17,7 +17,7 @@ use crate::deadline::{self, millis};
 use crate::error::Error;
 use crate::wire::{Message, RemoteError, Reply, Request, encode};
 
-/// The timeout of one watch request. A longer watch sends the request again.
+/// The timeout of one watch request. The request is sent again if the server is still running by then.
 const WATCH_LIMIT: Duration = Duration::from_secs(30 * 24 * 3_600);
 
 /// A handle to a named server on a node, like Erlang's `{Name, Node}`. Clones refer to the same server.

@@ -1,4 +1,4 @@
-//! Functions by name.
+//! Tests of calling registered functions on other nodes.
 
 use std::time::Duration;
 

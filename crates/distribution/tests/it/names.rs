@@ -37,7 +37,7 @@ fn start(node: &Cluster) -> Start<Where> {
     Start::new(Some(node.name().to_owned()))
 }
 
-/// A supervisor whose child runs on one of the nodes.
+/// Starts a supervisor with the singleton server as its child. Only one node runs the server at a time.
 async fn stand_by(node: &Cluster) -> Supervisor {
     let this = node.clone();
     let child = node.global_child("where", move || start(&this));

@@ -17,7 +17,7 @@ pub(crate) struct Net {
     /// The global names that the connected nodes agree on.
     names: watch::Sender<Names>,
     started: Instant,
-    /// Time that the lease clock has counted and tokio's clock has not.
+    /// Simulated suspend time, which is added to the lease clock but not to tokio's clock.
     pub(crate) suspended: Mutex<Duration>,
 }
 
