@@ -44,7 +44,8 @@ fn take(bytes: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
     (found == tag).then_some(value)
 }
 
-/// Certificate { body { version?, number, algorithm, issuer, validity { begin, end }, … }, … }
+/// Extracts the validity period, in seconds since the Unix epoch, from a DER-encoded X.509 certificate. The
+/// layout is `Certificate { body { version?, serial, algorithm, issuer, validity { begin, end }, … }, … }`.
 fn validity(certificate: &[u8]) -> Option<Range<u64>> {
     const INTEGER: u8 = 2;
     let (certificate, _) = take(certificate, SEQUENCE)?;
@@ -63,7 +64,8 @@ fn validity(certificate: &[u8]) -> Option<Range<u64>> {
     Some(seconds(begin).unwrap_or(0)..seconds(time(end)?.0)?)
 }
 
-/// `YYMMDDHHMMSSZ`, whose years are 1950 to 2049, or `YYYYMMDDHHMMSSZ`.
+/// Parses a certificate time into seconds since the Unix epoch. The format is `YYMMDDHHMMSSZ` (years 1950 to
+/// 2049) or `YYYYMMDDHHMMSSZ`.
 fn seconds(text: &str) -> Option<u64> {
     let digits = text.strip_suffix('Z').filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()))?;
     let (year, rest) = digits.split_at_checked(digits.len().checked_sub(10)?)?;
