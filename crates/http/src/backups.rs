@@ -148,7 +148,7 @@ pub(crate) async fn export_table(
         let end = match export(&moment, &moment.tables()[place], options, &mut out, &Progress::default()) {
             Ok(_) => Ok(None),
             Err(cause) => {
-                tracing::warn!(table = name, %cause, "an export ended early");
+                tracing::warn!(table = name, %cause, "a table export failed before it was complete");
                 Err(io::Error::other(cause.to_string()))
             }
         };
@@ -180,7 +180,7 @@ pub(crate) async fn import_table(
     };
     if !shared.node.admits_import(body.len()) {
         let message = format!(
-            "out of memory for more records of {name}: the node has reached --max-memory or --memory-reserve; delete data or add memory"
+            "cannot import into table {name}: the node has reached --max-memory or --memory-reserve; delete data or add memory"
         );
         return fail(StatusCode::INSUFFICIENT_STORAGE, "OOM", message);
     }
@@ -199,8 +199,7 @@ fn options_of(query: &str) -> Result<TextOptions, BackupError> {
             Some(("format", format)) => options.format = format.parse()?,
             None if word == "expiry" => options.expiry = true,
             _ => {
-                let cause =
-                    "expected format=jsonl or format=csv, and optionally expiry to include expiry times";
+                let cause = "unknown query parameter; an export accepts format=jsonl, format=csv and expiry";
                 return Err(BackupError::Unsupported(cause.to_owned()));
             }
         }

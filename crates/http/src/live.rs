@@ -44,7 +44,7 @@ pub(crate) async fn follow(
 ) -> Response {
     let Some(paths) = read(&query.unwrap_or_default()) else {
         let message = format!(
-            "specify 1 to {PATHS_MAX} JSON endpoints, each with path=, percent-encoded and relative to /api/v1/"
+            "the query needs 1 to {PATHS_MAX} path= parameters, each a percent-encoded JSON endpoint relative to /api/v1/, for example path=status"
         );
         return Refused { status: StatusCode::BAD_REQUEST, error: "BADQUERY", message: message.into() }
             .into_response();

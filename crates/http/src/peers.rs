@@ -144,10 +144,10 @@ pub(crate) async fn ask_all(
                 Ok(Ok(text)) => Ok(text),
                 // Older versions support fewer queries.
                 Ok(Err(failure)) if failure.error == "BADQUERY" => {
-                    Err("its version does not support this request; upgrade it".to_owned())
+                    Err("the node's version does not support this request; upgrade the node".to_owned())
                 }
                 Ok(Err(failure)) => Err(failure.message),
-                Err(_) => Err(format!("it did not reply within {} s", ANSWER_WITHIN.as_secs())),
+                Err(_) => Err(format!("the node did not reply within {} s", ANSWER_WITHIN.as_secs())),
             };
             Asked { node: name, now_ms: node.catalog().now_ms(), answer }
         });
@@ -182,7 +182,9 @@ pub(crate) fn explain(name: &str, failure: Failure) -> Failure {
     if failure.error != "BADQUERY" {
         return failure;
     }
-    let message = format!("{name} runs an older version; connect to it with `mnemon ctl`, or upgrade it");
+    let message = format!(
+        "node {name} runs an older version that cannot accept this request from another node; run `mnemon ctl` against it directly, or upgrade it"
+    );
     Failure { error: "UNSUPPORTED".to_owned(), message }
 }
 

@@ -112,7 +112,7 @@ pub(crate) fn answer_top(node: &dyn MonitoredNode, query: &str) -> Result<String
         "mailbox" => |of| of.mailbox,
         "handled" => |of| of.handled,
         "memory" => |of| of.memory as u64,
-        _ => return Err(failure("BADQUERY", "expected sort=busy, mailbox, handled or memory".to_owned())),
+        _ => return Err(failure("BADQUERY", "sort= must be busy, mailbox, handled or memory".to_owned())),
     };
     let limit = limit_of(&rest.join("&"))?;
     let system = system(node)?;
@@ -169,7 +169,9 @@ pub(crate) async fn answer_end(node: &dyn MonitoredNode, pid: &str) -> Result<St
     let ended = system.watch(info.pid);
     system.exit(info.pid, ExitReason::Kill);
     if tokio::time::timeout_at(until, ended).await.is_err() {
-        let message = format!("{pid} is busy and will exit when it next yields");
+        let message = format!(
+            "process {pid} was sent a kill signal but is still running; it will exit when it next yields"
+        );
         return Err(failure("BUSY", message));
     }
     let is_successor =

@@ -52,7 +52,8 @@ pub(crate) async fn restart(State(shared): State<Shared>, Path(name): Path<Strin
     };
     let risks = risks(&plan.nodes, &shared.node.placement(), lag(&shared), &name);
     if !wanted.anyway && !risks.is_empty() {
-        let message = format!("{}; send \"anyway\": true to proceed regardless", risks.join("; "));
+        let message =
+            format!("{}; to restart regardless, send \"anyway\": true in the request body", risks.join("; "));
         return json(StatusCode::CONFLICT, &Failure { error: "NOTSAFE".to_owned(), message });
     }
     json(StatusCode::OK, node)
@@ -161,7 +162,7 @@ fn risks(nodes: &[NodeToRestart], groups: &[Group], lag: u64, name: &str) -> Vec
         ));
     }
     if lag > LAG_MAX {
-        risks.push(format!("copies are {lag} entries behind; wait until they have caught up"));
+        risks.push(format!("replicas are {lag} log entries behind; wait until they have caught up"));
     }
     risks
 }

@@ -194,7 +194,7 @@ const BAD_PAGE: Refused = Refused {
     status: StatusCode::BAD_REQUEST,
     error: "BADQUERY",
     message: Cow::Borrowed(
-        "unknown or invalid query parameter; expected limit=1…10000, and after= with the `next` value \
+        "unknown or invalid query parameter; limit= must be 1 to 10000, and after= must be the `next` value \
          of the previous response",
     ),
 };

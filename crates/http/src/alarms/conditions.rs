@@ -14,7 +14,9 @@ pub(super) fn conditions(node: &dyn MonitoredNode) -> Vec<Alarm> {
 fn write_locked(table: String) -> Alarm {
     Alarm {
         name: "write_locked".to_owned(),
-        text: format!("{table} rejects writes because a transform, a move or a restore has not finished"),
+        text: format!(
+            "table {table} rejects writes because a transform, a move or a restore has not finished"
+        ),
         subject: table,
         cure:
             "If a change or a restore is still running, wait for it; `mnemon ctl changes` shows the progress \

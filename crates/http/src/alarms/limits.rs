@@ -130,7 +130,7 @@ impl FromStr for AlarmLimit {
         });
         if is_mixed {
             return Err(format!(
-                "{text}: the critical threshold would be reached before the warning threshold"
+                "invalid alarm limit {text}: the critical threshold would be reached before the warning threshold"
             ));
         }
         Ok(Self { name, warning, critical })

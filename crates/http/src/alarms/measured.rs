@@ -256,11 +256,11 @@ fn levels(node: &dyn MonitoredNode, limits: &AlarmLimits) -> Vec<Reading> {
         "many_processes",
         load.processes as f64,
         text,
-        "Run mnemon ctl tree to see what starts them and whether they exit.",
+        "Run mnemon ctl tree to see what starts the processes and whether they exit.",
     );
     if let Some(lag) = load.replication_lag {
         let text =
-            format!("a node is {lag} entries behind the cluster's log, so its reads are delayed or stale");
+            format!("a node is {lag} log entries behind in replication, so its reads are delayed or stale");
         read("replication", lag as f64, text, "Find the slow node and check its disk, CPU and network.");
     }
     if let Some(age_ms) = node.backups().and_then(|backups| backups.newest_age_ms()) {
@@ -286,7 +286,7 @@ fn log_length(bytes: u64) -> Reading {
         subject: String::new(),
         value,
         text: format!(
-            "the log has grown to {value:.0} MiB; it uses disk space and must be replayed after a crash"
+            "the write-ahead log has grown to {value:.0} MiB; it uses disk space and must be replayed after a crash"
         ),
         cure: "Check the Logs page for failed checkpoints. Restore or drop damaged tables, which prevent log truncation.",
         limit: None,
@@ -332,7 +332,7 @@ fn queue(node: &dyn MonitoredNode, load: Load, limits: &AlarmLimits) -> Option<R
     }
     let (waiting, subject) = longest?;
     let text = format!("{waiting} messages are queued for the process {subject}, which cannot keep up");
-    let cure = "Inspect it with mnemon ctl tree. Make its callers wait for replies, or spread the work over several processes.";
+    let cure = "Inspect the process with mnemon ctl tree. Make its callers wait for replies, or spread the work over several processes.";
     Some(Reading { name: "queue", subject, value: waiting as f64, text, cure, limit: None })
 }
 

@@ -40,12 +40,12 @@ impl Question {
         let (from_ms, to_ms) = (absolute(from), absolute(to));
         if series.is_empty() || series.len() > SERIES_MAX {
             let message = format!(
-                "specify 1 to {SERIES_MAX} series, each with series=; GET /api/v1/metrics/series lists them"
+                "the query needs 1 to {SERIES_MAX} series=NAME parameters; GET /api/v1/metrics/series lists the names"
             );
             return Err(bad(&message));
         }
         if from_ms > to_ms {
-            return Err(bad("from= is later than to="));
+            return Err(bad("invalid time range: from= is later than to="));
         }
         Ok(Self { series, from_ms, to_ms })
     }

@@ -109,16 +109,17 @@ impl Query {
                     let is_level = ["error", "warn", "info", "debug", "trace"].contains(&value.as_str());
                     filter.level = Some(value)
                         .filter(|_| is_level)
-                        .ok_or_else(|| bad("expected level=error, warn, info, debug or trace"))?;
+                        .ok_or_else(|| bad("level= must be error, warn, info, debug or trace"))?;
                 }
                 "limit" => {
                     let limit = value.parse().ok().filter(|limit| (1..=LINES_MAX).contains(limit));
-                    filter.limit = limit.ok_or_else(|| bad(&format!("expected limit=1…{LINES_MAX}")))?;
+                    filter.limit =
+                        limit.ok_or_else(|| bad(&format!("limit= must be between 1 and {LINES_MAX}")))?;
                 }
                 "before" | "after" => {
                     let is_second = !wanted.cursor.0.is_empty();
                     let cursor = Cursor::read(&value).filter(|_| !is_second);
-                    let message = "specify either before= with the `older` value of a response, or after= with \
+                    let message = "invalid page cursor; set either before= to the `older` value of the previous response, or after= to \
                          its `newer` value";
                     wanted.cursor = cursor.ok_or_else(|| bad(message))?;
                     filter.direction = if name == "before" { Direction::Older } else { Direction::Newer };

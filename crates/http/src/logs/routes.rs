@@ -17,7 +17,9 @@ use crate::route::{Shared, json};
 /// Handles a query from the merging node. O(retained lines).
 pub(crate) fn answer(node: &dyn MonitoredNode, question: &str) -> Result<String, Failure> {
     let Some(log) = node.logs() else {
-        let message = "this program does not store the node's log lines; configure a LogBuffer".to_owned();
+        let message =
+            "this node does not retain its log lines; the program that embeds it must configure a LogBuffer"
+                .to_owned();
         return Err(Failure { error: "NOLOGS".to_owned(), message });
     };
     let filter: Filter = serde_json::from_str(question)

@@ -35,7 +35,7 @@ fn own() -> Vec<Entry> {
             .says("Readiness check: whether to route clients to this node.")
             .query(&[VERBOSE, EXCLUDE]),
         open("/healthz", |state, query| route::probe(Probe::Health, state, query))
-            .says("Both.")
+            .says("The same checks as /readyz.")
             .query(&[VERBOSE, EXCLUDE]),
         show("/metrics", Viewer, route::metrics).says("Counters and gauges in Prometheus's text format."),
         show("/api/v1/openapi.json", Viewer, openapi::document)
