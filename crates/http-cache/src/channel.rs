@@ -176,7 +176,7 @@ impl HttpCache {
         channel: &Channel,
         tell: &watch::Sender<bool>,
     ) -> Result<std::convert::Infallible, String> {
-        let late = |_| "it is not responding".to_owned();
+        let late = |_| "the server is not responding".to_owned();
         let mut messages = timeout(ANSWER_WITHIN, channel.connect()).await.map_err(late)??;
         self.forget_all().await.map_err(|cause| cause.to_string())?;
         tell.send_replace(true);

@@ -16,7 +16,7 @@ pub enum FetchError {
         cause: String,
     },
     /// The caller set a header that is reserved for the cache.
-    #[error("the header {name} is set by the cache")]
+    #[error("the request header {name} is reserved for the cache; remove it from the request")]
     BadHeader {
         /// The header name.
         name: String,
@@ -62,7 +62,7 @@ pub enum FetchError {
         within: Duration,
     },
     /// The body exceeds the size limit after decompression.
-    #[error("the response from {url} has more than {limit} bytes")]
+    #[error("the response from {url} exceeds the body size limit of {limit} bytes")]
     TooLarge {
         /// The requested URL.
         url: String,

@@ -77,7 +77,7 @@ impl HttpCache {
             Ok(Ok(claim)) => Some(claim),
             Ok(Err(cause)) => {
                 // Log only the first line. The headers that follow the URL may be sensitive.
-                tracing::debug!(url = request.lines().next(), %cause, "cannot claim a request; other nodes may fetch the same URL");
+                tracing::debug!(url = request.lines().next(), %cause, "cannot coordinate this fetch with other nodes; they may fetch the same URL too");
                 None
             }
             Err(_) => None,
@@ -88,7 +88,7 @@ impl HttpCache {
         if let Ok(Err(cause)) =
             timeout(CLAIM_WITHIN, self.0.answer_index.store.release(request, is_kept)).await
         {
-            tracing::debug!(url = request.lines().next(), %cause, "cannot release a request; other nodes may keep waiting for it");
+            tracing::debug!(url = request.lines().next(), %cause, "cannot notify other nodes that this fetch has finished; they may keep waiting for it");
         }
     }
 

@@ -102,7 +102,7 @@ impl FromStr for StoreKind {
     fn from_str(text: &str) -> Result<Self, FetchError> {
         Self::ALL.into_iter().find(|kind| kind.name() == text).ok_or_else(|| {
             let names = Self::ALL.map(Self::name).join(", ");
-            FetchError::Store(format!("there is no store {text:?}; the stores are {names}"))
+            FetchError::Store(format!("unknown store kind {text:?}; expected one of {names}"))
         })
     }
 }

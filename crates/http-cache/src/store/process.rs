@@ -113,7 +113,7 @@ impl AnswerStore for ProcessStore {
                 let live = responses.by_url.get(url).filter(|(_, until_ms)| *until_ms > now_ms);
                 Ok(live.map(|(kept, _)| kept.clone()))
             }
-            None => Err(failed("its server has exited")),
+            None => Err(failed("the process that holds the responses has exited")),
         };
         Box::pin(std::future::ready(found))
     }
