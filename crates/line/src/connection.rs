@@ -102,7 +102,7 @@ impl Connection {
                 Ok(()) => {}
                 Err(BucketError::NotFound) => self.out.extend_from_slice(b"NOT FOUND\r\n"),
                 Err(BucketError::Failed(cause)) => {
-                    tracing::warn!(cause, "a command failed; disconnecting its client");
+                    tracing::warn!(cause, "a line protocol command failed; disconnecting the client");
                     self.out.extend_from_slice(b"ERROR\r\n");
                     return After::Close;
                 }
