@@ -49,7 +49,9 @@ pub(crate) fn child(acceptor: Arc<Acceptor>) -> ChildSpec {
 async fn accept(acceptor: Arc<Acceptor>, me: Context) -> ExitReason {
     let listener = match acceptor.listener.try_clone().and_then(tokio::net::TcpListener::from_std) {
         Ok(listener) => listener,
-        Err(error) => return ExitReason::error(format!("cannot poll the listener: {error}")),
+        Err(error) => {
+            return ExitReason::error(format!("cannot poll the listening socket for Erlang nodes: {error}"));
+        }
     };
     loop {
         match listener.accept().await {

@@ -203,7 +203,7 @@ impl<F: FnMut(Encoded)> Inbox<F> {
             Signal::Exited { reason } => {
                 let reason = Encoded::new(reason.to_vec());
                 if !reason.is_atom("normal") {
-                    let cause = format!("a remote process that was sending messages exited: {reason:?}");
+                    let cause = format!("a linked process on the Erlang node exited: {reason:?}");
                     return Err(io::Error::other(cause));
                 }
             }

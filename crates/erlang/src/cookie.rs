@@ -27,7 +27,7 @@ impl Cookie {
             return Err(ErlangError::Cookie("it is empty"));
         }
         if !text.bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
-            return Err(ErlangError::Cookie("it holds characters that are not printable ASCII"));
+            return Err(ErlangError::Cookie("it contains characters that are not printable ASCII"));
         }
         if text.len() > MAX_BYTES {
             return Err(ErlangError::Cookie("it has more than 255 characters"));

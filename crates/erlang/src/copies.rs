@@ -40,7 +40,7 @@ impl Copies {
             }
             (Some(earlier), added) if earlier != added => {
                 let text =
-                    format!("the copies {earlier} and {added} cannot be combined; use lists of node names");
+                    format!("cannot combine the placements {earlier} and {added}; use lists of node names");
                 return Err(ErrorReply::new("bad_schema", text));
             }
             (_, added) => added,
@@ -62,7 +62,7 @@ impl Copies {
         match self.placement {
             Some(placement) => Ok(builder.placement(placement)),
             None if self.has_empty_list => {
-                Err(ErrorReply::new("bad_schema", "all lists of copies are empty; name at least one node"))
+                Err(ErrorReply::new("bad_schema", "the table would have no copies; list at least one node"))
             }
             None => Ok(builder),
         }

@@ -52,7 +52,7 @@ where
     if result == 0 {
         Ok(())
     } else {
-        Err(io::Error::new(io::ErrorKind::AddrInUse, "another node has this name"))
+        Err(io::Error::new(io::ErrorKind::AddrInUse, "the node name is already registered with EPMD"))
     }
 }
 

@@ -31,7 +31,7 @@ pub enum ErlangError {
     #[error("the cookie file {path} must be accessible by its owner only; run `chmod 600 {path}`", path = .0.display())]
     CookieExposed(PathBuf),
     /// The cookie is invalid. Erlang would reject it too.
-    #[error("the cookie cannot be used: {0}")]
+    #[error("the Erlang cookie is invalid: {0}")]
     Cookie(&'static str),
     /// Binding the listen address failed.
     #[error("cannot listen for Erlang nodes at {address}: {cause}; choose another address")]
@@ -42,7 +42,7 @@ pub enum ErlangError {
         cause: io::Error,
     },
     /// Connecting to a remote node failed.
-    #[error("no connection to {node}: {cause}")]
+    #[error("cannot connect to the Erlang node {node}: {cause}")]
     Unreachable {
         /// The node.
         node: String,
@@ -50,10 +50,10 @@ pub enum ErlangError {
         cause: io::Error,
     },
     /// The connection to the node was closed.
-    #[error("the connection has closed: {0}")]
+    #[error("the connection to the Erlang node has closed: {0}")]
     Disconnected(String),
     /// The node did not reply in time.
-    #[error("{function} did not reply within {} s", .within.as_secs())]
+    #[error("the Erlang call to {function} did not return within {} s", .within.as_secs())]
     TooLate {
         /// The function or process that was called.
         function: String,
@@ -61,7 +61,7 @@ pub enum ErlangError {
         within: Duration,
     },
     /// The remote function failed.
-    #[error("{function} failed: {reason}")]
+    #[error("the Erlang call to {function} failed: {reason}")]
     Failed {
         /// The function.
         function: String,

@@ -94,7 +94,7 @@ where
     let message = receive(stream).await?;
     let Some((b'N', greeting)) = message.split_first() else {
         send(stream, b"snot_allowed").await?;
-        return Err(refused("it speaks a protocol older than that of OTP 23"));
+        return Err(refused("the peer uses a protocol older than OTP 23"));
     };
     let mut fields = Fields(greeting);
     let (flags, _creation) = (fields.number::<8>()?, fields.number::<4>()?);
@@ -103,7 +103,7 @@ where
     let flags = if flags & flag::MANDATORY_25_DIGEST == 0 { flags } else { flags | flag::MANDATORY_25 };
     if flags & flag::MANDATORY_25 != flag::MANDATORY_25 {
         send(stream, b"snot_allowed").await?;
-        return Err(refused("it is older than OTP 23"));
+        return Err(refused("the peer runs a version older than OTP 23"));
     }
     if flags & flag::NAME_ME == 0 {
         send(stream, b"sok").await?;
@@ -117,12 +117,12 @@ where
     send(stream, &question(me, flag::OWN | flags & flag::NAME_ME, challenge)).await?;
     let answer = receive(stream).await?;
     let Some((b'r', answer)) = answer.split_first() else {
-        return Err(refused("its reply violates the handshake protocol"));
+        return Err(refused("the peer's reply violates the handshake protocol"));
     };
     let mut fields = Fields(answer);
     let theirs = u32::from_be_bytes(fields.array()?);
     if !me.cookie.accepts(challenge, &fields.array()?) {
-        return Err(refused("it has a different cookie"));
+        return Err(refused("the peer has a different cookie"));
     }
     let mut proof = vec![b'a'];
     proof.extend(me.cookie.prove(theirs));
@@ -149,12 +149,12 @@ where
         b"sok" | b"sok_simultaneous" => {}
         // The node has not yet noticed that the previous connection closed.
         b"salive" => send(stream, b"strue").await?,
-        b"snok" => return Err(refused("it is already connecting to this node")),
-        _ => return Err(refused("it refused the connection")),
+        b"snok" => return Err(refused("the peer is already connecting to this node")),
+        _ => return Err(refused("the peer refused the connection")),
     }
     let question = receive(stream).await?;
     let Some((b'N', question)) = question.split_first() else {
-        return Err(refused("it speaks a protocol older than that of OTP 23"));
+        return Err(refused("the peer uses a protocol older than OTP 23"));
     };
     let mut fields = Fields(question);
     let _flags = fields.number::<8>()?;
@@ -162,7 +162,7 @@ where
     let _creation = fields.number::<4>()?;
     let length = usize::try_from(fields.number::<2>()?).unwrap_or(usize::MAX);
     if fields.take(length)? != node.as_bytes() {
-        return Err(refused("it has a different name"));
+        return Err(refused("the peer's node name differs from the requested one"));
     }
     let challenge = random()?;
     let mut answer = vec![b'r'];
@@ -171,12 +171,12 @@ where
     send(stream, &answer).await?;
     // On a cookie mismatch, Erlang closes the connection without a reply.
     let proof = receive(stream).await.map_err(|cause| match cause.kind() {
-        io::ErrorKind::UnexpectedEof => refused("it has a different cookie"),
+        io::ErrorKind::UnexpectedEof => refused("the peer has a different cookie"),
         _ => cause,
     })?;
     match proof.split_first() {
         Some((b'a', proof)) if me.cookie.accepts(challenge, &Fields(proof).array()?) => Ok(()),
-        _ => Err(refused("it has a different cookie")),
+        _ => Err(refused("the peer has a different cookie")),
     }
 }
 
@@ -202,7 +202,7 @@ fn question(me: &Identity, flags: u64, challenge: u32) -> Vec<u8> {
 async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let length = usize::from(stream.read_u16().await?);
     if length > MAX_MESSAGE {
-        return Err(refused("its handshake message is too long"));
+        return Err(refused("the peer's handshake message is too long"));
     }
     let mut message = vec![0; length];
     stream.read_exact(&mut message).await?;
@@ -231,8 +231,10 @@ struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
     fn take(&mut self, length: usize) -> io::Result<&'a [u8]> {
-        let (taken, rest) =
-            self.0.split_at_checked(length).ok_or_else(|| refused("its handshake message is too short"))?;
+        let (taken, rest) = self
+            .0
+            .split_at_checked(length)
+            .ok_or_else(|| refused("the peer's handshake message is too short"))?;
         self.0 = rest;
         Ok(taken)
     }

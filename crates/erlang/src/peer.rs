@@ -72,7 +72,7 @@ where
         ended = peer.listen(frames) => ended,
         ended = outgoing.write(write, patience.idle, patience.write_within) => ended,
         ended = peer.follow_tables() => ended,
-        _ = replaced => Err(io::Error::other("it has reconnected")),
+        _ = replaced => Err(io::Error::other("the node opened a new connection")),
         ended = &mut working => return ended.and(Err(io::Error::other("the request queue has closed"))),
     };
     match ended {
@@ -210,8 +210,9 @@ impl Peer {
         match oversized {
             None => drop(self.jobs.send(job).await),
             Some(length) => {
-                let text =
-                    format!("the message of {length} bytes exceeds the node's limit; send less at once");
+                let text = format!(
+                    "the message of {length} bytes exceeds this node's size limit; split the request"
+                );
                 self.answer(job.refuse(&self.service, ErrorReply::new("too_large", text))).await;
             }
         }

@@ -90,7 +90,7 @@ impl Queue {
                 }
                 continue;
             }
-            let text = "too many requests from this node are queued; nothing was done, retry later";
+            let text = "too many requests from your node are queued, so this one was not run; retry later";
             if let Some(frame) = job.refuse(&self.service, ErrorReply::new("overloaded", text)) {
                 self.outbox.send(frame).await;
                 return Ok(());

@@ -89,7 +89,7 @@ fn word_of(value: &Term) -> Result<String, ErrorReply> {
             let names = names.iter().map(|name| text_of(name, "a node")).collect::<Result<Vec<_>, _>>()?;
             Ok(names.join(","))
         }
-        word => text_of(word, "a choice"),
+        word => text_of(word, "an option value"),
     }
 }
 
@@ -127,7 +127,7 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
         "attributes" => builder.attributes(attributes(value)?),
         "index" => {
             let Term::List(names) = value else {
-                return Err(ErrorReply::new("bad_schema", "index takes a list of attributes"));
+                return Err(ErrorReply::new("bad_schema", "the index option must be a list of attributes"));
             };
             let names = names.iter().map(|name| text_of(name, "an attribute"));
             names.collect::<Result<Vec<_>, _>>()?.into_iter().fold(builder, SchemaBuilder::index)
@@ -136,7 +136,9 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
         "load_order" => {
             let order = value.as_int().and_then(|order| i32::try_from(order).ok());
             builder.load_order(
-                order.ok_or_else(|| ErrorReply::new("bad_schema", "load_order takes an integer"))?,
+                order.ok_or_else(|| {
+                    ErrorReply::new("bad_schema", "the load_order option must be an integer")
+                })?,
             )
         }
         "durability" => builder.durability(parse_durability(&word()?)?),
@@ -145,7 +147,7 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
         "max_entries" => builder.max_entries(bound()?),
         "max_bytes" => builder.max_bytes(bound()?),
         _ => {
-            let text = format!("there is no option {option}; the options are {OPTIONS}");
+            let text = format!("unknown table option {option}; the options are {OPTIONS}");
             return Err(ErrorReply::new("bad_schema", text));
         }
     })
@@ -154,14 +156,20 @@ fn with_option(builder: SchemaBuilder, option: &str, value: &Term) -> Result<Sch
 fn kind(word: &str) -> Result<Kind, ErrorReply> {
     let found = Kind::ALL.into_iter().find(|kind| kind.as_str() == word);
     found.ok_or_else(|| {
-        ErrorReply::new("bad_schema", format!("unknown type {word:?}; expected set, ordered_set or bag"))
+        ErrorReply::new(
+            "bad_schema",
+            format!("unknown table type {word:?}; expected set, ordered_set or bag"),
+        )
     })
 }
 
 /// Attributes are names, or pairs of a name and a type.
 fn attributes(value: &Term) -> Result<Vec<Attribute>, ErrorReply> {
     let Term::List(attributes) = value else {
-        return Err(ErrorReply::new("bad_schema", "attributes takes a list of names, or of {Name, Type}"));
+        return Err(ErrorReply::new(
+            "bad_schema",
+            "the attributes option must be a list of names or {Name, Type} pairs",
+        ));
     };
     let attribute = |attribute: &Term| match attribute {
         Term::Tuple(parts) => match &**parts {
@@ -178,7 +186,8 @@ fn attributes(value: &Term) -> Result<Vec<Attribute>, ErrorReply> {
 
 fn natural(term: &Term, what: &str) -> Result<u64, ErrorReply> {
     let number = term.as_int().and_then(|number| u64::try_from(number).ok());
-    number.ok_or_else(|| ErrorReply::request(format!("{what} takes a non-negative integer, not {term:.64?}")))
+    number
+        .ok_or_else(|| ErrorReply::request(format!("{what} must be a non-negative integer, not {term:.64?}")))
 }
 
 /// The equivalent of `mnesia:table_info`, as a map.

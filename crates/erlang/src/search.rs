@@ -88,7 +88,7 @@ impl Search {
     /// The keys of all records.
     pub(crate) fn keys() -> Self {
         let clause = Clause {
-            head: Pattern::new(vec![Slot::Any]).expect("it has a slot"),
+            head: Pattern::new(vec![Slot::Any]).expect("the pattern is not empty"),
             guard: Condition::all(),
             shape: Shape::key(),
         };
@@ -191,7 +191,7 @@ fn head(table: &str, pattern: &Term) -> Result<Pattern, ErrorReply> {
             slots.iter().try_for_each(check_supported)?;
             Ok(Pattern::from_term(&Term::tuple(slots.iter().cloned()))?)
         }
-        Some((name, _)) => Err(refused(format!("one that begins with {name:.64?}"))),
+        Some((name, _)) => Err(refused(format!("a tuple that begins with {name:.64?}"))),
         None => Err(refused("{}".to_owned())),
     }
 }

@@ -102,7 +102,7 @@ pub(crate) fn read(frame: &[u8], limits: Limits) -> Result<Signal<'_>> {
         (number::SPAWN_REQUEST | number::SPAWN_REQUEST_TT, 6..) => {
             let (id, from, _leader) = (reader.skip()?, reader.skip()?, reader.skip()?);
             if reader.tuple()? != 3 {
-                return Err(malformed("a function is called by module, name and arity"));
+                return Err(malformed("a spawn request must name its function as {Module, Function, Arity}"));
             }
             let (module, function) = (reader.atom()?, reader.atom()?);
             // Skip the function's arity and the remaining elements of the control message.

@@ -118,7 +118,7 @@ impl Tables {
             return Ok(());
         }
         let text =
-            "the records use more memory than max_memory allows; nothing was done, delete some records first";
+            "the request was not run because the node has reached max_memory; delete some records first";
         Err(ErrorReply::new("no_memory", text))
     }
 
@@ -225,6 +225,6 @@ fn forbidden(what: &str, table: &str) -> ErrorReply {
 
 fn unknown(verb: &str, count: usize, known: &str) -> ErrorReply {
     ErrorReply::request(format!(
-        "there is no request {verb} with {count} arguments here; the requests are {known}"
+        "unknown request {verb} with {count} arguments; the supported requests are {known}"
     ))
 }

@@ -107,7 +107,7 @@ impl Step<'_> {
     fn read(&self) -> Result<Read, ErrorReply> {
         Read::parse(&self.table, self.verb, self.args)?.ok_or_else(|| {
             let text =
-                format!("{} is not a supported read in a transaction; see the list of requests", self.verb);
+                format!("{} is not a valid read in a transaction; use read, index_read, match_object, select or all_keys", self.verb);
             ErrorReply::request(text)
         })
     }
@@ -115,7 +115,7 @@ impl Step<'_> {
     fn write(&self, tables: &Tables) -> Result<Write, ErrorReply> {
         tables.write(&self.table, self.verb, self.args)?.ok_or_else(|| {
             let text =
-                format!("{} is not a supported write in a transaction; see the list of requests", self.verb);
+                format!("{} is not a valid write in a transaction; use write, insert_new, delete, delete_object or update_counter", self.verb);
             ErrorReply::request(text)
         })
     }

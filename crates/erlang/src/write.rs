@@ -155,11 +155,11 @@ fn record_of(table: &Table, term: &Term) -> Result<Prepared<Record>, ErrorReply>
     let Term::Tuple(parts) = term else { return Err(refused(format!("found {term:.64?}"))) };
     let attributes = match parts.split_first() {
         Some((Term::Atom(name), attributes)) if name.as_str() == schema.name() => attributes,
-        Some((name, _)) => return Err(refused(format!("found one that begins with {name:.64?}"))),
+        Some((name, _)) => return Err(refused(format!("found a tuple that begins with {name:.64?}"))),
         None => return Err(refused("found {}".to_owned())),
     };
     if attributes.len() != schema.arity() {
-        return Err(refused(format!("found one with {} attributes", attributes.len())));
+        return Err(refused(format!("found a record with {} attributes", attributes.len())));
     }
     let record = Record::new(attributes).map_err(TableError::from)?;
     Ok(Prepared::new(epoch, schema.admit(record)?))

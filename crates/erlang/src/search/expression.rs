@@ -25,7 +25,7 @@ pub(super) fn has_leading_zero(term: &Term) -> bool {
 pub(super) fn variable(term: &Term) -> Result<Option<u16>, ErrorReply> {
     let Some(digits) = digits(term).filter(|_| !has_leading_zero(term)) else { return Ok(None) };
     digits.parse().map(Some).map_err(|_| {
-        let text = format!("the variable '${digits}' is too high; variables are '$0' to '$65535'");
+        let text = format!("the variable '${digits}' is out of range; use '$0' to '$65535'");
         ErrorReply::new("bad_query", text)
     })
 }
@@ -70,7 +70,10 @@ pub(super) fn map<V>(
     let mut converted = BTreeMap::new();
     for (key, value) in pairs {
         if converted.insert(constant(key)?, convert(value)?).is_some() {
-            return Err(ErrorReply::new("bad_query", format!("a map has the key {key:.100?} twice")));
+            return Err(ErrorReply::new(
+                "bad_query",
+                format!("a map in the match specification has the key {key:.100?} twice"),
+            ));
         }
     }
     Ok(converted)
