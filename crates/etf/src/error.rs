@@ -25,7 +25,7 @@ pub enum Error {
         offset: usize,
     },
     /// More bytes follow the term.
-    #[error("the term ends at byte {offset}, and more bytes follow")]
+    #[error("unexpected data after the end of the term at byte {offset}")]
     Trailing {
         /// The first byte after the term.
         offset: usize,
@@ -39,7 +39,7 @@ pub enum Error {
         reason: &'static str,
     },
     /// A term of a type that Mnemon does not have.
-    #[error("{what} at byte {offset}: Mnemon has no type for it")]
+    #[error("the term contains {what} at byte {offset}, and Mnemon has no type for it")]
     Foreign {
         /// The unsupported type.
         what: Foreign,

@@ -65,7 +65,7 @@ impl<'a> Reader<'a> {
                 None => {
                     return Err(Error::Malformed {
                         offset: start,
-                        reason: "a fun is shorter than its declared length",
+                        reason: "the declared length of a fun is less than 4 bytes",
                     });
                 }
             },
