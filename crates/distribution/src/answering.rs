@@ -86,7 +86,7 @@ impl Cluster {
                 self.note_change(from, last, change.as_ref());
                 None
             }
-            None => Some(("received a message from a newer version", RemoteError::Older)),
+            None => Some(("unknown (the message is from a newer version)", RemoteError::Older)),
         };
         if let Some((to, refusal)) = refused {
             tracing::warn!(from, to, ?refusal, "a cast from another node was dropped");
@@ -115,7 +115,12 @@ impl Cluster {
 fn run_cast(system: System, work: Work, from: String, function: String) {
     tokio::spawn(async move {
         if let Err(refusal) = run(&system, work, Instant::now() + CAST_LIMIT).await {
-            tracing::warn!(from, function, ?refusal, "a function cast from another node failed");
+            tracing::warn!(
+                from,
+                function,
+                ?refusal,
+                "a function that another node started with a cast failed"
+            );
         }
     });
 }

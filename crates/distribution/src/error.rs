@@ -56,7 +56,7 @@ pub enum Error {
         node: String,
     },
     /// A global name that is empty or too long.
-    #[error("a global name must have 1 to {limit} bytes, but this one has {bytes}")]
+    #[error("a global name must be 1 to {limit} bytes long, but this one is {bytes} bytes")]
     BadName {
         /// Its length.
         bytes: usize,
@@ -89,10 +89,10 @@ pub enum Error {
         cause: String,
     },
     /// The value cannot be sent.
-    #[error("the value cannot be sent to another node: {0}")]
+    #[error("cannot serialise the value to send it to another node: {0}")]
     Unserializable(String),
     /// The value exceeds the size limit for transfers between nodes. Nothing was done.
-    #[error("a message of {bytes} bytes exceeds the limit of {limit} bytes between nodes")]
+    #[error("a message of {bytes} bytes exceeds the {limit}-byte limit for messages between nodes")]
     TooLarge {
         /// Its length.
         bytes: usize,

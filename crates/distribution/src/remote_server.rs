@@ -146,7 +146,7 @@ impl<S: 'static> RemoteServer<S> {
                     }
                 }
             })?;
-        Ok(proxy.monitor.expect("it was asked for"))
+        Ok(proxy.monitor.expect("the proxy was spawned with a monitor"))
     }
 
     /// Links `me` and the server. When either exits, the other receives an exit signal with the reason, or
