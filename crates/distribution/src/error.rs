@@ -56,7 +56,7 @@ pub enum Error {
         node: String,
     },
     /// A global name that is empty or too long.
-    #[error("a global name must have 1 to {limit} bytes, but this one has {bytes}")]
+    #[error("a global name must be 1 to {limit} bytes long, but this one is {bytes} bytes")]
     BadName {
         /// Its length.
         bytes: usize,
@@ -80,7 +80,7 @@ pub enum Error {
     /// No quorum is reachable to agree on a global name. Nothing was done.
     #[error("global names are currently unavailable: {0}")]
     NoQuorum(String),
-    /// The two programs disagree about a type.
+    /// A value cannot be decoded, because the two nodes use different types for it.
     #[error("cannot decode {what}: {cause}; check that both nodes run the same version of the program")]
     Mismatch {
         /// A description of the value.
@@ -89,10 +89,10 @@ pub enum Error {
         cause: String,
     },
     /// The value cannot be sent.
-    #[error("the value cannot be sent to another node: {0}")]
+    #[error("cannot serialise the value to send it to another node: {0}")]
     Unserializable(String),
     /// The value exceeds the size limit for transfers between nodes. Nothing was done.
-    #[error("a message of {bytes} bytes exceeds the limit of {limit} bytes between nodes")]
+    #[error("a message of {bytes} bytes exceeds the {limit}-byte limit for messages between nodes")]
     TooLarge {
         /// Its length.
         bytes: usize,

@@ -7,7 +7,7 @@ use mnemon_table::schema::{Placement, SchemaBuilder, Storage};
 
 use crate::answer::ErrorReply;
 
-/// The options that were read so far.
+/// The storage and placement options parsed so far.
 #[derive(Debug, Default)]
 pub(crate) struct Copies {
     storage: Option<Storage>,
@@ -22,7 +22,7 @@ impl Copies {
         self.storage = Some(if is_mixed { Storage::Disc } else { storage });
     }
 
-    /// Adds nodes, given in the text form of a [`Placement`]. An empty list requests nothing, not even its storage type.
+    /// Adds nodes, given in the text form of a [`Placement`]. If the list is empty, `storage` is ignored too.
     ///
     /// # Errors
     /// `bad_schema` if the placement is invalid or cannot be combined with an earlier one.
@@ -40,7 +40,7 @@ impl Copies {
             }
             (Some(earlier), added) if earlier != added => {
                 let text =
-                    format!("the copies {earlier} and {added} cannot be combined; use lists of node names");
+                    format!("cannot combine the placements {earlier} and {added}; use lists of node names");
                 return Err(ErrorReply::new("bad_schema", text));
             }
             (_, added) => added,
@@ -62,7 +62,7 @@ impl Copies {
         match self.placement {
             Some(placement) => Ok(builder.placement(placement)),
             None if self.has_empty_list => {
-                Err(ErrorReply::new("bad_schema", "all lists of copies are empty; name at least one node"))
+                Err(ErrorReply::new("bad_schema", "the table would have no copies; list at least one node"))
             }
             None => Ok(builder),
         }

@@ -88,7 +88,7 @@ impl Search {
     /// The keys of all records.
     pub(crate) fn keys() -> Self {
         let clause = Clause {
-            head: Pattern::new(vec![Slot::Any]).expect("it has a slot"),
+            head: Pattern::new(vec![Slot::Any]).expect("the pattern is not empty"),
             guard: Condition::all(),
             shape: Shape::key(),
         };
@@ -104,8 +104,8 @@ impl Search {
         Ok(Self { query: Query::new(condition)?, clauses, limit })
     }
 
-    /// The pattern, if the table should match it directly. The query would return many records that do not
-    /// match.
+    /// Returns the pattern if the search has one clause without guards that the query can only approximate.
+    /// Matching that pattern directly avoids fetching many records that do not match.
     fn lone_pattern(&self) -> Option<&Pattern> {
         match &*self.clauses {
             [clause] if !clause.is_exact() && clause.guard == Condition::all() => Some(&clause.head),
@@ -114,7 +114,8 @@ impl Search {
     }
 
     fn query(&self) -> Query {
-        // The query ignores arity, so a head of the wrong arity would use up the limit on records that it does not match.
+        // Apply the limit in the query only if every record it returns is a match. The query ignores arity,
+        // so this also requires all clause heads to have the same arity.
         let arity = |clause: &Clause| clause.head.slots().len();
         let is_exact = self.clauses.iter().all(Clause::is_exact)
             && self.clauses.windows(2).all(|pair| arity(&pair[0]) == arity(&pair[1]));
@@ -190,7 +191,7 @@ fn head(table: &str, pattern: &Term) -> Result<Pattern, ErrorReply> {
             slots.iter().try_for_each(check_supported)?;
             Ok(Pattern::from_term(&Term::tuple(slots.iter().cloned()))?)
         }
-        Some((name, _)) => Err(refused(format!("one that begins with {name:.64?}"))),
+        Some((name, _)) => Err(refused(format!("a tuple that begins with {name:.64?}"))),
         None => Err(refused("{}".to_owned())),
     }
 }

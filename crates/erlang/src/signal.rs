@@ -102,7 +102,7 @@ pub(crate) fn read(frame: &[u8], limits: Limits) -> Result<Signal<'_>> {
         (number::SPAWN_REQUEST | number::SPAWN_REQUEST_TT, 6..) => {
             let (id, from, _leader) = (reader.skip()?, reader.skip()?, reader.skip()?);
             if reader.tuple()? != 3 {
-                return Err(malformed("a function is called by module, name and arity"));
+                return Err(malformed("a spawn request must name its function as {Module, Function, Arity}"));
             }
             let (module, function) = (reader.atom()?, reader.atom()?);
             // Skip the function's arity and the remaining elements of the control message.
@@ -139,12 +139,12 @@ pub(crate) fn send_to_alias(from: Raw<'_>, alias: Raw<'_>, message: &[&[u8]]) ->
     encoding::frame(&[&small(number::ALIAS_SEND), from, alias], Some(message))
 }
 
-/// Sends the exit reason of a process to a process that monitors it.
+/// Builds the signal that reports a process's exit reason to a process that monitors it.
 pub(crate) fn down(process: Raw<'_>, to: Raw<'_>, reference: Raw<'_>, reason: Raw<'_>) -> Vec<u8> {
     encoding::frame(&[&small(number::MONITOR_P_EXIT), process, to, reference, reason], None)
 }
 
-/// Sends the exit reason of a process to a linked process.
+/// Builds the signal that reports a process's exit reason to a linked process.
 pub(crate) fn exit(process: Raw<'_>, to: Raw<'_>, reason: &str) -> Vec<u8> {
     encoding::frame(&[&small(number::EXIT), process, to, &atom(reason)], None)
 }

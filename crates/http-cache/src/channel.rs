@@ -1,4 +1,5 @@
-//! Invalidation channels, through which a cache follows changes in the database behind its origins.
+//! Invalidation channels: a Redis or Postgres server publishes messages that name the cache entries to
+//! invalidate.
 
 #[cfg(feature = "postgres")]
 mod postgres;
@@ -175,7 +176,7 @@ impl HttpCache {
         channel: &Channel,
         tell: &watch::Sender<bool>,
     ) -> Result<std::convert::Infallible, String> {
-        let late = |_| "it is not responding".to_owned();
+        let late = |_| "the server is not responding".to_owned();
         let mut messages = timeout(ANSWER_WITHIN, channel.connect()).await.map_err(late)??;
         self.forget_all().await.map_err(|cause| cause.to_string())?;
         tell.send_replace(true);

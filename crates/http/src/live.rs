@@ -44,7 +44,7 @@ pub(crate) async fn follow(
 ) -> Response {
     let Some(paths) = read(&query.unwrap_or_default()) else {
         let message = format!(
-            "specify 1 to {PATHS_MAX} JSON endpoints, each with path=, percent-encoded and relative to /api/v1/"
+            "the query needs 1 to {PATHS_MAX} path= parameters, each a percent-encoded JSON endpoint relative to /api/v1/, for example path=status"
         );
         return Refused { status: StatusCode::BAD_REQUEST, error: "BADQUERY", message: message.into() }
             .into_response();
@@ -117,7 +117,8 @@ impl Follower {
                     return;
                 }
             }
-            // Each further poll would count as another wrong password and lock the user out.
+            // Stop after an authentication failure. Each further poll would count as another wrong password
+            // and lock the user out.
             if !is_admitted {
                 break;
             }
@@ -144,7 +145,7 @@ impl Follower {
         let Ok(response) = service.call(request).await;
         let status = response.status().as_u16();
         let body = axum::body::to_bytes(response.into_body(), BYTES_MAX).await;
-        // On 413 the client requests the path directly.
+        // Report an oversized response as 413. The console then requests the path directly.
         body.map_or_else(|_| (413, Bytes::new()), |body| (status, body))
     }
 }

@@ -17,10 +17,10 @@ const LINES_MAX: usize = 1_000;
 /// The direction in which to read from a position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Direction {
-    /// Lines before it, the newest first.
+    /// The lines before the position, newest first.
     #[default]
     Older,
-    /// Lines from it on, the oldest first.
+    /// The lines at and after the position, oldest first.
     Newer,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct Filter {
     /// `None` starts at the newest or the oldest line, depending on the direction.
     pub(super) from: Option<Position>,
     pub(super) limit: usize,
-    /// The least severe level.
+    /// The minimum level of the lines to return.
     pub(super) level: String,
     /// A substring that the line or its target must contain, ignoring case.
     pub(super) text: String,
@@ -109,16 +109,17 @@ impl Query {
                     let is_level = ["error", "warn", "info", "debug", "trace"].contains(&value.as_str());
                     filter.level = Some(value)
                         .filter(|_| is_level)
-                        .ok_or_else(|| bad("expected level=error, warn, info, debug or trace"))?;
+                        .ok_or_else(|| bad("level= must be error, warn, info, debug or trace"))?;
                 }
                 "limit" => {
                     let limit = value.parse().ok().filter(|limit| (1..=LINES_MAX).contains(limit));
-                    filter.limit = limit.ok_or_else(|| bad(&format!("expected limit=1…{LINES_MAX}")))?;
+                    filter.limit =
+                        limit.ok_or_else(|| bad(&format!("limit= must be between 1 and {LINES_MAX}")))?;
                 }
                 "before" | "after" => {
                     let is_second = !wanted.cursor.0.is_empty();
                     let cursor = Cursor::read(&value).filter(|_| !is_second);
-                    let message = "specify either before= with the `older` value of a response, or after= with \
+                    let message = "invalid page cursor; set either before= to the `older` value of the previous response, or after= to \
                          its `newer` value";
                     wanted.cursor = cursor.ok_or_else(|| bad(message))?;
                     filter.direction = if name == "before" { Direction::Older } else { Direction::Newer };
