@@ -49,7 +49,7 @@ impl BackupSettings {
             );
         }
         if self.keep == 0 {
-            return bad("backup_keep", "at least one scheduled backup must be kept");
+            return bad("backup_keep", "must be at least 1");
         }
         Ok(())
     }

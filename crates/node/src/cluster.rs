@@ -143,7 +143,7 @@ async fn hand_over(copy: &GroupCopy) {
         member.hand_over(next);
         let another = status.wait_for(|now| now.leader.is_some_and(|leader| leader != own));
         if tokio::time::timeout(HAND_OVER_WITHIN, another).await.is_err() {
-            tracing::warn!("leadership transfer timed out");
+            tracing::warn!("timed out transferring Raft leadership to another node");
         }
     }
 }

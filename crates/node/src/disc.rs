@@ -125,7 +125,9 @@ impl Disc {
         });
         let catalog = Arc::new(catalog.map_err(|Failure(cause)| cause)?);
         let Some((opened, loading)) = opened else {
-            return Err(NodeError::Data("the log was not opened".to_owned()));
+            return Err(NodeError::Data(
+                "internal error: recovery did not open the write-ahead log".to_owned(),
+            ));
         };
         let (log, workers, found) = opened.start().map_err(data)?;
         if let Some(torn) = &found.torn {
@@ -305,7 +307,7 @@ impl Disc {
         // A stopped process may have left a flush or compaction running on a thread.
         self.catalog.local_store().end_rows_work();
         if let Err(cause) = workers.close() {
-            tracing::error!(%cause, "the log was not closed cleanly");
+            tracing::error!(%cause, "the write-ahead log was not closed cleanly");
         }
         lock_blocking(&self.directory).release();
     }

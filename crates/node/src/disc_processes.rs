@@ -44,7 +44,7 @@ where
 async fn commit(disc: Arc<Disc>) -> ExitReason {
     let reason = work(disc, Disc::take_committer).await;
     if reason != ExitReason::Normal {
-        tracing::error!(%reason, "the log's committer has stopped; tables on disk are read-only");
+        tracing::error!(%reason, "the thread that writes the write-ahead log has stopped; tables on disk are read-only");
     }
     reason
 }
@@ -56,7 +56,7 @@ async fn work(disc: Arc<Disc>, take: fn(&Disc) -> Result<WorkerRun, DiscError>) 
         Ok(Ok(worker_run)) => match worker_run.await {
             WorkerExit::Closed => ExitReason::Normal,
             WorkerExit::Failed(cause) => ExitReason::shutdown(format!("the log has failed: {cause}")),
-            _ => ExitReason::error("the worker has panicked; see the log"),
+            _ => ExitReason::error("a write-ahead log thread panicked; see the node's log output"),
         },
         Ok(Err(DiscError::Closed)) => ExitReason::Normal,
         Ok(Err(cause @ DiscError::Poisoned { .. })) => ExitReason::shutdown(cause.to_string()),

@@ -19,8 +19,8 @@ pub enum NodeError {
     Data(String),
     /// A pending restore failed during startup.
     #[error(
-        "the pending restore failed: {0}; to start without it, remove restore-pending from the data \
-         directory"
+        "the pending restore failed: {0}; to start without it, remove the file restore-pending from the \
+         data directory"
     )]
     Backup(#[from] mnemon_backup::BackupError),
     /// The listener for Redis clients could not be opened.

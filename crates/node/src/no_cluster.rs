@@ -41,8 +41,9 @@ impl Cluster {
         disc: &Arc<Disc>,
     ) -> Result<Option<Self>, NodeError> {
         if settings.address.is_some() {
-            let cause = "this program was built without clusters. They need the feature `cluster`, and on Apple Silicon `protoc` 3: `brew install protobuf@21`, set PROTOC to \
-                         its protoc, and build with `--features cluster-on-apple-silicon`";
+            let cause = "this program was built without clusters. Rebuild it with the feature `cluster`. On Apple \
+                 Silicon, run `brew install protobuf@21`, set PROTOC to the path of that package's \
+                 `protoc`, and build with `--features cluster-on-apple-silicon`";
             return Err(NodeError::Cluster(cause.to_owned()));
         }
         if mnemon_disc::volume::current().exists(&data.join(DIRECTORY)) {

@@ -170,8 +170,8 @@ impl NodeMonitor {
         let clock = self.catalog.clock_status();
         clock.is_apart.then(|| {
             format!(
-                "the system clock is {:.1} s {} the node's time; the node adopts it if the difference \
-                 persists for 10 s",
+                "the system clock is {:.1} s {} the node's time; the node switches to the system clock's \
+                 time if the difference lasts 10 s",
                 clock.ahead_ms.unsigned_abs() as f64 / 1e3,
                 if clock.ahead_ms < 0 { "behind" } else { "ahead of" }
             )
@@ -400,7 +400,10 @@ impl MonitoredNode for NodeMonitor {
                     answer_json(host.run_for_user(&user, administers, database, &words).await)
                 }
                 None => {
-                    let message = "cannot run commands: this node serves no Redis clients".to_owned();
+                    let message =
+                        "cannot run commands: this node has no listener for Redis clients; enable the \
+                         `resp` setting"
+                            .to_owned();
                     Err(Failure { error: "UNSUPPORTED".to_owned(), message })
                 }
             }

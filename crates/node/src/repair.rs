@@ -193,7 +193,7 @@ impl fmt::Display for RepairReport {
         let empty = self.tables.iter().filter(|table| !is_of_account(table)).count();
         for TableReport { name, rows, lost_rows, damage } in self.tables.iter().filter(is_of_account) {
             let lost = match (damage.is_empty(), lost_rows) {
-                (true, _) => "nothing of its checkpoint lost".to_owned(),
+                (true, _) => "none lost from its checkpoint".to_owned(),
                 (false, Some(lost)) => format!("{lost} LOST"),
                 (false, None) => "an unknown number LOST".to_owned(),
             };
@@ -201,7 +201,7 @@ impl fmt::Display for RepairReport {
             damage.iter().try_for_each(|damage| writeln!(f, "  {damage}"))?;
         }
         if empty > 0 {
-            writeln!(f, "{empty} tables without rows, intact")?;
+            writeln!(f, "{empty} empty tables intact")?;
         }
         writeln!(f, "log: {} entries intact after the checkpoints", self.entries)?;
         if let Some(damage) = &self.log_damage {

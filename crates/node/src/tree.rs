@@ -81,8 +81,8 @@ impl Tree {
         let root = self.root.lock().clone();
         match tokio::time::timeout(STOP_WITHIN, root.terminate_child(id)).await {
             Ok(Ok(()) | Err(mnemon_otp::Error::ChildNotFound(_))) => {}
-            Ok(Err(cause)) => tracing::warn!(id, %cause, "a part of the node did not stop cleanly"),
-            Err(_) => tracing::warn!(id, "a part of the node did not stop in time"),
+            Ok(Err(cause)) => tracing::warn!(id, %cause, "a service of the node did not stop cleanly"),
+            Err(_) => tracing::warn!(id, "a service of the node did not stop in time"),
         }
     }
 
@@ -105,7 +105,7 @@ impl Tree {
             }
         };
         if tokio::time::timeout(STOP_WITHIN, ended).await.is_err() {
-            tracing::warn!("processes of the program did not stop in time");
+            tracing::warn!("the application's processes did not stop in time during shutdown");
         }
     }
 
@@ -114,7 +114,7 @@ impl Tree {
         self.unguard();
         let left = self.system.shutdown(STOP_WITHIN).await;
         if left > 0 {
-            tracing::warn!(left, "processes had to be killed");
+            tracing::warn!(left, "killed the processes that did not stop in time during shutdown");
         }
     }
 

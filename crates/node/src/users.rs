@@ -35,7 +35,7 @@ pub(crate) fn check(password: Option<&str>, users: &[UserSpec]) -> Result<(), (&
 pub(crate) fn check_roles(users: &[UserSpec], roles: &[RoleSpec]) -> Result<(), (&'static str, String)> {
     for (place, RoleSpec { user, .. }) in roles.iter().enumerate() {
         if !is_known(user, users) {
-            return Err(("role", format!("there is no user {user}; define it with the user setting")));
+            return Err(("role", format!("there is no user {user}; define it with the `user` setting")));
         }
         if roles.iter().take(place).any(|other| other.user == *user) {
             let cause = format!("{user} has two roles; assign only the higher one, which includes the other");

@@ -62,7 +62,11 @@ pub(super) async fn take_alarms(peers: &Arc<Peers>, from: NodeId, news: String) 
         return Reply::Later("the node is still starting".to_owned());
     };
     let Ok(news) = serde_json::from_str::<News>(&news) else {
-        return Reply::Refused("this version cannot parse the alarm update".to_owned());
+        return Reply::Refused(
+            "the receiving node cannot parse the alarm update; check that both nodes run the same \
+             version"
+                .to_owned(),
+        );
     };
     if !news.start.is_empty() {
         peers.starts.lock().insert(from, news.start);

@@ -59,7 +59,7 @@ impl GroupController {
                 };
                 if let Err(cause) = done {
                     if cause != told {
-                        tracing::warn!(partition, cause, "a partition cannot be moved yet");
+                        tracing::warn!(partition, cause, "cannot move a partition yet; retrying");
                         told = cause;
                     }
                     failed.insert(partition);

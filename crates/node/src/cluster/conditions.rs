@@ -31,8 +31,8 @@ impl ClusterStatus {
         if members.len() == 2 {
             alarms.push(Alarm {
                 name: "two_nodes".to_owned(),
-                text: "a cluster of two nodes cannot tolerate a failure: if either fails, shared tables \
-                 reject writes until it returns"
+                text: "a cluster of two nodes cannot tolerate a failure: if either fails, replicated tables \
+                     reject writes until it is back up"
                     .to_owned(),
                 cure: "Add a third node. It can be a small machine.".to_owned(),
                 ..Alarm::default()
@@ -42,13 +42,13 @@ impl ClusterStatus {
             alarms.push(Alarm {
                 name: "clock_ahead".to_owned(),
                 text: format!(
-                    "this node's timestamps for eventual tables are {} s ahead, so other nodes reject its \
-                 writes",
+                    "this node's clock is {} s ahead of the other nodes, so they reject its writes to \
+                     eventual tables",
                     by_ms / 1_000
                 ),
                 severity: Severity::Critical,
-                cure: "Correct this node's clock. The writes replicate once their timestamps are reached; \
-                 restarting this node discards them."
+                cure: "Correct this node's clock. The rejected writes replicate when the cluster's time \
+                     reaches their timestamps. They are lost if this node restarts before then."
                     .to_owned(),
                 ..Alarm::default()
             });
@@ -156,7 +156,7 @@ fn outlook(up: usize, voting: usize) -> (Severity, String) {
     match up.checked_sub(need) {
         None => {
             let text = format!(
-                "{up} of {voting} voting nodes are up, but a quorum needs {need}: shared tables are \
+                "{up} of {voting} voting nodes are up, but a quorum needs {need}: replicated tables are \
                  unavailable"
             );
             (Severity::Critical, text)

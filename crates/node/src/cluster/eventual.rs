@@ -172,7 +172,10 @@ impl GroupController {
         let until = Instant::now() + TELL_ALL_WITHIN;
         while lags_everywhere() || partitions.iter().any(lags_in) {
             if Instant::now() >= until {
-                tracing::warn!("not all nodes have confirmed this node's last writes to eventual tables");
+                tracing::warn!(
+                    "stopping before all other nodes have confirmed this node's last writes to eventual \
+                     tables"
+                );
                 break;
             }
             sleep(PAUSE / 20).await;

@@ -64,7 +64,10 @@ fn has_cluster(address: &str) -> String {
 /// Succeeds if all these nodes are reachable, none is in a cluster, and this node has the lowest ID.
 async fn is_first(peers: &Peers, addresses: &[String], expected: usize) -> Result<(), String> {
     if addresses.len() != expected {
-        return Err(format!("{expected} nodes are expected, but {} are named", addresses.len()));
+        return Err(format!(
+            "the `expect` setting is {expected}, but the number of addresses in `join` is {}",
+            addresses.len()
+        ));
     }
     let mut lowest = u128::MAX;
     for address in addresses {

@@ -120,13 +120,13 @@ impl mnemon_replica::Links for GroupLinks {
     }
 
     fn send_part(&self, to: u64, part: Vec<u8>) -> Result<(), String> {
-        let node = self.numbers.node_of(to).ok_or("the member's address is unknown")?;
+        let node = self.numbers.node_of(to).ok_or("the receiving node's address is unknown")?;
         let request = encode(&Request::Part { group: self.group, part });
         let reply = self.peers.block_on(self.peers.links().call(node, request, PART_WITHIN));
         match decode::<Reply>(&reply.map_err(|cause| cause.to_string())?) {
             Some(Reply::Taken) => Ok(()),
             Some(Reply::Refused(cause)) => Err(cause),
-            _ => Err("unexpected reply from the member".to_owned()),
+            _ => Err("unexpected reply from the receiving node".to_owned()),
         }
     }
 

@@ -98,7 +98,11 @@ impl GroupController {
                 && cause != told
                 && failing_since.is_some_and(|since| since.elapsed() >= WARN_AFTER)
             {
-                tracing::warn!(group, cause, "a replica group has not reached its target placement yet");
+                tracing::warn!(
+                    group,
+                    cause,
+                    "a replica group is not yet running on the nodes assigned to it; retrying"
+                );
                 told = cause;
             }
             let is_settled = placed.is_some_and(|placed| self.is_settled(group, copy.as_deref(), &placed));
@@ -208,7 +212,7 @@ impl GroupController {
                 let cluster = main.membership().cluster;
                 directory.found((cluster, group), 1, &[first], &store).map_err(|cause| cause.to_string())?;
             } else {
-                return Err("the group's first node has not founded it yet".to_owned());
+                return Err("waiting for the first assigned node to create the replica group".to_owned());
             }
         }
         self.copies.joining.write().remove(&group);
@@ -276,7 +280,7 @@ impl GroupController {
         own: Member,
     ) -> Result<(), String> {
         let request = encode(&Request::JoinGroup { group, node: own });
-        let mut last = "no node holding the group is reachable".to_owned();
+        let mut last = "no node with a replica of the group is reachable".to_owned();
         // A node that is no longer assigned to the group may still have the only replica.
         let others = self.peers.members.all().into_values();
         let (first, rest): (Vec<NodeId>, Vec<NodeId>) =

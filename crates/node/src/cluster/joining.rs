@@ -148,7 +148,7 @@ impl Entering {
                     // All nodes may be given the same list.
                     Err(ClusterError::Itself { .. }) if addresses.len() > 1 => {}
                     Err(ClusterError::Itself { .. }) if !self.join.contains(address) => {
-                        causes.push("discovery has found only this node".to_owned());
+                        causes.push("only this node has been discovered so far".to_owned());
                     }
                     Ok((peer, reply)) => match decode(&reply) {
                         Some(Reply::Joined { cluster, number, members }) => {
@@ -215,10 +215,11 @@ impl Entering {
         self.controller.copies.insert(GroupCopy { member: member.clone(), links });
         blocking(move || opening.start()).await?;
         self.give.send_replace(Some(member.clone()));
-        announce(&self.tell, State::Entering("its tables are still loading".to_owned()));
+        announce(&self.tell, State::Entering("the replicated tables are still loading".to_owned()));
         self.catch_up(&member).await;
         if let Err(cause) = member.free_earlier_names().await {
-            tracing::warn!(%cause, "global names from this node's previous run will be released later");
+            tracing::warn!(%cause, "cannot release the global process names that this node held before it restarted; they \
+                 will be released later");
         }
         self.controller.caught_up(&member).await;
         self.controller.eventual_caught_up().await;

@@ -43,10 +43,16 @@ fn not_ready(cause: NotReady) -> Failure {
             "MOVING",
             format!("eventual tables are still loading on {}; retry shortly", nodes.join(", ")),
         ),
-        NotReady::Unrecorded(cause) => refused("ERR", format!("this node is still a member: {cause}")),
+        NotReady::Unrecorded(cause) => refused(
+            "ERR",
+            format!(
+                "this node is still a member, because it cannot record the request to leave on disk: {cause}"
+            ),
+        ),
         NotReady::Unconfirmed(nodes) => {
             let message = format!(
-                "this node is still a member: its writes to eventual tables are not confirmed by {}. Check that those nodes are up, then retry",
+                "this node cannot leave yet and is still a member: its writes to eventual tables are not \
+                 confirmed by {}. Check that those nodes are up, then retry",
                 nodes.join(", ")
             );
             refused("NOQUORUM", message)
@@ -97,7 +103,7 @@ impl ClusterStatus {
             }
             sleep(ASK_EVERY).await;
         }
-        Err(refused("NOQUORUM", format!("this node is still a member: {last}")))
+        Err(refused("NOQUORUM", format!("this node cannot leave yet and is still a member: {last}")))
     }
 
     /// Refuses to leave if the remaining voters would lack a quorum. They could not even forget the nodes
@@ -112,8 +118,8 @@ impl ClusterStatus {
             return Ok(());
         }
         let message = format!(
-            "this node is still a member: the remaining nodes would have no quorum. First start {}, \
-             or remove permanently lost nodes with `mnemon ctl forget`",
+            "this node cannot leave yet and is still a member: the remaining nodes would have no quorum. \
+             First start {}, or remove permanently lost nodes with `mnemon ctl forget`",
             down.join(", ")
         );
         Err(refused("NOQUORUM", message))
@@ -129,8 +135,8 @@ impl ClusterStatus {
         if !last.is_empty() {
             let last = last.join(", ");
             let message = format!(
-                "only this node has {last}; first copy them to another node with T.COPY ADD or T.PLACE \
-                 (`Node::place_table` in Rust)"
+                "cannot leave the cluster, because only this node has {last}; first copy each table to \
+                 another node with T.COPY ADD or T.PLACE (in Rust, `Node::place_table`)"
             );
             return Err(refused("LASTCOPY", message));
         }

@@ -13,7 +13,7 @@ pub(super) fn log(catalog: &Catalog) {
         tracing::info!(
             databases = names(&local),
             "these databases are local, so other nodes do not see their keys; to replicate one, run \
-             `T.PLACE db{first} COPIES all` (`Node::place_table` in Rust)"
+             `T.PLACE db{first} COPIES all` (in Rust, `Node::place_table`)"
         );
     }
 }

@@ -113,7 +113,9 @@ async fn agree(
         // The next iteration rechecks the status whether or not it changed.
         let _ = tokio::time::timeout(ASK_EVERY, status.changed()).await;
     }
-    Reply::Later("the membership change timed out; check that a majority of the nodes is running".to_owned())
+    Reply::Later(
+        "timed out adding or removing a node; check that a majority of the nodes is running".to_owned(),
+    )
 }
 
 /// Replaces an unspecified listen IP with the IP that the request came from.
@@ -142,7 +144,7 @@ fn hidden(catalog: &Catalog, node: &Member, kept: &[(String, Option<u64>)]) -> O
     (!hidden.is_empty()).then(|| {
         format!(
             "node {} has local data that conflicts with the cluster's tables: {}. Start it without \
-             --cluster, export the data you need (mnemon ctl export), drop or clear it, and join \
+             --cluster, export the data you need (mnemon ctl export), drop or clear those tables, and join \
              again; or join with an empty data directory",
             node.name,
             hidden.join(", ")

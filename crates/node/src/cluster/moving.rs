@@ -56,7 +56,7 @@ impl Moving {
         let (mut status, own) = (member.status(), member.membership().member);
         let propose = async {
             while let Err(cause) = member.move_to(self.address.clone()).await {
-                tracing::warn!(address = self.address, %cause, "this node's new address is not committed yet");
+                tracing::warn!(address = self.address, %cause, "cannot record this node's new address in the cluster; retrying");
                 tokio::time::sleep(TELL_EVERY).await;
             }
         };

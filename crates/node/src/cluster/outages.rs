@@ -37,7 +37,7 @@ impl Outage {
         let (text, cure) = match self {
             Self::Lost => (
                 format!("{what} has lost all its replicas, so its reads and writes fail"),
-                "Restore the table from a backup, or drop it with T.DROP (`Node::drop_table` in Rust).",
+                "Restore the table from a backup, or drop it with T.DROP (in Rust, `Node::drop_table`).",
             ),
             Self::Unusable(nodes) => (
                 format!(

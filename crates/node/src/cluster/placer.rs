@@ -66,7 +66,7 @@ impl ClusterTables {
         let nodes = self.nodes(group);
         if nodes.is_empty() {
             return "all nodes that had the table are permanently gone, and its rows are lost; drop it with \
-             T.DROP (`Node::drop_table` in Rust), or restore it from a backup"
+                 T.DROP (in Rust, `Node::drop_table`), or restore it from a backup"
                 .to_owned();
         }
         format!(
@@ -116,7 +116,7 @@ fn chosen(
             if usize::from(*count) > members.len() {
                 let has = members.len();
                 return Err(TableError::BadSchema(format!(
-                    "{count} copies need as many nodes, but the cluster has {has}: {}",
+                    "{count} copies require one node each, but the cluster has {has}: {}",
                     names()
                 )));
             }
@@ -281,8 +281,8 @@ impl Placer for ClusterTables {
             (self.controller.peers.links().clone(), table.to_owned(), placement.to_string());
         Box::pin(async move {
             let Some(node) = both.first() else {
-                let cause = "none of the new nodes has its rows; first add a copy on one of them with \
-                     T.COPY ADD (`Node::place_table` with the old and new nodes in Rust)";
+                let cause = "none of the new nodes has a copy of the table; first add a copy on one of them with \
+                     T.COPY ADD (in Rust, call `Node::place_table` with both the old and the new nodes)";
                 return Err(TableError::Unsupported { table, cause });
             };
             let request = encode(&Request::PlaceTable { table, placement });

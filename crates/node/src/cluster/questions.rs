@@ -46,7 +46,7 @@ impl ClusterStatus {
         let links = self.peers.links();
         let reply = links.call_on(NodeId(member.node), Class::Bulk, request, ANSWER_WITHIN).await;
         let reply =
-            reply.map_err(|cause| failure("UNREACHABLE", format!("{name} does not answer: {cause}")))?;
+            reply.map_err(|cause| failure("UNREACHABLE", format!("node {name} does not answer: {cause}")))?;
         match decode(&reply) {
             Some(Reply::Ran(answer)) => decode(&answer).unwrap_or_else(|| {
                 Err(failure(

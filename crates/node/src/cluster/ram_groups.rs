@@ -92,7 +92,7 @@ impl GroupController {
             let own = self.as_member(member, self.peers.own().0).ok_or("this node is not in the cluster")?;
             tracing::warn!(
                 group,
-                "a group of RAM tables lost its quorum and continues from this node's replica"
+                "replicated RAM tables lost their quorum; recovering them from this node's replica"
             );
             copy.member.start_generation(own, registry.fenced_up_to);
             until_fenced(&copy.member, false).await?;
@@ -125,13 +125,15 @@ impl GroupController {
             return Ok(());
         }
         if registry.is_recovering() {
-            return Err("the group's recovery is waiting for nodes that may have its rows".to_owned());
+            return Err(
+                "recovery of the RAM tables is waiting for nodes that may still have their rows".to_owned()
+            );
         }
         // The founder becomes the leader. Any choice is safe; this one spreads the leaders as the placement does.
         let founder =
             placed.nodes.iter().find(|node| !placed.is_founded || self.peers.can_reach(NodeId(**node)));
         if registry.replicas.is_empty() && founder != Some(&own) {
-            return Err("the group's first node has not founded it yet".to_owned());
+            return Err("waiting for the first assigned node to create the replica group".to_owned());
         }
         let path = self.copies.directory(group);
         let mut directory = blocking(move || GroupDirectory::open(&path, random_uuid)).await?;
@@ -171,7 +173,7 @@ impl GroupController {
                 return Err(cause.to_string());
             }
             if reported.as_ref() != Some(&cause) {
-                tracing::warn!(group, %cause, "the tables of a RAM group cannot be recreated yet");
+                tracing::warn!(group, %cause, "cannot recreate the lost RAM tables yet; retrying");
                 reported = Some(cause);
             }
             tokio::time::sleep(RETRY_EVERY).await;
@@ -250,7 +252,10 @@ impl GroupController {
         for (member, node) in registry.active().filter(|(member, _)| *member != own.member) {
             let Ok(state) = self.probe(NodeId(node), copy.links.group()).await else {
                 let name = self.copies.names_of(&[node]).concat();
-                return Err(format!("node {name} may have its rows and does not reply"));
+                return Err(format!(
+                    "cannot recover the RAM tables yet: node {name} may still have their rows, but does \
+                     not reply"
+                ));
             };
             let can_continue = match state.filter(|state| state.member == member && !state.is_fenced) {
                 Some(state) => {

@@ -79,7 +79,8 @@ impl GroupController {
                     tracing::warn!(
                         group,
                         tables,
-                        "no source for these tables is available; serving without them"
+                        "no other node can send these tables; this node starts serving without its \
+                         replicas of them"
                     );
                 }
                 self.missing.send_modify(|missing| missing.extend([(group, is_awaited)]));

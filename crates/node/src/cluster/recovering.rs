@@ -61,14 +61,17 @@ impl ClusterStatus {
         };
         let this = name(&member.status().borrow());
         if this != keep {
-            let message = format!("this is node {this:?}; send the recover command to {keep:?}");
+            let message = format!(
+                "the recover command must be sent to the node to keep, {keep:?}, but this is node \
+                 {this:?}"
+            );
             return Err(refused("OTHERNODE", message));
         }
         let is_alone = member.status().borrow().voters == [own];
         let agreed = tokio::time::timeout(AGREE_WITHIN, member.read()).await;
         if !is_alone && matches!(agreed, Ok(Ok(()))) {
-            let message = "the cluster had a quorum a moment ago, so nothing is lost; if nodes have just failed, \
-             retry in a few seconds; to remove single nodes, use `mnemon ctl forget`";
+            let message = "recovery is not needed, because the cluster still has a quorum. If nodes have just \
+                 failed, retry in a few seconds. To remove a lost node, use `mnemon ctl forget`";
             return Err(refused("HASQUORUM", message));
         }
         let until = Instant::now() + RECOVER_WITHIN;
@@ -82,6 +85,6 @@ impl ClusterStatus {
             }
             sleep(LOOK_EVERY).await;
         }
-        Err(refused("NOQUORUM", "this node is not the leader yet; retry shortly"))
+        Err(refused("NOQUORUM", "recovery has not finished: this node is not the leader yet; retry shortly"))
     }
 }

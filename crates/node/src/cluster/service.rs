@@ -281,7 +281,9 @@ impl Service {
 }
 
 fn unknown() -> Reply {
-    Reply::Refused("this version does not support the request; upgrade the older node".to_owned())
+    Reply::Refused(
+        "the receiving node runs an older version that does not support this request; upgrade it".to_owned(),
+    )
 }
 
 /// Handles a request addressed to this node's replica of a group.
@@ -375,7 +377,11 @@ async fn place_table(catalog: &Arc<Catalog>, table: &str, placement: &str) -> Re
 
 async fn create_table(catalog: &Catalog, schema: &[u8]) -> Reply {
     let Ok(schema) = serde_json::from_slice(schema) else {
-        return Reply::Refused("this version cannot parse the schema; upgrade the older node".to_owned());
+        return Reply::Refused(
+            "the receiving node cannot parse the table's schema; check that all nodes run the same \
+             version"
+                .to_owned(),
+        );
     };
     match catalog.create(schema).await {
         Ok(_) => Reply::Taken,

@@ -129,7 +129,7 @@ impl ClusterStatus {
     /// Simulates a network split from exactly the nodes named in `cut`.
     pub(crate) fn cut_off(&self, cut: &api::CutOff) -> Result<(), api::Failure> {
         if !self.lab {
-            let message = "this node was not started with --lab".to_owned();
+            let message = "cannot simulate a network split: this node was not started with --lab".to_owned();
             return Err(api::Failure { error: "NOLAB".to_owned(), message });
         }
         let nodes = self.copies.nodes_named(&cut.nodes);

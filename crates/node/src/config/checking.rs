@@ -46,7 +46,7 @@ impl NodeBuilder {
             return bad("cluster", cause.to_owned());
         }
         if self.cluster.address.is_none() && self.cluster.copies != Placement::Local {
-            let cause = "only cluster nodes can replicate tables; set cluster to this node's address";
+            let cause = "only cluster nodes can replicate tables; set `cluster` to this node's address";
             return bad("default_copies", cause.to_owned());
         }
         if let Some(group) = self.cluster.join.iter().find_map(|word| multicast_group(word)) {
@@ -59,13 +59,16 @@ impl NodeBuilder {
             }
         }
         if self.cluster.expect.is_some() && self.cluster.join.is_empty() {
-            let cause = "set join to all nodes that start together, including this one";
+            let cause = "it requires `join`; set `join` to the addresses of all nodes that start together, \
+                 including this one";
             return bad("expect", cause.to_owned());
         }
         if self.cluster.address.is_none() && !self.cluster.join.is_empty() {
             return bad(
                 "join",
-                "joining requires an address that other nodes can reach; set it with cluster".to_owned(),
+                "joining requires an address that other nodes can reach; set `cluster` to this node's \
+                 address"
+                    .to_owned(),
             );
         }
         self.backups.check(self.data.as_deref())

@@ -17,7 +17,7 @@ pub(crate) struct ErlangSettings {
 impl ErlangSettings {
     pub(super) fn check(&self, users: &[UserSpec]) -> Checked {
         if self.user.as_ref().is_some_and(|user| !users::is_known(user, users)) {
-            let cause = "there is no such user; name one defined with the user setting, or default, which has \
+            let cause = "there is no such user; define it with the `user` setting, or use `default`, which has \
                  full access";
             return Err(("erlang_user", cause.to_owned()));
         }

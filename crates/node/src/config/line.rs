@@ -20,11 +20,11 @@ pub(crate) struct LineSettings {
 impl LineSettings {
     pub(super) fn check(&self, is_in_cluster: bool) -> Checked {
         if !is_in_cluster && !matches!(self.copies, None | Some(Placement::Local)) {
-            let cause = "only cluster nodes can replicate tables; set cluster to this node's address";
+            let cause = "only cluster nodes can replicate tables; set `cluster` to this node's address";
             return Err(("line_copies", cause.to_owned()));
         }
         if self.partitions.is_some() && !matches!(self.copies, Some(Placement::Count(_))) {
-            let cause = "set line_copies to the number of copies of each partition";
+            let cause = "it requires `line_copies`; set that to the number of copies of each partition";
             return Err(("line_partitions", cause.to_owned()));
         }
         Ok(())

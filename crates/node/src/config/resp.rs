@@ -30,7 +30,7 @@ impl RespSettings {
             return Err(("max_clients", "at least one client must be allowed".to_owned()));
         }
         if self.cluster_address.is_some() && (!is_in_cluster || self.address.is_none()) {
-            let cause = "serving Redis Cluster clients requires both the cluster and resp settings";
+            let cause = "serving Redis Cluster clients requires both the `cluster` and `resp` settings";
             return Err(("resp_cluster", cause.to_owned()));
         }
         users::check(self.password.as_deref(), &self.users)
