@@ -15,8 +15,8 @@ pub enum GroupError {
     NotMember,
     /// The group's stored state cannot be read.
     #[error(
-        "this node's copy of the cluster's tables is damaged: {0}; move its directory away so that \
-         the node rejoins as a new member"
+        "this node's copy of the cluster's tables is damaged: {0}; move the damaged replica's directory \
+         out of the data directory, so that the node rejoins as a new member"
     )]
     Damaged(String),
     /// A disk error.

@@ -56,7 +56,7 @@ impl MemoryLog {
                 continue;
             }
             let place = usize::try_from(entry.index - self.before.0 - 1).unwrap_or(usize::MAX);
-            assert!(place <= self.entries.len(), "entry {} does not follow on the log", entry.index);
+            assert!(place <= self.entries.len(), "entry {} would leave a gap in the log", entry.index);
             self.bytes -= self.entries.drain(place..).map(|replaced| bytes_of(&replaced)).sum::<u64>();
             self.bytes += bytes_of(&entry);
             self.entries.push_back(entry);

@@ -119,7 +119,7 @@ impl Groups {
                 if !nodes.is_empty()
                     && self.group_of(&nodes, copies, in_ram).is_some_and(|other| other != group)
                 {
-                    return Err(StoreError::Exists("a group of these nodes".to_owned()));
+                    return Err(StoreError::Exists("a replica group on these nodes".to_owned()));
                 }
                 let placed = self.placed.get_mut(&group).ok_or(StoreError::NoGroup(group))?;
                 (placed.nodes, placed.copies) = (nodes, copies);
@@ -133,7 +133,7 @@ impl Groups {
             return Ok(group);
         }
         if self.made + 1 >= EVENTUAL_GROUP {
-            let cause = format!("the maximum of {} replica groups", self.made);
+            let cause = format!("cannot create a replica group: the maximum number ({})", self.made);
             return Err(StoreError::Exists(cause));
         }
         self.made += 1;

@@ -135,8 +135,8 @@ impl Proposals {
     pub(crate) fn skip_to(&mut self, number: u64) {
         while self.waiting.front().is_some_and(|waiting| waiting.proposal.number <= number) {
             if let Some(Waiting { answer: Some(sender), .. }) = self.waiting.pop_front() {
-                let cause =
-                    "it was applied while this node's copy was behind; read the data to check the result";
+                let cause = "the request was processed while this node's replica was catching up, so its result \
+                     is not available; read the data to check the result";
                 let _ = sender.send(Answer::Failed(StoreError::OutcomeUnknown(cause.to_owned())));
             }
         }
@@ -155,7 +155,9 @@ impl Proposals {
                 refused += 1;
                 StoreError::NoQuorum(missing.to_owned())
             } else {
-                StoreError::OutcomeUnknown(format!("the commit was proposed, and then: {missing}"))
+                StoreError::OutcomeUnknown(format!(
+                    "the write was sent to the leader but not confirmed: {missing}"
+                ))
             };
             if let Some(sender) = waiting.answer.take() {
                 let _ = sender.send(Answer::Failed(cause));

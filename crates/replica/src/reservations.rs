@@ -111,8 +111,9 @@ impl Group for RaftReplica {
                 if tokio::time::Instant::now() >= until {
                     let names: Vec<String> = missing.iter().map(|number| name(*number)).collect();
                     return Err(StoreError::NoQuorum(format!(
-                        "every node must confirm that it has no local rows under that name, but these \
-                         do not answer: {}; start them, or remove them with `mnemon ctl forget`",
+                        "every node must first confirm that it has no local table with the same name, but \
+                         these nodes do not answer: {}; start them, or remove them with `mnemon ctl \
+                         forget`",
                         names.join(", ")
                     )));
                 }

@@ -78,7 +78,7 @@ pub(super) fn is_short(work: &Work) -> bool {
 fn guarded<T>(work: impl FnOnce() -> Result<T, GroupError>) -> Result<T, String> {
     match catch_unwind(AssertUnwindSafe(work)) {
         Ok(done) => done.map_err(|cause| cause.to_string()),
-        Err(_) => Err("the consensus library has panicked; see the log".to_owned()),
+        Err(_) => Err("the Raft replica panicked; see the node's log output".to_owned()),
     }
 }
 

@@ -51,7 +51,9 @@ impl Engine {
         let Some(mark) = &work.snapshot else { return self.carry_out(work) };
         let meta = &mut snapshot.snapshot;
         if meta.index != mark.index {
-            return Err(GroupError::Damaged("a snapshot arrived without its tables".to_owned()));
+            return Err(GroupError::Damaged(
+                "a Raft snapshot was received without its table data".to_owned(),
+            ));
         }
         (meta.own, meta.hard, meta.voters) = (self.base.own, work.record.hard, mark.voters.clone());
         // A local snapshot in progress belongs to the replaced log.

@@ -63,7 +63,7 @@ impl Engine {
         for member in lost.collect::<Vec<_>>() {
             let up_to = self.machine.claims.made();
             let (group, node) = (self.group(), self.node_name(member));
-            tracing::warn!(group, node, "releasing the global names of a node that does not respond");
+            tracing::warn!(group, node, "releasing the global process names of a node that does not respond");
             let free = encode(&Body::Name(NameChange::FreeAll { member, up_to }))?;
             // No caller waits for the result.
             drop(self.around.shared.proposals.lock().add(self.around.shared.applied(), free, self.now_ms()));

@@ -80,7 +80,9 @@ impl Engine {
         for proposals in in_parts(std::mem::take(&mut self.waiting)) {
             match encode(&Entry { time_ms, proposals }) {
                 Ok(data) => drop(self.member.propose(data)),
-                Err(cause) => tracing::error!(%cause, "proposals that cannot be encoded are dropped"),
+                Err(cause) => {
+                    tracing::error!(%cause, "cannot encode a Raft log entry; dropping its proposals")
+                }
             }
         }
         if do_others_wait {

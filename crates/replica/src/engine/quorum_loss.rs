@@ -46,7 +46,7 @@ impl Engine {
         self.leasing.begin_again(&self.around.shared.lease, self.now_ms());
         self.member.lead_alone(own);
         let (group, node) = (self.group(), self.node_name(other));
-        tracing::warn!(group, node, "continuing without the group's other voter");
+        tracing::warn!(group, node, "the other voting replica is unreachable; this node continues alone");
         Ok(())
     }
 
@@ -60,7 +60,7 @@ impl Engine {
         self.member.lead_alone(self.base.own);
         tracing::warn!(
             group = self.group(),
-            "forced recovery: this node continues alone; entries that only the other nodes had are lost"
+            "forced recovery: this node continues alone; writes that only the other nodes had are lost"
         );
         Ok(())
     }

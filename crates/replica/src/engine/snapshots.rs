@@ -42,7 +42,8 @@ impl Engine {
 
     fn delay_snapshot(&mut self, cause: &dyn Display) {
         self.next_snapshot = self.ticks + RETRY_TICKS;
-        tracing::warn!(group = self.group(), %cause, "cannot write a snapshot of the replicated tables; the log is kept");
+        tracing::warn!(group = self.group(), %cause, "cannot write a snapshot of the replicated tables; the Raft log keeps growing until a retry \
+             succeeds");
     }
 
     /// Publishes a finished snapshot. On a full disk, it is kept for the next attempt.

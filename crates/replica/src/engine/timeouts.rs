@@ -41,15 +41,15 @@ impl Engine {
         let need = voters.len() / 2 + 1;
         if silent.is_empty() {
             return format!(
-                "timed out waiting for a quorum ({need} of {} voting nodes); try again",
+                "timed out waiting for a quorum ({need} of {} voting nodes); retry",
                 voters.len()
             );
         }
         let have = voters.len() - silent.len();
         let silent = silent.join(", ");
         format!(
-            "{need} of {} voting nodes are needed and this one reaches {have}; missing: {silent}. \
-             Start them or check the network; dirty reads still work",
+            "{need} of {} voting nodes are needed for a quorum, and this node can reach {have}; missing: \
+             {silent}. Start the missing nodes or check the network; dirty reads still work",
             voters.len()
         )
     }
