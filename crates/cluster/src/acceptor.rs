@@ -37,7 +37,7 @@ pub(crate) async fn accept(local: Arc<Local>, listener: TcpListener) {
     let mut handshakes = tokio::task::JoinSet::new();
     let mut has_failed = false;
     loop {
-        let place = strangers.clone().acquire_owned().await.expect("nobody closes it");
+        let place = strangers.clone().acquire_owned().await.expect("the semaphore is never closed");
         while handshakes.try_join_next().is_some() {}
         match listener.accept().await {
             Ok((stream, from)) => {
@@ -73,7 +73,7 @@ async fn meet(local: &Arc<Local>, stream: TcpStream, from: SocketAddr) {
     match timeout(HANDSHAKE_WITHIN, handshake).await {
         Ok(Ok((stream, Ok((met, purpose))))) => admit(local, stream, met, purpose),
         Ok(Ok((_, Err((Some(node), error))))) => local.told.failed(node, &error),
-        Ok(Ok((_, Err((None, error))))) => tracing::debug!(%from, %error, "a connection was refused"),
+        Ok(Ok((_, Err((None, error))))) => tracing::debug!(%from, %error, "rejected an incoming connection"),
         Ok(Err(cause)) => tracing::debug!(%from, %cause, "the handshake of an incoming connection failed"),
         Err(_) => tracing::debug!(%from, "the handshake of an incoming connection timed out"),
     }
@@ -181,10 +181,10 @@ impl Drop for Promised {
                     tracing::error!(
                         bytes = body.len(),
                         limit = LONGEST_BODY,
-                        "a reply is too large to be sent"
+                        "a reply to another node exceeds the size limit and was not sent"
                     );
                 } else if std::thread::panicking() {
-                    tracing::error!("the handler panicked on a request from another node");
+                    tracing::error!("panicked while handling a request from another node");
                 }
                 (Kind::NoReply(self.number), Vec::new())
             }

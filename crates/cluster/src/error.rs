@@ -81,7 +81,8 @@ pub enum ClusterError {
     },
     /// The other node has a secret and this node has none.
     #[error(
-        "the node at {address} has a secret and this one has none: give all nodes of the cluster the same secret"
+        "the node at {address} requires a cluster secret, but this node has no secret; give all nodes of \
+         the cluster the same secret"
     )]
     SecretMissing {
         /// The other node's address.
@@ -89,7 +90,8 @@ pub enum ClusterError {
     },
     /// This node has a secret and the other node has none.
     #[error(
-        "the node at {address} has no secret and this one has one: give all nodes of the cluster the same secret"
+        "the node at {address} has no secret, but this node requires one; give all nodes of the cluster \
+         the same secret"
     )]
     SecretUnexpected {
         /// The other node's address.
@@ -97,7 +99,8 @@ pub enum ClusterError {
     },
     /// The other node belongs to another cluster.
     #[error(
-        "the node at {address} belongs to cluster {theirs}, but this node belongs to {ours}; check the address, or start one of them with an empty data directory"
+        "the node at {address} belongs to cluster {theirs}, but this node belongs to {ours}; check the \
+         address, or start one of the two nodes with an empty data directory"
     )]
     OtherCluster {
         /// The other node's address.

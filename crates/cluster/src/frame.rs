@@ -36,17 +36,18 @@ struct Head {
 /// A malformed frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum BadFrame {
-    #[error("a frame has an invalid header")]
+    #[error("received a frame with an invalid header")]
     Head,
-    #[error("a frame claims {0} bytes; at most {LONGEST_BODY} are allowed")]
+    #[error("received a frame with a length of {0} bytes, but the limit is {LONGEST_BODY}")]
     TooLarge(u32),
 }
 
 /// Appends the header length and header of a frame.
 pub(crate) fn encode_head(kind: Kind, length: usize, into: &mut Vec<u8>) {
-    let head = Head { kind, length: u32::try_from(length).expect("bodies were held against their limit") };
+    let head =
+        Head { kind, length: u32::try_from(length).expect("the body length was checked against the limit") };
     let mut bytes = [0; LONGEST_HEAD];
-    let bytes = postcard::to_slice(&head, &mut bytes).expect("no head is longer than the longest");
+    let bytes = postcard::to_slice(&head, &mut bytes).expect("the buffer fits the longest header");
     into.push(u8::try_from(bytes.len()).expect("at most 16"));
     into.extend_from_slice(bytes);
 }

@@ -100,9 +100,7 @@ pub(crate) async fn accept(
 
 fn greet(local: &Local) -> Greeting {
     let mut nonce = [0; 32];
-    SystemRandom::new()
-        .fill(&mut nonce)
-        .expect("the system gives random bytes, as it did for the certificate");
+    SystemRandom::new().fill(&mut nonce).expect("the system's random generator already worked at startup");
     Greeting { versions: VERSIONS, node: local.node, has_secret: local.secret.is_some(), nonce }
 }
 
@@ -130,7 +128,7 @@ fn export<D>(
 
 /// Sends one handshake message with a two-byte length prefix.
 async fn send(stream: &mut (impl AsyncWriteExt + Unpin), part: &[u8]) -> io::Result<()> {
-    let length = u16::try_from(part.len()).expect("names are bounded, and all else is short");
+    let length = u16::try_from(part.len()).expect("handshake messages are shorter than 64 KiB");
     stream.write_all(&[&length.to_be_bytes(), part].concat()).await?;
     stream.flush().await
 }
@@ -146,7 +144,7 @@ async fn receive(stream: &mut (impl AsyncReadExt + Unpin)) -> io::Result<Vec<u8>
 }
 
 fn encode(part: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(part).expect("memory takes what postcard writes")
+    postcard::to_stdvec(part).expect("encoding into memory cannot fail")
 }
 
 fn decode<T: DeserializeOwned>(part: &[u8], address: &str) -> Result<T, ClusterError> {

@@ -45,7 +45,7 @@ impl fmt::Debug for NodeId {
 
 /// The error returned when a string is not a UUID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a node ID is a UUID, such as 67e55044-10b1-426f-9247-bb680e5fe0c8")]
+#[error("invalid node ID: expected a UUID such as 67e55044-10b1-426f-9247-bb680e5fe0c8")]
 pub struct NotAnId;
 
 impl FromStr for NodeId {

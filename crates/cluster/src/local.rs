@@ -88,7 +88,7 @@ impl Local {
         if let Some(handler) = handler
             && catch_unwind(AssertUnwindSafe(|| what(&*handler))).is_err()
         {
-            tracing::error!(%node, "the handler panicked while handling a lost connection");
+            tracing::error!(%node, "panicked while handling the loss of a connection to another node");
         }
     }
 

@@ -71,7 +71,7 @@ impl Tls {
 const NAME: &str = "mnemon";
 
 pub(crate) fn server_name() -> ServerName<'static> {
-    ServerName::try_from(NAME).expect("a word is a name")
+    ServerName::try_from(NAME).expect("`NAME` is a valid DNS name")
 }
 
 /// Lists the fastest cipher first, because the others offer no benefit here.
