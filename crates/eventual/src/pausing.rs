@@ -51,7 +51,8 @@ impl EventualReplica {
     pub(crate) fn check_takes_writes(&self) -> Result<(), StoreError> {
         if self.awaits_time.load(Ordering::SeqCst) {
             return Err(StoreError::NoQuorum(format!(
-                "node {} is starting and needs the cluster's time for writes to eventual tables; retry shortly",
+                "node {} is starting and cannot write to eventual tables until it has synchronized its \
+                 clock with the cluster; retry shortly",
                 self.name
             )));
         }
