@@ -77,7 +77,7 @@ impl RaftReplica {
             Ok(frame) => self.tell(Input::Frame(frame)),
             Err(cause) => {
                 let node = members::node_name(&self.shared.status.borrow().members, from);
-                tracing::warn!(group = self.links.group(), node, %cause, "dropped an invalid Raft message from another node");
+                tracing::warn!(group = self.links.group(), node, %cause, "dropped an invalid message from another node");
             }
         }
     }

@@ -62,8 +62,8 @@ impl ClusterStatus {
         let this = name(&member.status().borrow());
         if this != keep {
             let message = format!(
-                "the recover command must be sent to the node to keep, {keep:?}, but this is node \
-                 {this:?}"
+                "this is node {this:?}; send the recover command to {keep:?}, the node that you want to \
+                 keep"
             );
             return Err(refused("OTHERNODE", message));
         }
