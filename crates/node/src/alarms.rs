@@ -64,7 +64,8 @@ async fn look(monitor: Weak<NodeMonitor>) {
     }
 }
 
-/// Runs separately from `look`, so that a slow peer does not delay the alarm checks.
+/// Sends this node's alarms to the other nodes. Runs separately from `look`, so that a slow peer does not
+/// delay the alarm checks.
 async fn tell(monitor: Weak<NodeMonitor>) {
     let mut heard = HashMap::new();
     let mut ticks = tokio::time::interval(LOOK_EVERY);

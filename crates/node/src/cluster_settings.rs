@@ -89,7 +89,7 @@ mod tests {
         assert_eq!(multicast_group("multicast:239.1.2.3:4000"), Some(Ok(named)));
         assert!(matches!(multicast_group("multicast:10.0.0.1:4000"), Some(Err(_))));
         assert!(matches!(multicast_group("multicast:239.1.2.3"), Some(Err(_))));
-        // A host of that name.
+        // These entries are ordinary host names.
         assert_eq!(multicast_group("multicast.example.org:7101"), None);
         assert_eq!(multicast_group("multicast:7101"), None);
     }

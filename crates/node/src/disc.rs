@@ -49,7 +49,8 @@ impl DiscBytes {
         self.cache / 2
     }
 
-    /// The flush threshold. As much again may accumulate during a flush, for a total of half the memory.
+    /// The size of unflushed changes that triggers a flush. The same amount may accumulate during the flush,
+    /// so changes use up to half of the memory.
     fn changes(self) -> usize {
         usize::try_from(self.cache / 4).unwrap_or(usize::MAX)
     }
@@ -230,7 +231,8 @@ impl Disc {
         for look in 1_u64.. {
             ticks.tick().await;
             if look.is_multiple_of(LOOKS_A_TRY) {
-                // The last try may have failed because the log was reserving a segment at that moment.
+                // Force another attempt: the previous checkpoint may have failed only because the log was
+                // reserving a segment at that moment.
                 deleted_before = None;
             }
             if !self.is_loaded() {

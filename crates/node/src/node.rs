@@ -102,7 +102,7 @@ impl Node {
             let (tables, heartbeats) = maintenance::child(&base.catalog, settings.maintenance_interval);
             let servers = Servers::open(settings.servers, &base, cluster.as_mut(), heartbeats).await?;
             let (operators, others) = servers.children();
-            // Stopped in reverse.
+            // The supervisor stops its children in reverse order.
             let parts =
                 operators.into_iter().chain(base.disc.as_ref().map(disc_processes::child)).chain([tables]);
             let tree = Tree::start(&base.system, parts.chain(others).collect()).await?;

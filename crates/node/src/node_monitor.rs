@@ -62,7 +62,7 @@ pub(crate) struct NodeMonitor {
     pub(crate) alarms: Arc<AlarmLog>,
     /// Changes made over HTTP on this and other nodes.
     audit: Arc<AuditLog>,
-    /// For RESP and for HTTP.
+    /// The TLS settings of the RESP and HTTP servers.
     pub(crate) certificates: Vec<TlsSettings>,
 }
 

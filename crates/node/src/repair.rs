@@ -34,7 +34,7 @@ const SYNC_WITHIN: Duration = Duration::from_secs(60);
 /// The contents of a data directory, and how much of it a repair preserves.
 #[derive(Debug)]
 pub struct RepairReport {
-    /// The files.
+    /// The state of the directory's files.
     pub directory_report: DirectoryReport,
     /// The tables and the losses of each.
     pub tables: Vec<TableReport>,

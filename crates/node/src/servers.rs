@@ -171,7 +171,7 @@ impl Servers {
 
 #[cfg(feature = "resp")]
 impl Node {
-    /// The databases of its Redis clients; `None` when the node serves none.
+    /// The databases that Redis clients use, or `None` if the node has no RESP server.
     #[must_use]
     pub fn databases(&self) -> Option<&Arc<Host>> {
         self.servers.clients.host()

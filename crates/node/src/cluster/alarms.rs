@@ -24,7 +24,8 @@ struct News {
     start: String,
 }
 
-/// The last change number that each node has received. A node that was unreachable is sent everything again.
+/// For each node, the sequence number of the last alarm change that it has received. A node that was
+/// unreachable is sent all alarms again.
 pub(crate) type Heard = HashMap<NodeId, u64>;
 
 impl ClusterStatus {
@@ -42,7 +43,7 @@ impl ClusterStatus {
             // JSON allows the fields to differ between versions.
             let request = Request::Alarms(serde_json::to_string(&news).unwrap_or_default());
             let reply = links.call_on(node, Class::Bulk, encode(&request), TAKE_WITHIN).await;
-            // An older version always refuses them, so a refusal is not retried.
+            // A node with an older version refuses every alarm update, so a refusal is not retried.
             if reply.is_ok_and(|reply| !matches!(decode(&reply), Some(Reply::Later(_)))) {
                 heard.insert(node, last);
             }

@@ -1,8 +1,8 @@
 //! Partition rebalancing. The main group's leader executes the steps of `balancing/planner.rs` one at a time.
 //!
-//! Invariants: moves are minimal, so only its own share of partitions moves when a node joins or leaves. An
-//! absent node keeps its partitions for a grace period, because it may return. Only RAM partitions whose
-//! nodes have all stopped are abandoned immediately.
+//! Invariants: when a node joins or leaves, only that node's share of the partitions moves. An absent node
+//! keeps its partitions for a grace period, because it may return. Only RAM partitions whose nodes have all
+//! stopped are abandoned immediately.
 
 mod planner;
 
@@ -78,8 +78,8 @@ impl GroupController {
         steps.map(|(partition, step)| (partition, self.copies.names_of(&step.nodes))).collect()
     }
 
-    /// Drops partitions whose table has not been partitioned for several checks. `seen` counts the checks per
-    /// table.
+    /// Drops orphaned partitions, which belong to no partitioned table, once several consecutive checks have
+    /// found them. `seen` counts those checks per table.
     async fn drop_remains(&self, seen: &mut BTreeMap<String, u32>) {
         let tables = self.catalog.tables_with_remains();
         seen.retain(|table, _| tables.contains(table));
@@ -124,7 +124,7 @@ impl GroupController {
         }
     }
 
-    /// `None` if the node is considered lost.
+    /// A node's state for the planner, or `None` if the node is considered lost.
     fn state_of(&self, node: NodeId) -> Option<NodeState> {
         Some(match self.peers.absence(node) {
             None if self.peers.leaving.has(node) => NodeState::Leaving,

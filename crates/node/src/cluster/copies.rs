@@ -49,7 +49,8 @@ impl Copies {
         self.place.join(group.to_string())
     }
 
-    /// The marker of a requested removal, which may be committed even after the leave has failed or the node has restarted.
+    /// The path of the marker that records this node's request to leave. The removal may still be committed
+    /// after the leave command has failed or the node has restarted.
     pub(super) fn leave_marker(&self) -> PathBuf {
         self.place.with_file_name(LEAVING)
     }
@@ -59,8 +60,9 @@ impl Copies {
         volume::current().exists(&self.directory(group))
     }
 
-    /// Returns `None` if this node may have rows of a disk group, even if the replica is not open. If two calls
-    /// return the same number, it had no rows at any time between them.
+    /// Returns a token that proves that this node has no rows of a disk group, or `None` if it may have some,
+    /// even in a closed replica. If two calls return the same token, the node had no rows at any time between
+    /// them.
     pub(super) fn absence(&self, group: u32) -> Option<u64> {
         let has_replica = self.has_directory(group) && !self.joining.read().contains(&group);
         (!has_replica).then(|| self.deletions.load(Ordering::SeqCst))

@@ -51,13 +51,14 @@ pub(super) struct EventualReplicas {
     name: String,
     /// The main group's clock.
     clock: Arc<GroupClock>,
-    /// The time and the other members are known.
+    /// Whether the cluster time and the other members are known, so that replication can begin.
     is_started: AtomicBool,
     is_stopping: AtomicBool,
-    /// A leave has reached the point of asking for this node's removal, which may be committed even if the leave has failed. It may have been in an earlier run.
+    /// Whether this node has requested its removal, now or before a restart. The removal may be committed
+    /// even if the leave command has failed.
     has_requested_removal: AtomicBool,
     everywhere: Arc<EventualReplica>,
-    /// By group.
+    /// The replicas of eventual partitions, by group number.
     partitions: Mutex<BTreeMap<u32, LocalPartition>>,
     /// When a peer last rejected writes for future timestamps, and how many milliseconds ahead they were.
     refused: Mutex<Option<(Instant, u64)>>,
@@ -212,7 +213,7 @@ impl GroupController {
 /// Handles another node's message about the unpartitioned eventual tables.
 pub(super) async fn answer(peers: &Peers, from: NodeId, message: Vec<u8>) -> Reply {
     let replicas = peers.eventual.get().filter(|replicas| replicas.answers(&message));
-    // A node that has left has no number. No member has the number 0.
+    // A node that has left has no member ID, so its hand-over uses 0, which no member has.
     let number = peers.members.number_of(from).or_else(|| HandOver::is_message(&message).then_some(0));
     match number.zip(replicas) {
         Some((number, replicas)) => answer_by(replicas.everywhere.clone(), number, message).await,
@@ -220,7 +221,7 @@ pub(super) async fn answer(peers: &Peers, from: NodeId, message: Vec<u8>) -> Rep
     }
 }
 
-/// Runs on a blocking thread, because the reply may require a full scan.
+/// Passes a message to the replica on a blocking thread, because the reply may require a full scan.
 async fn answer_by(replica: Arc<EventualReplica>, from: u64, message: Vec<u8>) -> Reply {
     match spawn_blocking(move || replica.answer(from, &message)).await {
         Ok(answer) => Reply::Ran(answer),

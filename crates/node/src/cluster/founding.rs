@@ -18,7 +18,8 @@ use super::service::{Reply, Request, decode, encode};
 pub(super) async fn is_founder(peers: &Peers, words: &[String], expected: usize) -> Result<(), String> {
     let all = resolved(peers, words).await;
     let listed: BTreeSet<&String> = words.iter().filter(|word| is_address(word)).collect();
-    // Compare the listed count, not the resolved one: while a name resolves to nothing, the two are equal.
+    // Compare `expected` with the number of literal addresses. The resolved list cannot be used here, because
+    // it contains only those addresses until a DNS name or file yields a node.
     if listed.len() != expected {
         return is_first(peers, &all, expected).await;
     }

@@ -145,7 +145,7 @@ impl mnemon_replica::Links for GroupLinks {
             .filter(|(_, node)| *node != own)
             .collect();
         let before = self.numbers.replace(others.clone());
-        // Members of other groups are also members of the main group, so only it updates the peers.
+        // Every member of another group is also in the main group, so only the main group updates the peers.
         if self.group == MAIN {
             self.peers.follow_members(
                 members,

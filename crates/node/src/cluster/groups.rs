@@ -256,7 +256,8 @@ impl GroupController {
             self.catalog.add_group(member.clone());
             let started = blocking(move || opening.start()).await;
             if started.is_err() && in_ram {
-                // It could never report to a recovery.
+                // A replica that failed to start could never report its log position during a recovery, so
+                // delete it.
                 self.end(&copy).await?;
             }
             started?;

@@ -22,8 +22,8 @@ impl GroupController {
         group: u32,
         placed: &Placed,
     ) -> Result<bool, String> {
-        // The replies of one round are from different times, so moving rows could evade them. If a second round gets the same replies, no member
-        // had a replica when the main group was read.
+        // The nodes reply at different times, so one round could miss a replica that is moving between them.
+        // If a second round gets the same replies, no member had a replica when the main group was read.
         let members = main.status().borrow().members.clone();
         let Some(first_round) = self.absences(group, &members).await else { return Ok(false) };
         main.read().await.map_err(|cause| cause.to_string())?;

@@ -30,7 +30,7 @@ use super::stopping::FORWARDED_MAX;
 /// or a process message.
 pub(super) const CONSENSUS: u8 = 1;
 const PUBLISHED: u8 = 2;
-/// For the processes of the node.
+/// The type byte of a message between processes.
 pub(super) const PROCESSES: u8 = 3;
 
 /// Startup grace period for a node that has never connected.
@@ -91,7 +91,7 @@ pub(crate) struct Peers {
     processes: OnceLock<Processes>,
     /// Nodes that have announced that they are leaving.
     pub(super) leaving: Departures,
-    /// Each request that another node has forwarded holds a permit while it runs.
+    /// Each request forwarded by another node holds one permit while it runs.
     pub(super) forwarded: Semaphore,
     pub(super) stopping: Departures,
     pub(super) client_ports: ClientPorts,

@@ -21,7 +21,8 @@ const SETTLE_WITHIN: Duration = Duration::from_secs(10);
 const CREATE_WITHIN: Duration = Duration::from_secs(30);
 /// Timeout for a forwarded command. A node failure is detected sooner.
 pub(super) const RUN_WITHIN: Duration = Duration::from_secs(600);
-/// How often the move of a group is proposed while tables are being created. After that, the table's rows are copied instead.
+/// Maximum number of attempts to move a group; creating a table cancels an attempt. After that, the table's
+/// rows are copied to another group instead.
 const MOVE_ATTEMPTS: usize = 5;
 pub(super) const ASK_EVERY: Duration = Duration::from_millis(100);
 
@@ -235,7 +236,7 @@ impl Placer for ClusterTables {
             let (mut kept, new): (Vec<u128>, Vec<u128>) = nodes.into_iter().partition(stays);
             kept.extend(new);
             for _ in 0..MOVE_ATTEMPTS {
-                // Another table would move with the group, and so lose the placement that was requested for it.
+                // Do not move a group that holds another table, which would lose its requested placement.
                 let as_of = main.member.position();
                 if controller.catalog.shares_group(&table, group)? {
                     break;

@@ -15,9 +15,9 @@ const REPLY_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ReplicaState {
     pub(super) member: u64,
-    /// Term and index.
+    /// The term and index of the replica's last log entry.
     pub(super) last_entry: (u64, u64),
-    /// Empty until the replica has the rows.
+    /// The voters' member IDs. Empty until the replica has received the rows.
     pub(super) voters: Vec<u64>,
     pub(super) has_leader: bool,
     pub(super) is_fenced: bool,
@@ -63,7 +63,7 @@ impl GroupController {
         for node in nodes {
             match self.probe(node, group).await {
                 Ok(Some(state)) if state.has_leader => return true,
-                // A transfer of rows may fill the link.
+                // Assume that the node has a leader: a snapshot transfer may be delaying its reply.
                 Err(ProbeError::TimedOut) if placed.nodes.contains(&node.0) => return true,
                 _ => {}
             }
@@ -71,7 +71,7 @@ impl GroupController {
         false
     }
 
-    /// `None`: the node has no open replica of the group.
+    /// Requests the state of a node's replica of a group. Returns `None` if the node has no open replica.
     pub(super) async fn probe(&self, node: NodeId, group: u32) -> Result<Option<ReplicaState>, ProbeError> {
         if !self.peers.can_reach(node) {
             return Err(ProbeError::Unreachable);

@@ -54,7 +54,7 @@ impl Network for ProcessNetwork {
                 Ok(reply) => match decode(&reply) {
                     Some(Reply::Ran(reply)) => Ok(reply),
                     Some(Reply::Later(cause)) => Err(Error::NoConnection { node: name, cause }),
-                    // An older version sent this. The caller reports the empty reply as malformed.
+                    // The node runs an older version. The caller reports the empty reply as malformed.
                     _ => Ok(Vec::new()),
                 },
                 Err(cause) => Err(failure(name, within, &cause)),
@@ -103,7 +103,7 @@ impl Peers {
         processes.set_nodes(nodes).iter().for_each(|event| self.publish_event(event));
     }
 
-    /// Notifies them of a node that has started to leave the cluster.
+    /// Notifies this node's processes and clients that a node has started to leave the cluster.
     pub(super) fn tell_of_leaving(&self, name: &str) {
         if let Some(event) = self.processes().and_then(|processes| processes.set_leaving(name)) {
             self.publish_event(&event);

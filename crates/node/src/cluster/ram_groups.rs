@@ -80,7 +80,7 @@ impl GroupController {
             until_fenced(&copy.member, true).await?;
             let (generation, last_entry) = (registry.generation, copy.member.last_entry());
             if last_entry.1 == 0 {
-                // It has no rows to report.
+                // The replica's log is empty, so delete the replica instead of reporting its position.
                 return self.end(&copy).await;
             }
             return propose(main, group, RegistryChange::Report { generation, member, last_entry })
@@ -192,7 +192,8 @@ impl GroupController {
         let needs_recovery = match self.needs_recovery(copy, registry).await {
             Ok(needs_recovery) => needs_recovery,
             Err(blocked) => {
-                // One of two voters has every acknowledged write, so it need not wait for the other replicas.
+                // In a group of two voters, each has every acknowledged write, so this one can continue
+                // without waiting for the other replicas.
                 let now = copy.member.status().borrow().clone();
                 return self.go_on_alone(main, copy, &now, placed).await.and(Err(blocked));
             }
@@ -217,13 +218,13 @@ impl GroupController {
                 }
             }
             if let Some(member) = registry.replicas.keys().copied().find(|member| now.was_removed(*member)) {
-                // Its vote may be needed until a quorum has stored the removal.
+                // The removed member's vote may be needed until a quorum has stored the removal.
                 copy.member.confirm_members().await.map_err(|cause| cause.to_string())?;
                 let release = RegistryChange::Release { generation: registry.generation, member };
                 return propose(main, group, release).await.map(drop);
             }
             self.note_founded(main, group, placed).await?;
-            // In ascending order, because the group refuses an ID below its highest.
+            // Add members in ascending order of ID, because the group rejects an ID below its highest.
             let next = registry.active().find(|(member, _)| *member > now.last_member);
             let Some((number, node)) = next else { return self.remove_others(copy, &now, placed).await };
             let Some(member) = self.as_member(number, node) else { break };
@@ -238,8 +239,8 @@ impl GroupController {
         Ok(())
     }
 
-    /// Whether the group cannot elect a leader any more and every replica is able to report. A wrong `true` costs a transfer of the rows, but
-    /// loses none.
+    /// Whether the group can no longer elect a leader and every replica can report its log position. A false
+    /// positive causes an unnecessary snapshot transfer, but loses no rows.
     ///
     /// # Errors
     /// A node that may have the rows does not reply.
@@ -263,7 +264,8 @@ impl GroupController {
                         && state.voters.contains(&member)
                         && state.has_quorum(registry)
                 }
-                // It is about to start the generation, or its node is about to release it.
+                // A fenced or closed replica can continue only if it was chosen to start this generation. It
+                // is then about to do so, or its node is about to release it.
                 None => registry.first == Some(member),
             };
             if can_continue {

@@ -1,8 +1,9 @@
 //! The replicas that a starting node still lacks.
 //!
-//! A node is not ready while it lacks a replica that it was to have at its start and that has a source, however long the transfer takes. Otherwise
-//! a rolling restart would stop the last node that has the rows. A replica without a source does not keep the node from serving its other tables,
-//! but counts again when a source returns. Replicas that are placed on the node later do not count.
+//! A node is not ready until it has every replica that was assigned to it at startup and that another node (a
+//! source) can send, however long the transfer takes. Otherwise a rolling restart would stop the last node
+//! that has the rows. A replica without a source does not keep the node from serving its other tables, but
+//! counts again when a source returns. Replicas that are placed on the node later do not count.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -90,7 +91,8 @@ impl GroupController {
         self.missing.send_modify(|missing| missing.retain(|other, _| *other != group));
     }
 
-    /// Whether the replica has all committed entries, and votes unless enough others do. A disc replica that has failed is not loaded again.
+    /// Whether the node can stop waiting for this replica: it has all committed entries, and is a voter
+    /// unless the group has enough voters. Also true for a failed disk replica, which is not loaded again.
     async fn has_finished_loading(&self, group: u32, placed: &Placed) -> bool {
         if self.copies.unreadable.read().contains(&group) {
             return true;
@@ -104,7 +106,8 @@ impl GroupController {
             let now = status.borrow();
             now.leader.is_some() && now.address_of(own).is_some() && now.is_settled(own)
         };
-        // An excluded replica is about to be replaced. The status may be outdated before the read.
+        // An excluded replica is about to be replaced, so it does not count. Check the status again after the
+        // read, because it may have been outdated.
         !placed.excluded.contains(&own) && is_settled() && copy.member.read().await.is_ok() && is_settled()
     }
 

@@ -125,7 +125,7 @@ pub(super) enum Reply {
     Gone,
     /// The node is in no cluster yet.
     Alone { node: u128 },
-    /// The node is a member, as far as this one knows.
+    /// The node in question is a member, as far as the receiver knows.
     Member,
     /// The node has no copy of the group, or not yet.
     NoCopy,

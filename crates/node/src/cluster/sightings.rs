@@ -46,8 +46,8 @@ impl Sightings {
         self.0.lock().all.get(&node).map(|(_, seen)| *seen).unwrap_or_default()
     }
 
-    /// Treats a long-missing node that never connected as previously present, so that its absence is
-    /// gossiped.
+    /// Treats a node that has not connected for a long time since startup as if it had been up before, so
+    /// that its absence is gossiped.
     pub(super) fn miss(&self, node: NodeId) {
         self.0.lock().own.entry(node).or_default();
     }

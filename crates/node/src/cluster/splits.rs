@@ -14,7 +14,7 @@ const DYING_MS: u64 = 2_000;
 struct Split {
     nodes: BTreeSet<String>,
     began_ms: u64,
-    /// By the monotonic clock.
+    /// The start of the split on the monotonic clock.
     since_ms: u64,
     /// `None` while the split lasts.
     lasted_ms: Option<u64>,

@@ -120,7 +120,7 @@ impl ClusterStatus {
         strong.chain(eventual).map(show).filter(|group| !group.tables.is_empty()).collect()
     }
 
-    /// Empty while the node is joining.
+    /// The cluster's members. Empty while the node is joining.
     pub(super) fn members(&self) -> Vec<Member> {
         let member = self.member.borrow();
         member.as_ref().map(|member| member.status().borrow().members.clone()).unwrap_or_default()
@@ -154,7 +154,7 @@ impl ClusterStatus {
 fn needed_of(copies: usize, up: usize) -> usize {
     let voters = copies.min(VOTERS_MAX);
     let (majority, learners) = (voters / 2 + 1, copies - voters);
-    // The nodes that are down may be learners or voters. While a quorum is possible, the tables count as
-    // available with no node to spare.
+    // It is unknown here whether the nodes that are down are learners or voters. As long as a quorum is
+    // possible, report the tables as available, but unable to tolerate another failure.
     if copies <= 2 { 1 } else { up.clamp(majority, majority + learners) }
 }

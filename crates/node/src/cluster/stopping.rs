@@ -22,7 +22,7 @@ const PROGRESS_WITHIN: Duration = Duration::from_secs(60);
 const LEADER_WITHIN_MS: u64 = 3_000;
 /// How long to wait for running forwarded requests.
 const FORWARDED_WITHIN: Duration = Duration::from_secs(2);
-/// A permit count larger than any possible number of concurrent forwarded requests.
+/// The number of permits for forwarded requests, more than can ever run concurrently.
 pub(super) const FORWARDED_MAX: u32 = 1 << 28;
 
 impl GroupController {

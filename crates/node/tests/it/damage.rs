@@ -235,7 +235,7 @@ async fn a_repair_keeps_all_that_is_intact_and_puts_the_broken_files_aside() {
     let whole = fill(&data, false).await;
     let (file, _) =
         files(&data).into_iter().find(|(name, _)| name.starts_with("table-")).expect("a checkpoint");
-    // In its only block of rows.
+    // This offset lies in the checkpoint's only block of rows.
     flip(&data.join(&file), 4_000);
     // A damaged table's log entries survive the checkpoints of other tables.
     for _ in 0..2 {

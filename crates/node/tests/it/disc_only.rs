@@ -12,7 +12,7 @@ use mnemon_term::{Record, Term};
 
 use crate::{DEADLINE, place};
 
-/// Far less than what the tables hold.
+/// A cache size far smaller than the tables.
 const CACHE_BYTES: u64 = 128 << 10;
 const ROWS: i64 = 3_000;
 
@@ -239,7 +239,7 @@ async fn a_table_moves_to_the_disc_alone_and_back_with_all_that_is_in_it() {
     node.shutdown().await;
 }
 
-/// The runs of a table's rows.
+/// The sorted run files of a table's LSM tree.
 fn runs(data: &Path, table: u32) -> Vec<PathBuf> {
     let trees = fs::read_dir(data.join("rows")).expect("the rows").map(|tree| tree.expect("an entry").path());
     let own = |path: &PathBuf| {

@@ -235,7 +235,7 @@ async fn a_backup_that_no_table_on_disc_only_can_hold_is_refused_before_anything
     node.shutdown().await;
 }
 
-/// The RESP client's view: the transaction's other commands are still applied.
+/// An oversized key fails only its own command. The transaction's other commands are still applied.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn in_exec_a_key_that_is_too_long_is_refused_by_itself() {
     let data = place("disc-only-exec");

@@ -52,7 +52,7 @@ async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 struct Told {
     /// The last number that was acknowledged, by client.
     acknowledged: [AtomicU64; CLIENTS as usize],
-    /// Errors that clients saw, and retried.
+    /// Number of errors after which a client retried.
     retried: AtomicU64,
     over: AtomicBool,
 }

@@ -148,8 +148,8 @@ enum Stop {
     Trees(u64),
 }
 
-/// Returns the step counts of an uninterrupted change, or 0. `ends` counts how often the old and the new
-/// state were found.
+/// Runs a change with a power failure at `stop`, restarts, and checks the table. Returns the number of disk
+/// and tree steps taken. `ends` counts how often the old and the new state were found.
 async fn cut(change: Change, stop: Stop, ends: &mut [u32; 2]) -> (u64, u64) {
     let (disc, trees) = (FaultyDisc::new(), MemoryTrees::default());
     let held = filled(&disc, &trees, change).await;
@@ -159,7 +159,7 @@ async fn cut(change: Change, stop: Stop, ends: &mut [u32; 2]) -> (u64, u64) {
         Stop::Disc(step) => disc.fail_at(disc_steps + step, Fault::Stop),
         Stop::Trees(step) => trees.stop_at(trees_steps + step),
     }
-    // A checkpoint is part of what may be interrupted.
+    // The power failure may also interrupt the following checkpoint.
     let done = change.make(&held).await;
     let noted = done.clone().and_then(|()| Ok(held.checkpoint()?));
     if matches!(stop, Stop::None) {

@@ -12,8 +12,8 @@ use mnemon_term::{Record, Term, TermRef};
 use crate::held::{Held, SYNC_WITHIN};
 
 const ROWS: i64 = 5;
-/// Key lengths of the deletes that fill the log. Less than that much space remains, so the change fails at a
-/// different point each time.
+/// Key lengths of the deletes that fill the log. Each leaves a different amount of free space, so the change
+/// fails at a different point.
 const LEFT: [usize; 6] = [1, 60, 120, 220, 340, 500];
 const STORAGES: [Storage; 3] = [Storage::Ram, Storage::Disc, Storage::DiscOnly];
 
@@ -108,8 +108,8 @@ async fn seen(catalog: &Catalog, after_restart: bool) -> (Vec<String>, usize) {
     (all, catalog.local_store().copies().len())
 }
 
-/// Fills the log with deletes of missing keys, first large and then smaller ones. Expiry deletes leave the
-/// log's reserve for freeing space untouched; `all` uses that up too.
+/// Fills the log by deleting missing keys, first long and then short ones. The log reserves some space for
+/// user deletes, which expiry deletes cannot use. If `all` is set, that reserve is filled too.
 fn use_up_log(held: &Held, left: usize, all: bool) {
     let table = held.catalog.table("filler").expect("it was made").id();
     let delete = |bytes: usize, cause| vec![Op::Delete { key: vec![1; bytes].into(), cause, version: 0 }];

@@ -51,7 +51,7 @@ async fn opens_whole(name: &str) {
         say(addr, "T.READ users 2\r\n", &records(&[r#"{"id":2,"name":"Bob","age":null}"#]));
         let edges = [r#"{"from":"a","to":"b"}"#, r#"{"from":"a","to":{"$atom":"c"}}"#];
         say(addr, "T.READ edges '\"a\"'\r\n", &records(&edges));
-        // It is in RAM only.
+        // The table `cache` is in RAM only, so it is empty.
         say(addr, "T.MATCH cache '{}'\r\n", "*0\r\n");
         say(addr, "GET k\r\nHGET h b\r\nPEXPIRETIME t\r\n", "$1\r\nv\r\n$1\r\n2\r\n:4102444800000\r\n");
         say(addr, "INCR n\r\n", &format!(":{}\r\n", start + 1));

@@ -168,7 +168,7 @@ async fn cancelled_somewhere(turn: usize) -> bool {
             }
         })
     };
-    // A little later each time.
+    // Cancel slightly later in each turn.
     for _ in 0..turn {
         tokio::task::yield_now().await;
     }

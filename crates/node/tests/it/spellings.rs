@@ -6,7 +6,7 @@ use mnemon_node::Node;
 
 use crate::{place, say};
 
-/// An array of replies of one record each.
+/// The expected RESP array for the records with these IDs.
 fn records(ids: &[u8]) -> String {
     let record = |id: &u8| {
         let state = if id % 2 == 1 { "{\"$atom\":\"Book\"}" } else { "\"Book\"" };

@@ -157,7 +157,8 @@ impl<'p> TablePlan<'p> {
             {
                 nodes.push(node);
             } else {
-                // A cluster may shrink below the number of copies.
+                // A departing node's replica is also removed when the cluster has too few nodes to replace
+                // it.
                 let have_all = || self.plan.nodes.keys().all(|node| goes(*node) || staying.contains(node));
                 let is_kept = staying.iter().any(|node| self.is(*node, NodeState::Up));
                 let is_shrinking = is_kept && staying.len() < nodes.len() && have_all();

@@ -46,7 +46,7 @@ pub(in crate::cluster) struct HandedOver {
 }
 
 impl HandedOver {
-    /// The node was removed, so writes never resume.
+    /// Stops writes permanently. Call this once the node has been removed.
     pub(in crate::cluster) fn finish(self) {
         self.replica.stop_writes();
     }
@@ -112,8 +112,8 @@ impl GroupController {
         others.into_iter().partition(|member| self.can_confirm(NodeId(member.node)))
     }
 
-    /// The members whose confirmation is still needed. An absent one is needed only if no available one stays in the cluster: otherwise it
-    /// gets the rows from that one.
+    /// The members that must still confirm this node's writes. An unavailable member is required only if all
+    /// available members are leaving too. Otherwise it later gets the rows from one of them.
     fn lacking_writes(&self, replicas: &EventualReplicas) -> Vec<Member> {
         let (mut needed, absent) = self.available_and_absent(replicas);
         let do_all_leave = needed.iter().all(|member| self.peers.leaving.has(NodeId(member.node)));
@@ -143,8 +143,9 @@ impl GroupController {
     }
 }
 
-/// For a node that finds itself removed. If it had requested that, it sends its unconfirmed writes to the remaining `members`. At
-/// least one must accept them; the others then fetch them from that one.
+/// Sends this node's unconfirmed writes to the remaining `members`, if it had requested its removal. Called
+/// when the node detects that it was removed. At least one member must accept the writes; the others fetch
+/// them from that member.
 pub(in crate::cluster) async fn hand_over_after_removal(peers: &Peers, members: &[Member]) {
     let Some(replicas) = peers.eventual.get() else { return };
     let replica = &replicas.everywhere;
@@ -152,13 +153,13 @@ pub(in crate::cluster) async fn hand_over_after_removal(peers: &Peers, members: 
     if !replica.is_used() || !replicas.has_requested_removal.load(Ordering::SeqCst) {
         return;
     }
-    // Some of them may have left since, so only writes that all have confirmed are skipped.
+    // Some members may have left in the meantime, so skip only the writes that every member has confirmed.
     let writes = replica.retire(&[]);
     let until = Instant::now() + HAND_OVER_WITHIN;
     while Instant::now() < until {
         let mut is_accepted = false;
         for member in members.iter().filter(|member| member.number != replicas.member) {
-            // The members have closed their links to this node.
+            // Connect by address, because the members have closed their links to this node.
             let ask = |message| async move {
                 let request = encode(&Request::Eventual(message));
                 let asked = peers.links().call_address(&member.address, request, TELL_ALL_WITHIN).await;

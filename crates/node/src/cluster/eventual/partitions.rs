@@ -176,7 +176,8 @@ impl GroupController {
             replicas.partitions.lock().insert(group, own);
         };
         let (began, mut phase) = (Instant::now(), Phase::Loading);
-        // A leave either sees this replica, or has paused writes before the check below.
+        // Register the replica first: a concurrent leave then either sees it, or has already paused writes
+        // when the loop below checks for that.
         publish(&[], phase);
         while let (Some(wanted), others) = self.own_and_others(group)
             && wanted == id
