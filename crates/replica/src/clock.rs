@@ -66,7 +66,8 @@ impl Clock for GroupClock {
         u64::try_from(self.passed_ms().saturating_add(self.offset_ms.load(Ordering::Relaxed))).unwrap_or(0)
     }
 
-    /// Deadlines, elections and leases use it, independently of the leader's time. Readings compare only with those of the same clock.
+    /// The monotonic time for deadlines, elections and leases, independent of the leader's time. Compare
+    /// readings only with others from the same clock.
     fn monotonic(&self) -> Option<Instant> {
         Some(self.origin? + Duration::from_micros(self.monotonic_clock.now_us()))
     }

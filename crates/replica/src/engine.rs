@@ -99,7 +99,7 @@ pub(crate) enum Input {
     /// These members were excluded from voting.
     Excluded(BTreeSet<u64>),
     Fence,
-    /// This member starts a new generation, after members up to this ID.
+    /// Makes this member start a new generation. The number is the highest member ID of earlier generations.
     StartGeneration(members::Member, u64),
     Lost(u64),
     /// The connection to a member has closed, or has been silent for the given number of milliseconds.
@@ -145,7 +145,7 @@ pub(crate) struct Engine {
     reads: Reads,
     leasing: Leasing,
     leader_time: LeaderTime,
-    /// The last term in which this member timestamped entries.
+    /// The last term in which this member, as leader, assigned timestamps to entries.
     timed_term: u64,
     /// Jobs to run on other threads; see [`Self::done`].
     pub(crate) jobs: Vec<Job>,
@@ -162,8 +162,8 @@ pub(crate) struct Engine {
     answered: usize,
     /// Potentially slow work that must be done before anything else.
     postponed: Option<Work>,
-    /// Committed entries not yet applied. Only the task leaves any here, and they are applied before other
-    /// work.
+    /// Committed entries that are not yet applied. Only the async task defers entries, and they are applied
+    /// before any other work.
     unapplied: VecDeque<raft::eraftpb::Entry>,
     ticks: u64,
     /// The earliest tick for the next leadership transfer caused by a full disk.
@@ -175,7 +175,7 @@ pub(crate) struct Engine {
     peer_activity: PeerActivity,
     quiescence: Quiescence,
     fence: Fence,
-    /// Every applied entry.
+    /// The index and data of every applied entry, for tests.
     #[cfg(test)]
     pub(crate) history: Vec<(u64, Vec<u8>)>,
 }
@@ -368,12 +368,13 @@ impl Engine {
         }
     }
 
-    /// Whether the task has deferred any work.
+    /// Whether the async task has deferred any work.
     fn is_interrupted(&self) -> bool {
         self.postponed.is_some() || !self.unapplied.is_empty()
     }
 
-    /// Must be called before sending anything, because a message may be a vote for the next leader.
+    /// Ends the lease if this member is no longer the leader. Must be called before sending anything, because
+    /// a message may be a vote for the next leader.
     fn end_lease_of_follower(&self) {
         if !self.member.is_leader() {
             self.leasing.follow(&self.around.shared.lease);
@@ -423,8 +424,8 @@ impl Engine {
         }
     }
 
-    /// Enables proposals and read requests once the start number is durable, so that no later start can reuse
-    /// it.
+    /// Enables proposals and read requests once this run's start number (see `Journal::start`) is durable, so
+    /// that it cannot be reused after a restart.
     fn begin_start(&mut self) {
         if !self.reads.has_begun()
             && let Some(start) = self.journal.start()
@@ -435,7 +436,8 @@ impl Engine {
         }
     }
 
-    /// If the work has a snapshot, it must have been installed.
+    /// Appends, sends and queues the output of the Raft library. Any snapshot in `work` must already be
+    /// installed.
     fn carry_out(&mut self, work: Work) -> Result<(), GroupError> {
         let Work { snapshot, record, messages, committed, reads } = work;
         self.journal.append(&record)?;

@@ -16,11 +16,11 @@ pub(crate) struct Entry {
     pub(crate) proposals: Vec<Proposal>,
 }
 
-/// Identifies a proposer: a member and one of its starts.
+/// Identifies a proposer: a member and one run of its process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Proposer {
     pub(crate) member: u64,
-    /// Increases with every restart.
+    /// The start number of that run, which increases with every restart.
     pub(crate) start: u64,
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct Proposal {
     pub(crate) number: u64,
     /// The proposer's applied index before it read any schema.
     pub(crate) made_at: u64,
-    /// A [`Body`].
+    /// The encoded [`Body`].
     #[serde(with = "serde_bytes")]
     pub(crate) body: Vec<u8>,
 }
@@ -168,7 +168,7 @@ impl<'a> DecodedEntry<'a> {
     }
 }
 
-/// Computes the size first, which is faster than growing the buffer.
+/// Encodes a value with postcard. Computes the size first, which is faster than growing the buffer.
 pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, StoreError> {
     let encoded = postcard::serialize_with_flavor(value, Size::default())
         .and_then(|length| postcard::to_extend(value, Vec::with_capacity(length + TRAILER)));

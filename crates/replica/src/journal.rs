@@ -34,7 +34,7 @@ const STREAM: StreamId = match StreamId::new(2) {
 /// The on-disk form of a record.
 #[derive(Serialize, Deserialize)]
 struct LogRecord<'a> {
-    /// The age of the snapshot that this record follows.
+    /// The `SnapshotMeta::age` of the snapshot that this record follows.
     age: u64,
     hard: HardStateRecord,
     #[serde(borrow)]
@@ -57,11 +57,11 @@ struct Unwritten {
 /// The records of one member.
 pub(crate) struct Journal {
     pub(crate) directory: DataDirectory,
-    /// `None`: the group is in RAM.
+    /// The on-disk log, or `None` for a RAM group.
     log: Option<Log>,
     age: u64,
-    /// The position of this start's record. Nothing that uses the start number may be sent until it is
-    /// durable.
+    /// The position of the record written at startup, which serves as the start number. No message that uses
+    /// this number may be sent until the record is durable.
     start: Option<Position>,
     /// Records waiting for log space.
     unwritten: VecDeque<Unwritten>,
@@ -137,8 +137,8 @@ impl Journal {
         Ok((journal, opened, found))
     }
 
-    /// This start's number, which increases with every restart. `None` until it is durable and cannot be
-    /// reused.
+    /// The start number, which identifies this run of the member and increases with every restart. `None`
+    /// until it is durable, so that it is never reused.
     pub(crate) fn start(&self) -> Option<u64> {
         match &self.log {
             Some(log) => self.start.filter(|start| log.is_durable(*start)).map(|start| start.sequence),

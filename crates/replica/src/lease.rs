@@ -49,7 +49,7 @@ impl Lease {
     }
 }
 
-/// The engine's side of the lease.
+/// The lease state that only the engine uses, to extend or end the lease.
 #[derive(Default)]
 pub(crate) struct Leasing {
     /// Only ReadIndex requests sent at or after this time extend the lease.

@@ -45,7 +45,7 @@ pub(crate) struct Work {
     pub(crate) reads: Vec<(u64, Vec<u8>)>,
 }
 
-/// A member.
+/// One member of a Raft group.
 pub(crate) struct Member {
     node: RawNode<MemoryLog>,
     /// Messages held until the record with the given number is durable.
@@ -154,7 +154,7 @@ impl Member {
         self.node.raft.raft_log.last_index()
     }
 
-    /// Term and index of that entry.
+    /// The term and index of the last log entry, including entries that were just proposed.
     pub(crate) fn last_entry(&self) -> (u64, u64) {
         (self.node.raft.raft_log.last_term(), self.last_index())
     }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a name has at most one holder. The holder keeps checking that it can reach a quorum, and stops
 //! the named process after [`GIVEN_UP_AFTER`] without one. The leader releases the name only
-//! [later](FREED_AFTER). A member loses its names when it stops, leaves or restarts.
+//! after [`FREED_AFTER`]. A member loses its names when it stops, leaves or restarts.
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -92,7 +92,8 @@ impl Groups {
                     return Err(StoreError::Cancelled);
                 }
                 if placed.registry.generation != generation {
-                    // The other voter has continued without these members, so they must not survive.
+                    // The other voter has continued without the excluded members, so recovery must not choose
+                    // them.
                     let generation = placed.registry.generation;
                     for member in std::mem::take(&mut placed.excluded) {
                         placed.registry.apply(RegistryChange::Release { generation, member }, &placed.nodes);
@@ -115,7 +116,7 @@ impl Groups {
             }
             GroupChange::Place { group, nodes, copies } => {
                 let in_ram = self.placed.get(&group).ok_or(StoreError::NoGroup(group))?.in_ram;
-                // Any number of groups can be lost, and so have no nodes.
+                // Several lost groups can all have an empty node list, so that list need not be unique.
                 if !nodes.is_empty()
                     && self.group_of(&nodes, copies, in_ram).is_some_and(|other| other != group)
                 {
@@ -271,8 +272,8 @@ impl RaftReplica {
         self.group_answer(GroupChange::Founded(group))
     }
 
-    /// Permanently excludes `member` at the request of the group's other voter, `by`, which then [continues
-    /// alone](RaftReplica::go_on_without). If both ask concurrently, one is refused.
+    /// Permanently excludes `member` at the request of the group's other voter, `by`, which then continues
+    /// alone ([`Self::go_on_without`]). If both ask concurrently, one is refused.
     ///
     /// # Errors
     /// As [`make_group`](Self::make_group); `NoGroup`; `Closed` if `by` was itself excluded.

@@ -44,7 +44,7 @@ pub struct RaftReplica {
 
 pub(crate) struct Running {
     pub(crate) engine: JoinHandle<Option<Committer>>,
-    /// `None`: the group is in RAM.
+    /// The log's worker threads, or `None` for a RAM group.
     pub(crate) workers: Option<Workers>,
 }
 
@@ -221,7 +221,7 @@ impl RaftReplica {
     pub fn ended(&self) -> impl Future<Output = Option<String>> + Send + use<> {
         let mut closed = self.shared.closed.subscribe();
         async move {
-            // The sender lives as long as the copy.
+            // The sender lives as long as the replica.
             closed.wait_for(Option::is_some).await.ok().and_then(|closed| closed.clone()).flatten()
         }
     }
@@ -282,7 +282,7 @@ impl RaftReplica {
         }
     }
 
-    /// The proposal is queued by the time this returns.
+    /// Queues a proposal, wakes the engine, and returns the receiver for the result.
     pub(crate) fn propose(
         &self,
         made_at: u64,

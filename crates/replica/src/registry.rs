@@ -31,7 +31,7 @@ pub enum ReplicaPhase {
     Fenced((u64, u64)),
 }
 
-/// A replica that may exist.
+/// The registration of one replica, which may or may not be running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
     /// The ID of its node.
@@ -104,7 +104,8 @@ impl ReplicaRegistry {
         active.map(|(member, replica)| (*member, replica.node))
     }
 
-    /// Whether a member was released or fenced. An ID that this copy of the registry has not seen yet is not retired.
+    /// Whether a member was released or fenced. Returns `false` for an ID that this copy of the registry has
+    /// not seen yet.
     #[must_use]
     pub fn is_retired(&self, member: u64) -> bool {
         member <= self.last_member && self.phase(member) != Some(ReplicaPhase::Active)
@@ -116,7 +117,8 @@ impl ReplicaRegistry {
         self.replicas.values().any(|replica| replica.phase == ReplicaPhase::Fencing)
     }
 
-    /// Applies a change; `false` if it is outdated. `wanted`: the nodes that the group is placed on.
+    /// Applies a change, or returns `false` if it is outdated. `wanted` lists the nodes assigned to the
+    /// group.
     pub(crate) fn apply(&mut self, change: RegistryChange, wanted: &[u128]) -> bool {
         match change {
             RegistryChange::Register(node)
@@ -166,7 +168,8 @@ impl ReplicaRegistry {
         (self.first, self.fenced_up_to) = (None, self.last_member);
     }
 
-    /// Completes a recovery that has all its reports. Of equal logs, the one on the earliest wanted node wins.
+    /// Completes a recovery once all replicas have reported. If logs are equal, the node that comes first in
+    /// `wanted` wins.
     fn choose_survivor(&mut self, wanted: &[u128]) {
         if self.first.is_some() || self.is_recovering() {
             return;

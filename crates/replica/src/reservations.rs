@@ -22,7 +22,7 @@ use crate::shared::Shared;
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// How often the missing confirmations are rechecked.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How long a member must be unreachable before the leader aborts its move.
+/// How long a member must be unreachable before the leader aborts a table move that the member started.
 const ABORT_AFTER_MS: u64 = 2_000;
 
 /// Withdraws a request for a reservation when dropped. Without the reply, the caller has no table ID and cannot release the name itself.
@@ -38,7 +38,8 @@ struct Withdrawal<'a> {
 impl Drop for Withdrawal<'_> {
     fn drop(&mut self) {
         if let Some(name) = self.name.take() {
-            // This is ordered after the request. If the replica has closed, its next start releases the name.
+            // The withdrawal is applied after the request. If the replica has closed, the name is released
+            // when the replica restarts.
             drop(self.shared.queue(self.as_of, &Body::Withdraw { name, as_of: self.as_of }));
             drop(self.inbox.send(Input::Look));
         }

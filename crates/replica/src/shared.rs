@@ -115,7 +115,7 @@ impl Shared {
         });
     }
 
-    /// The targets that applied entries affect.
+    /// The store, proposals and watchers that applying an entry updates.
     pub(crate) fn effects<'e>(&'e self, watcher: Option<&'e dyn SchemaWatcher>) -> Effects<'e> {
         Effects { store: &self.store, own: &self.proposals, watcher, names: &self.names }
     }

@@ -1,7 +1,7 @@
-//! A seeded, single-threaded simulation of a group. During the storm, members lose power and restart from
-//! their disks, syncs are delayed, frames are lost, delayed, duplicated and reordered, snapshots are
-//! frequent, and nodes (including leaders) are added and removed. After the faults stop, all replicas must
-//! converge and contain every acknowledged commit exactly once.
+//! A seeded, single-threaded simulation of a group. During the fault phase (the storm), members lose power
+//! and restart from their disks, syncs are delayed, frames are lost, delayed, duplicated and reordered,
+//! snapshots are frequent, and nodes (including leaders) are added and removed. After the faults stop, all
+//! replicas must converge and contain every acknowledged commit exactly once.
 
 mod announcing;
 mod leases;
@@ -466,7 +466,7 @@ fn nothing_acknowledged_is_lost_or_done_twice_whatever_crashes() {
     let seed = Seed::of("nothing_acknowledged_is_lost_or_done_twice_whatever_crashes");
     let cases = u64::from(mnemon_sim::cases(10));
     let (mut last_member, mut leases, mut acknowledged, mut changes) = (None, 0, 0, 0);
-    // Run storms until every kind of event has occurred.
+    // Run seeds until every kind of event has occurred.
     for number in 0..20 * cases {
         let mut storm = Storm::new(3, seed.random(number));
         for _ in 0..STEPS {

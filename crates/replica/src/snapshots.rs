@@ -129,8 +129,8 @@ impl Sending {
 pub(crate) struct Arrived {
     pub(crate) snapshot: Unpublished,
     pub(crate) message: Box<Message>,
-    /// The count of published snapshots when the transfer began. Publishing a snapshot deletes the files of
-    /// others.
+    /// The number of snapshots that had been published when the transfer began. If it has changed since, this
+    /// snapshot's files were deleted.
     pub(crate) published: u64,
 }
 

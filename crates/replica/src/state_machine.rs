@@ -26,9 +26,11 @@ const PREFETCHED: usize = 16;
 pub(crate) struct StateMachine {
     /// The time of the last entry.
     pub(crate) time_ms: u64,
-    /// For each member that has proposed: its latest start number and its last applied proposal number.
+    /// For each member that has made proposals: its latest start number (which increases with each restart)
+    /// and its last applied proposal number.
     applied: BTreeMap<u64, (u64, u64)>,
-    /// For each reshaped table, the index of the entry that reopened it to ordinary writes.
+    /// For each table whose schema was transformed, the index of the entry that allowed ordinary writes
+    /// again.
     reshaped_at: BTreeMap<TableId, u64>,
     /// Tables that refuse ordinary writes, each with the owner of the lock.
     sealed: BTreeMap<TableId, Proposer>,
@@ -53,7 +55,7 @@ pub(crate) struct StateMachine {
     /// The members' zones. Stored like `claims`.
     #[serde(skip)]
     pub(crate) zones: BTreeMap<u64, String>,
-    /// Stored after the zones.
+    /// The fences and creation indexes of tables. Snapshots store them after the zones.
     #[serde(skip)]
     pub(crate) guards: Guards,
 }
@@ -63,11 +65,12 @@ pub(crate) struct StateMachine {
 pub(crate) struct Reservation {
     pub(crate) name: String,
     by: Proposer,
-    /// The other members' reports of any local data under the name.
+    /// Each other member's reply to the reservation, by member ID: `Some` if the member already has local
+    /// data under this table name, and `None` if the name is free there.
     pub(crate) answers: BTreeMap<u64, Option<Occupied>>,
 }
 
-/// The targets that applied entries affect.
+/// The store, proposals and watchers that applying an entry updates.
 pub(crate) struct Effects<'e> {
     pub(crate) store: &'e Store,
     pub(crate) own: &'e Mutex<Proposals>,
@@ -111,7 +114,7 @@ impl StateMachine {
         Self { members, last_member, group, ..Self::default() }
     }
 
-    /// The last applied proposal number of a member's start.
+    /// The number of the last applied proposal from the member's run with this start number, or 0.
     pub(crate) fn last_of(&self, member: u64, start: u64) -> u64 {
         self.applied.get(&member).filter(|(known, _)| *known == start).map_or(0, |(_, number)| *number)
     }
@@ -148,11 +151,12 @@ impl StateMachine {
                 self.release_all(to, proposal.proposer.member)?;
             }
             if !self.is_next(proposal) {
-                // A duplicate, or an earlier proposal was lost and both will be resent.
+                // Skip a duplicate. Also skip a proposal whose predecessor was lost, because both will be
+                // resent.
                 continue;
             }
-            // The leader had applied that entry, so every member that received this one knows that it is
-            // committed.
+            // The leader had applied the entry `made_at`, so every member that received the current entry
+            // knows that `made_at` is committed.
             self.confirmed = self.confirmed.max(proposal.made_at);
             let is_own = proposal.proposer == own;
             let answer = match body {
@@ -171,7 +175,8 @@ impl StateMachine {
                 body => self.apply_proposal(to, index, (proposal, body), is_own)?,
             };
             if self.was_removed(proposal.proposer.member) {
-                // A removed member can propose until it notices its removal. No later entry would release what it acquires.
+                // A removed member can keep proposing until it notices its removal. Release its locks and
+                // names now, because no later entry would.
                 self.release_all(to, proposal.proposer.member)?;
             }
             if is_own {
@@ -249,7 +254,7 @@ impl StateMachine {
         })
     }
 
-    /// A table in the commit that was reshaped after the commit was proposed, if any.
+    /// A table in the commit whose schema was transformed after the commit was proposed, if any.
     fn outdated(&self, commit: &Commit<'_>, made_at: u64) -> Option<TableId> {
         if self.reshaped_at.is_empty() {
             return None;

@@ -255,7 +255,7 @@ pub(crate) fn raft_snapshot(index: u64, term: u64, voters: &Voters) -> Snapshot 
 enum Sent<'a> {
     /// The sender's time in milliseconds since the epoch, and a Raft message.
     Raft(u64, #[serde(borrow)] RaftMessage<'a>),
-    /// For the leader; other members drop it.
+    /// Proposals for the leader. Other members drop them.
     Proposals(Vec<Proposal>),
     /// The recipient, the sender's term, and a quiescence message.
     Quiesce(u64, u64, Quiesce),
@@ -267,7 +267,7 @@ pub(crate) enum Quiesce {
     /// The idle leader asks whether this member is idle too.
     Offer(u64),
     Agree(u64),
-    /// All have agreed.
+    /// All members have agreed, so the recipient may sleep.
     Sleep(u64),
     Wake,
 }

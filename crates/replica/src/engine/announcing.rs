@@ -13,7 +13,8 @@ pub(super) const LINGER_MS: u64 = 2;
 
 #[derive(Default)]
 pub(super) struct Announcement {
-    /// The last entry that has callers on other members, or that changes more than rows.
+    /// The index of the last entry whose commit must be announced immediately: a caller on another member
+    /// waits for it, or it changes more than rows.
     pub(super) awaited: u64,
     /// When to send the commit index, or `None` if the followers are up to date.
     pub(super) due_ms: Option<u64>,

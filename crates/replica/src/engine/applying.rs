@@ -40,7 +40,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns `false` if the entry is deferred to the thread.
+    /// Applies one entry. Returns `false` if the entry may be slow and is left to the engine's thread.
     fn apply(&mut self, entry: &LogEntry, runner: Runner) -> Result<bool, GroupError> {
         if entry.get_entry_type() != EntryType::EntryNormal {
             return if runner == Runner::Task {

@@ -35,7 +35,7 @@ pub(crate) struct Driver {
     /// Inputs queued for the task.
     queue: Mutex<Vec<Input>>,
     queued: Notify,
-    /// The thread that has received the last frame.
+    /// The thread that received the most recent frame.
     receiver: Mutex<Option<ThreadId>>,
     /// Sends inputs to the thread.
     outlet: Sender<Input>,
@@ -215,8 +215,8 @@ impl Driver {
         }
     }
 
-    /// False if input is queued, or if another runtime thread reads the sockets. That thread must wake up
-    /// anyway, and a sleeping task is resumed on it.
+    /// Whether busy polling can reduce latency. It cannot if input is already queued, or if another runtime
+    /// thread reads the sockets: that thread wakes up anyway, and then runs this task.
     fn is_worth_polling(&self) -> bool {
         self.queue.lock().is_empty() && *self.receiver.lock() == Some(thread::current().id())
     }

@@ -22,7 +22,8 @@ pub(super) struct Installing {
 }
 
 impl Installing {
-    /// Keeps an input for later, unless it may be lost like a message.
+    /// Queues an input until the snapshot is installed. Inputs that are safe to lose, such as frames, are
+    /// dropped.
     pub(super) fn defer(&mut self, input: Input) {
         match input {
             Input::Frame(_) | Input::Arrived(_) | Input::Look | Input::Resume => {}
@@ -36,8 +37,8 @@ impl Engine {
     pub(super) fn take_snapshot(&mut self, arrived: Arrived) -> Result<(), GroupError> {
         let Arrived { mut snapshot, message, published } = arrived;
         if published != self.around.shared.published() || message.to != self.base.own {
-            // Either publishing another snapshot deleted its files, and it will be resent, or it was
-            // addressed to this node's previous member ID.
+            // Ignore the snapshot. Either its files were deleted when another snapshot was published, and the
+            // leader will resend it, or it was addressed to this node's previous member ID.
             return Ok(());
         }
         if self.fence.blocks(message.from) {
@@ -61,10 +62,11 @@ impl Engine {
         self.install(Box::new(Installing { snapshot, work, deferred: Vec::new(), lacks_room: None }))
     }
 
-    /// The tick of a stalled member.
+    /// Handles a tick while the member waits for disk space to install a snapshot.
     pub(super) fn tick_installing(&mut self) -> Result<(), GroupError> {
         self.ticks += 1;
-        // Only recorded reads can time out. Their requests are sent after the installation.
+        // Register the waiting reads, so that they can time out. Their requests are sent after the
+        // installation.
         let readers = if self.reads.has_begun() { self.around.shared.take_readers() } else { Vec::new() };
         if !readers.is_empty() {
             self.reads.ask(readers, self.now_ms());

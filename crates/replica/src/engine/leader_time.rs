@@ -6,7 +6,7 @@
 
 use super::Engine;
 
-/// The longest time for which a replica adopts later times immediately. The reply to a read ends it earlier.
+/// Maximum duration of the catch-up phase. The phase ends earlier when the leader replies to a read request.
 const CATCH_UP_MS: u64 = 10_000;
 
 /// How far the store's time has been initialized.

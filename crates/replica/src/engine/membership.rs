@@ -101,8 +101,8 @@ impl Engine {
     /// The next voter change to propose, if this member is the leader.
     pub(super) fn next_vote(&self) -> Option<MemberChange> {
         if self.machine.group > 0 {
-            // Outside the main group, replicas vote up to the limit, so that the group can tolerate losing
-            // any one.
+            // Outside the main group, every replica up to `VOTERS_MAX` becomes a voter, so that the group can
+            // tolerate the loss of any one replica.
             let next = self.member.next_voters().first().copied();
             return next
                 .filter(|_| self.member.voters().voters.len() < VOTERS_MAX)

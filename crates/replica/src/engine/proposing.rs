@@ -9,8 +9,9 @@ use crate::wire::encode_proposals;
 const PATIENCE_MS: u64 = 1_000;
 
 impl Engine {
-    /// Sends new proposals to the leader. Resends all unanswered ones when the leader changes or the oldest one is overdue. Entries of other
-    /// members do not count as progress: they are also committed when this member's proposal was lost.
+    /// Sends new proposals to the leader. Resends all unanswered proposals when the leader changes or the
+    /// oldest one is overdue. Commits of other members' proposals do not reset the timeout, because they
+    /// continue even if this member's proposal was lost.
     pub(super) fn send_proposals(&mut self) {
         let leader = self.leader();
         if self.around.shared.leader() != leader.1 {

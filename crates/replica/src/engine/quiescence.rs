@@ -35,7 +35,8 @@ pub(super) struct Quiescence {
     asleep_since_ms: Option<u64>,
     /// The tick of the last activity.
     stirred: u64,
-    /// The round of the leader's last offer and, in `offered`, its tick. Any activity resets `offered`.
+    /// The round number of the leader's last offer to sleep. `offered` is the tick of that offer, and any
+    /// activity resets it.
     round: u64,
     offered: Option<u64>,
     agreed: BTreeSet<u64>,

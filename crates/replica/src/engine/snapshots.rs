@@ -8,8 +8,8 @@ use crate::directory::{SnapshotMeta, place};
 use crate::error::GroupError;
 use crate::snapshots::{Done, Job, Writing};
 
-/// A RAM group always retains a sixteenth of `snapshot_bytes`, which the next leader may need for a lagging
-/// member.
+/// A RAM group always retains `snapshot_bytes` divided by this number of log bytes, because the next leader
+/// may need them for a lagging member.
 const SHORT_LOG_SHARE: u64 = 16;
 /// Maximum log bytes that a RAM group retains for a member that is catching up.
 const LONGEST_LOG: u64 = 1 << 30;
@@ -22,7 +22,8 @@ impl Engine {
         match done {
             Done::Sent { to, has_arrived } => {
                 self.member.report_snapshot(to, has_arrived);
-                // The removal would also delete the files of an unpublished snapshot for another member.
+                // Do not delete the sent snapshot while a new one is being written, whose files would be
+                // deleted too.
                 if has_arrived && self.journal.is_in_ram() && matches!(self.writing, SnapshotState::None) {
                     self.remove_snapshot();
                 }
@@ -137,7 +138,8 @@ impl Engine {
         let watch = |table| {
             self.around.watcher.iter().for_each(|watcher| watcher.table_changed(&shared.store, table))
         };
-        // The watcher treats a changed table as open, and the end of a reservation would not undo that.
+        // Skip tables that stay reserved. The watcher treats every changed table as open, and would keep
+        // doing so after the reservation is released.
         let stays_reserved =
             |table| before.reserved.contains_key(&table) && self.machine.reserved.contains_key(&table);
         previous.iter().map(|copy| copy.id()).filter(|table| !stays_reserved(*table)).for_each(watch);
@@ -147,7 +149,8 @@ impl Engine {
         for copy in shared.store.copies() {
             copy.check_open().map_err(|cause| GroupError::Damaged(cause.to_string()))?;
         }
-        // A table that stays keeps its replica, which may have a lock that the group has lifted since.
+        // A table that existed before the snapshot keeps its replica, which may still have a write lock that
+        // the group has since released.
         for copy in shared.store.copies() {
             shared.store.set_schema_version(&copy, copy.schema_version(), self.machine.is_sealed(copy.id()));
         }

@@ -12,7 +12,7 @@ use raft::eraftpb::{Message, MessageType};
 use super::Engine;
 use super::announcing::LINGER_MS;
 
-/// Longer frames gain nothing by waiting.
+/// Maximum size of a frame that may be delayed. Larger frames do not benefit from batching.
 const SHORT_FRAME: usize = 16 << 10;
 
 /// Delayed frames that no commit depends on.
@@ -29,7 +29,7 @@ impl Engine {
         let may_wait = self.journal.is_in_ram()
             && message.get_msg_type() == MessageType::MsgAppend
             && frame.len() <= SHORT_FRAME
-            // Followers with waiting callers have already been sent their commits.
+            // Do not delay a frame while a follower's callers may be waiting for its commit index.
             && self.member.committed() > self.announcement.awaited
             && self.member.is_spare(message.to);
         if may_wait {

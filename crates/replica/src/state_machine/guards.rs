@@ -1,4 +1,5 @@
-//! Applies [`GuardedChange`]s: fences, and the conditional changes that end a move.
+//! Applies [`GuardedChange`]s: fences, which block writes while a table moves, and the conditional changes
+//! that complete or abort the move.
 
 use std::collections::BTreeMap;
 
@@ -36,8 +37,8 @@ pub(crate) struct WriteLock {
 }
 
 impl WriteLock {
-    /// Whether the lock ends when its owner restarts or leaves the group. A fence that the main group
-    /// decides does not: the table may already be serving elsewhere.
+    /// Whether the lock is released when its owner restarts or leaves the group. A fence whose outcome the
+    /// main group decides is not released, because the table may already be served by another group.
     pub(crate) fn ends_with_owner(&self) -> bool {
         self.fence.is_none_or(|fence| fence.placeholder.is_none())
     }

@@ -8,7 +8,8 @@ use crate::network::{Group, wait_until};
 
 /// Number of writes. The log retains a third of them.
 const WRITES: u32 = 200;
-/// Several election timeouts. The library resets its record of active followers after each.
+/// The duration of the snapshot transfer: several election timeouts, because the Raft library resets its
+/// record of active followers after each timeout.
 const TRANSFER_MS: u64 = 350;
 
 /// The number of snapshots that a returning member needs to catch up.
@@ -19,7 +20,7 @@ fn snapshots_needed() -> usize {
         Schema::builder("t").attribute("key", AttributeType::Int).attribute("value", AttributeType::Any);
     let table = runtime.block_on(group.catalog.create(schema.build().unwrap())).unwrap();
     let record = Record::new([TermRef::from(1), TermRef::from(&[0_u8; 1_000][..])]).unwrap();
-    // One may be refused during an election.
+    // Ignore errors, because a write may be refused during an election.
     let write = || (0..WRITES).for_each(|_| drop(runtime.block_on(table.write(record.as_ref()))));
     let write_for = |ms| {
         let until_ms = SystemClock.now_ms() + ms;
@@ -42,7 +43,7 @@ fn snapshots_needed() -> usize {
 
 #[test]
 fn what_is_written_while_a_snapshot_is_sent_stays_in_the_log() {
-    // On a busy machine the leader may change meanwhile, and the next one sends its own.
+    // Retry, because on a busy machine the leader may change, and the new leader sends another snapshot.
     assert!((0..10).any(|_| snapshots_needed() == 1));
 }
 

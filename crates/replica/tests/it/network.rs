@@ -23,7 +23,7 @@ struct Network {
     members: [OnceLock<Weak<RaftReplica>>; MEMBERS.len()],
     /// The member whose frames are lost; 0: none.
     cut_off: AtomicU64,
-    /// Snapshots wait while a test holds it.
+    /// Snapshot transfers block while a test holds this lock.
     snapshot_gate: Mutex<()>,
     /// The threads that have sent parts: one for each snapshot.
     snapshot_senders: Mutex<HashSet<ThreadId>>,
@@ -76,7 +76,7 @@ fn member(number: u64) -> Member {
     Member { number, node: u128::from(number), name: format!("n{number}"), address: String::new() }
 }
 
-/// Starts a copy of a group that begins with these three.
+/// Starts replica `number` of a group that is founded by `MEMBERS`.
 fn start(network: &Arc<Network>, in_ram: bool, config: StoreConfig, number: u64) -> Arc<RaftReplica> {
     let store = Store::new(config);
     let mut directory = GroupDirectory::on(Arc::new(FaultyDisc::new()), || [number as u8; 16]).unwrap();
@@ -92,7 +92,7 @@ fn start(network: &Arc<Network>, in_ram: bool, config: StoreConfig, number: u64)
     copy
 }
 
-/// A group, with a catalog over its first copy.
+/// A replica group, with a catalog on its first replica.
 pub(crate) struct Group {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) copies: Vec<Arc<RaftReplica>>,
@@ -114,7 +114,7 @@ impl Group {
         };
         let config = || StoreConfig::new(Box::new(SystemClock));
         let catalog = Catalog::with_replica(config(), |config| start(config, 1));
-        // Copies may differ in how they hash and shard.
+        // Replicas may use different hash seeds and shard counts.
         start(StoreConfig { shards: 3, ..config() }, 2);
         start(StoreConfig { shards: 64, ..config() }, 3);
         Self { catalog: Arc::new(catalog), copies, network, _runtime: runtime }
@@ -125,7 +125,7 @@ impl Group {
         self.network.cut_off.store(member, Ordering::SeqCst);
     }
 
-    /// No snapshot arrives until this is dropped.
+    /// Blocks snapshot transfers until the returned guard is dropped.
     pub(crate) fn hold_snapshots(&self) -> MutexGuard<'_, ()> {
         self.network.snapshot_gate.lock()
     }
