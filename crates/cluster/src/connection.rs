@@ -27,7 +27,7 @@ use crate::queue::{Entry, Queue};
 use crate::terms::Terms;
 
 pub(crate) const BEAT: Duration = Duration::from_millis(500);
-/// Three seconds.
+/// Silent beats after which the connection is closed: three seconds.
 pub(crate) const SILENT_BEATS: u32 = 6;
 /// Silent beats after which the peer is suspected to be down.
 pub(crate) const HUSHED_BEATS: u32 = 2;
@@ -126,8 +126,8 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Returns only on failure. In a graceful close, the reader ends the connection once the peer has read
-    /// everything.
+    /// Writes queued frames and heartbeats. Returns only on failure; in a graceful close, the reader ends the
+    /// connection once the peer has read everything.
     async fn write(
         &self,
         mut to: impl AsyncWrite + Unpin,

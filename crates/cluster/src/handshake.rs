@@ -26,8 +26,8 @@ pub(crate) struct Met {
 /// A handshake error, with the node ID that the peer claimed if the handshake got that far.
 pub(crate) type Failure = (Option<NodeId>, ClusterError);
 
-/// The dialler's side. `address` identifies the peer in errors, and `expected` is the node that should
-/// respond.
+/// Performs the handshake on an outgoing connection. `address` identifies the peer in errors, and `expected`
+/// is the node that should respond.
 pub(crate) async fn dial(
     stream: &mut client::TlsStream<Socket>,
     local: &Local,
@@ -62,7 +62,7 @@ pub(crate) async fn dial(
     Ok(Met { peer: Peer { node: other.node, name: them.name, address }, cluster: them.cluster })
 }
 
-/// The acceptor's side.
+/// Performs the handshake on an incoming connection.
 pub(crate) async fn accept(
     stream: &mut server::TlsStream<Socket>,
     local: &Local,

@@ -74,7 +74,8 @@ pub(crate) struct Link {
     pub(crate) calls: Calls,
     /// Whether the connection stays open while idle.
     is_kept: AtomicBool,
-    /// The link just became persistent and has not been dialled since, so the node's state is unknown.
+    /// Whether the link has just become persistent and has not been dialled since, so that the node's state
+    /// is unknown.
     is_awaited: AtomicBool,
     is_up: AtomicBool,
     /// The state of a persistent link while it has no connection.

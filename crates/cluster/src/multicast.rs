@@ -24,7 +24,7 @@ use crate::secret::Secret;
 
 const MAGIC: [u8; 8] = *b"mnemon?\x01";
 const PROOF: usize = 32;
-/// Magic, nonce, proof.
+/// The length of a query: magic bytes, nonce and proof.
 const QUESTION: usize = 8 + 32 + PROOF;
 /// The maximum length of a response, which includes a host name and a port.
 const LONGEST: usize = QUESTION + 262;

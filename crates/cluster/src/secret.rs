@@ -16,7 +16,7 @@ pub struct Secret {
     is_empty: bool,
 }
 
-/// A proof as it is sent.
+/// An HMAC that proves knowledge of the secret, in its wire form.
 pub(crate) type Proof = [u8; 32];
 
 /// The side that produces a proof. A proof is valid for one side only, which prevents reflection attacks.
@@ -29,7 +29,7 @@ pub(crate) enum Side {
 /// The values that bind a proof to one connection.
 #[derive(Clone, Copy)]
 pub(crate) struct Binding<'a> {
-    /// Exported by the TLS session.
+    /// Keying material exported from the TLS session.
     pub(crate) session: &'a [u8; 32],
     /// The greetings of both sides, as they were sent.
     pub(crate) dialler: &'a [u8],

@@ -7,7 +7,7 @@ use mnemon_cluster::{BoxFuture, Handler, Links, LinksConfig, NodeId, Peer, Secre
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-/// Longer than anything takes on a busy machine.
+/// A timeout that is long enough even on a busy machine.
 pub(crate) const SOON: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
