@@ -33,7 +33,7 @@ pub(crate) struct Change<'a> {
     pub(crate) is_set: bool,
 }
 
-/// The value as a whole.
+/// A write or deletion of a key's whole value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Whole<'a> {
     pub(crate) timestamp: HybridTimestamp,
@@ -134,7 +134,7 @@ impl<'a> Change<'a> {
         told: Told<'a>,
     ) -> Self {
         let shares = shares_of(parts, told);
-        // Attribute counters need their record, so send it too.
+        // Counter shares of a record's attribute can be applied only to the record, so send the record too.
         let is_in_record = shares.iter().any(|(place, _)| matches!(place, Place::Attribute(_)));
         let whole = (told.has(parts.whole) || is_in_record).then(|| {
             // If the value expired here, the row can hold only later increments.
@@ -171,7 +171,7 @@ impl<'a> Change<'a> {
         self.elements.iter().map(|element| element.timestamp).chain(self.latest_element()).max()
     }
 
-    /// The latest time at which a node started a counter share in the value.
+    /// The latest time at which a node began incrementing the whole value, or `None` if no node has.
     pub(crate) fn latest_counter(&self) -> Option<HybridTimestamp> {
         let counted = self.shares.iter().filter(|(place, _)| *place == Place::Value);
         counted.map(|(_, share)| share.begun).max()

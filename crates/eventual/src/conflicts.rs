@@ -1,5 +1,6 @@
-//! Conflicts: writes that were overwritten by later concurrent writes. The node of the later write records
-//! the conflict. If the earlier write was never sent there, its own node does.
+//! Conflicts: writes that were overwritten by later concurrent writes. The node that made the later write
+//! records the conflict. If the earlier write was never sent to that node, the node that made the earlier
+//! write records it instead.
 
 use std::collections::VecDeque;
 

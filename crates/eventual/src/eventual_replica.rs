@@ -39,13 +39,15 @@ pub struct EventualReplica {
     pub(crate) collecting: Mutex<()>,
     /// Local writes are refused while this is above 0.
     pub(crate) pauses: AtomicUsize,
-    /// The store's time is still that of this node's own clock, and must not reach the hybrid clock.
+    /// Whether the cluster time is still unknown. Until it is known, the store uses this node's own clock,
+    /// whose time must not advance the hybrid clock.
     pub(crate) awaits_time: AtomicBool,
 }
 
 impl EventualReplica {
     /// Creates a replica without tables on an empty store. `node` is this node's member ID in the main group.
-    /// `start` must be unique across all starts of all nodes.
+    /// `start` is the start number, which identifies this run and must be unique across all nodes and
+    /// restarts.
     #[must_use]
     pub fn new(store: Store, node: u64, name: String, start: u64) -> Self {
         Self {
@@ -110,7 +112,8 @@ impl EventualReplica {
         keys.sum::<usize>() - rows
     }
 
-    /// Must be called before a write's timestamp is taken.
+    /// Flags the table as having writes to replicate, and wakes the senders. Must be called before the
+    /// write's timestamp is taken.
     pub(crate) fn expect_news(&self, table: &Table) {
         if table.expect_news() {
             self.news.notify_waiters();

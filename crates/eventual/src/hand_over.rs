@@ -43,7 +43,8 @@ impl HandOver {
         true
     }
 
-    /// A message that asks another copy whether it has loaded this copy's rows. After a restart it may need rows that only this copy has.
+    /// A message that asks another replica whether it has loaded this replica's rows. A restarted replica may
+    /// need rows that only this one has.
     #[must_use]
     pub fn has_rows_request() -> Vec<u8> {
         append(&Message::HasRows, Vec::new())
@@ -94,8 +95,8 @@ impl EventualReplica {
             self.collect();
             self.peers.announce_gap();
         }
-        // Another replica may have a tombstone for one of these rows that was purged here, or a write that
-        // the hand-over skips because that replica confirmed it.
+        // Schedule anti-entropy. Another replica may still have a tombstone, already purged here, for one of
+        // these rows. It may also have a write that the hand-over skips because that replica confirmed it.
         self.peers.suspect_all();
         if self.tables.load().values().any(|table| table.copy.is_write_locked()) {
             // This replica has been removed too.

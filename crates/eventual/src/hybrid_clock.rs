@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde::{Deserialize, Serialize};
 
-/// The node field holds twice the node number. Odd values belong to no write.
+/// Width of the node field, which holds twice the node number. Odd values are reserved for derived
+/// timestamps; see `just_after`.
 const NODE_BITS: u32 = 11;
 const NODE_MASK: u64 = (1 << NODE_BITS) - 1;
 const COUNT_BITS: u32 = 11;
@@ -37,8 +38,8 @@ impl HybridTimestamp {
         Self::at(expires_at).max(written.just_after())
     }
 
-    /// The earliest timestamp, from this one on, that no write can have. Used for deletions that every node
-    /// derives from a write.
+    /// The first timestamp at or after this one that no write can have. Used for deletions that every node
+    /// derives from a write, so that they sort directly after that write.
     pub(crate) fn just_after(self) -> Self {
         Self(self.0 | 1)
     }

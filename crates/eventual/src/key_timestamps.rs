@@ -1,8 +1,8 @@
 //! Per-key merge metadata: when each part of a key was written.
 //!
-//! The parts are the whole value, the TTL, the elements of a hash, set or bag, and each node's counter
-//! shares. Each part merges independently: the last write wins, and shares are summed. Writing the whole
-//! value discards all older parts.
+//! The parts are the whole value, the TTL, the elements of a hash, set or bag, and counter shares (each
+//! node's own sum of increments, as in a PN-counter). Each part merges independently: the last write wins,
+//! and shares are summed. Writing the whole value discards all older parts.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
@@ -68,16 +68,16 @@ pub(crate) enum Place {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Share {
     pub(crate) node: u64,
-    /// The start number of the node when it last changed the share.
+    /// The node's start number, which identifies its run, when it last changed the share.
     pub(crate) start: u64,
-    /// Its first and last change.
+    /// The timestamp of the share's first change. `last` is that of its latest change.
     pub(crate) begun: HybridTimestamp,
     pub(crate) last: HybridTimestamp,
     pub(crate) sum: i64,
 }
 
-/// The record that attribute counters start from if no written record is left. Increments survive an older
-/// deletion or clear.
+/// The default record to which attribute increments are applied if the key has no written record. It is
+/// needed because increments survive an older deletion or clear.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct InitialRecord {
     #[serde(with = "serde_bytes")]
@@ -104,7 +104,7 @@ pub(crate) struct Parts {
     /// Fields or objects that were written or deleted at other times than `rest`.
     pub(crate) elements: BTreeMap<Box<[u8]>, HybridTimestamp>,
     pub(crate) shares: BTreeMap<Place, Vec<Share>>,
-    /// Kept as long as there are shares.
+    /// The default record for attribute counters. Kept as long as there are shares.
     pub(crate) initial: Option<Box<InitialRecord>>,
 }
 
@@ -177,7 +177,7 @@ impl Parts {
         elements.chain(shares).fold(self.rest, Ord::max)
     }
 
-    /// The latest time at which a node started a counter share in the value.
+    /// The latest time at which a node began incrementing the whole value, or `None` if no node has.
     pub(crate) fn latest_counter(&self) -> Option<HybridTimestamp> {
         self.shares.get(&Place::Value)?.iter().map(|share| share.begun).max()
     }
@@ -217,14 +217,15 @@ impl Parts {
         self.is_lost = row.is_none_or(|row| row.as_collection().is_none());
     }
 
-    /// Whether to accept a value with the current timestamp. It may come from a node on which it has not
-    /// expired.
+    /// Whether a received value should be accepted although its timestamp equals the local one. The value is
+    /// missing here, but may not have expired on the sender.
     pub(crate) fn lacks_value(&self, is_there: bool) -> bool {
         (!is_there || self.is_lost) && !self.has_elements()
     }
 
-    /// Adds an increment to a node's share. A share from an earlier start is continued only if this replica
-    /// `is_complete`. Otherwise a peer may have a later sum for it, which would be overwritten.
+    /// Adds an increment to a node's share. A share from before the node's restart is reused only if this
+    /// replica `is_complete`. Otherwise a peer may have a newer sum for that share, which would be
+    /// overwritten.
     pub(crate) fn count(&mut self, place: Place, new: Share, is_complete: impl Fn() -> bool) {
         let shares = self.shares.entry(place).or_default();
         let own = shares.iter().position(|share| share.node == new.node && share.start == new.start);

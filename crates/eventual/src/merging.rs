@@ -47,7 +47,7 @@ struct Merging<'c> {
 pub(crate) struct Origin<'n> {
     pub(crate) name: &'n str,
     pub(crate) heard: HybridTimestamp,
-    /// The time up to which this node's writes were sent to it.
+    /// The time up to which this node's writes have been sent to that node.
     pub(crate) sent: HybridTimestamp,
 }
 
@@ -114,7 +114,8 @@ impl EventualReplica {
         let table = locked.table.copy.id();
         match &*ops {
             [] => {}
-            // An operation can only fail on a part that another part hides, so errors are ignored.
+            // An operation fails only if the part that it changes is superseded by another part, so ignore
+            // errors.
             [op] => drop(self.store.commit_one(&locked.table.copy, now_ms, op)),
             _ => {
                 let ops = ops.into_iter().map(|op| TableOp { table, op }).collect();
@@ -181,8 +182,9 @@ impl<'c> Merging<'c> {
         end.is_none_or(|end| begins_anew(end) || change.expires_at.as_ref().is_some_and(has_passed))
     }
 
-    /// If the key was written after its old value expired, the new value must inherit neither the old expiry
-    /// nor the old contents. All nodes derive the same timestamp for the expiry.
+    /// Discards the expired value if the key was written again after its expiry, so that the new value
+    /// inherits neither the old expiry nor the old contents. Returns the timestamp of that deletion, which is
+    /// the same on all nodes.
     fn end_life(&mut self, change: &Change<'_>, now_ms: u64) -> Option<HybridTimestamp> {
         let at_ms = self.parts.expires_at.filter(|at_ms| *at_ms <= now_ms)?;
         let end = HybridTimestamp::end(self.parts.expiry, at_ms);
@@ -222,7 +224,8 @@ impl<'c> Merging<'c> {
         (self.row, self.shape) = (None, Shape::Nothing);
     }
 
-    /// Returns the timestamp of a deletion or expiry that the merge has derived, which the other nodes must receive.
+    /// Merges the change's value, elements and counter shares. Returns the timestamp of any deletion or
+    /// expiry that the merge derived, which must be sent to the other nodes.
     fn take(&mut self, change: &'c Change<'c>) -> Option<HybridTimestamp> {
         if let Some(Whole { timestamp, body, is_lost }) = &change.whole {
             let is_newer = *timestamp > self.parts.whole;
@@ -243,7 +246,8 @@ impl<'c> Merging<'c> {
         deleted.or(new_expiry)
     }
 
-    /// Rebuilds a record from its initial value if counts have survived its deletion. Returns the timestamp of its expiry if that is new.
+    /// Rebuilds a deleted record from its initial value if later increments have survived the deletion.
+    /// Returns the timestamp of the record's expiry if this sets a new one.
     fn recreate_record(&mut self) -> Option<HybridTimestamp> {
         if self.shape != Shape::Nothing || self.parts.has_elements() {
             return None;
@@ -290,7 +294,8 @@ impl<'c> Merging<'c> {
     }
 
     fn take_whole(&mut self, timestamp: HybridTimestamp, body: Option<&'c [u8]>) {
-        // A record created by an increment has the timestamp of the previous value.
+        // Accept an equal timestamp if the value is missing here: a record created by an increment keeps the
+        // timestamp of the previous value.
         let is_first = timestamp == self.parts.whole
             && body.is_some()
             && self.parts.lacks_value(self.shape != Shape::Nothing);
@@ -361,7 +366,7 @@ impl<'c> Merging<'c> {
             && first.timestamp >= self.parts.whole
             && elements.iter().all(is_alike)
         {
-            // One timestamp is enough for all.
+            // All elements were written together, so store a single timestamp.
             self.parts.rest = first.timestamp;
             self.made = elements.iter().map(|element| &*element.name).collect();
             elements.iter().for_each(|element| self.put_element(element));
@@ -390,7 +395,7 @@ impl<'c> Merging<'c> {
         self.parts.element(name, value_of(self.row.as_ref(), name).is_some())
     }
 
-    /// Elements that were written after a plain value hide it.
+    /// Removes a string or record value, because elements that were written later replace it.
     fn make_elements(&mut self) {
         if self.shape == Shape::Plain {
             self.remove();

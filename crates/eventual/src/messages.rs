@@ -36,7 +36,7 @@ pub(crate) enum Message {
 /// The header of a batch of writes.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Header {
-    /// The sender's start number.
+    /// The sender's start number, which changes when it restarts.
     start: u64,
     /// The sender's time.
     now: HybridTimestamp,

@@ -47,7 +47,8 @@ impl EventualReplica {
         self.pauses.load(Ordering::SeqCst) == 0
     }
 
-    /// The error is `NoQuorum`, which every front end reports as "not applied, can be retried".
+    /// Fails while local writes are refused. The error is `NoQuorum`, which every front end reports as "not
+    /// applied, can be retried".
     pub(crate) fn check_takes_writes(&self) -> Result<(), StoreError> {
         if self.awaits_time.load(Ordering::SeqCst) {
             return Err(StoreError::NoQuorum(format!(

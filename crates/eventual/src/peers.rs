@@ -26,36 +26,36 @@ const REMOVED_KEPT: usize = 16;
 #[derive(Debug, Default)]
 struct Peer {
     name: String,
-    /// Its start number, or 0 before first contact.
+    /// The peer's start number, which changes when it restarts, or 0 before first contact.
     start: u64,
-    /// The queue position of the first write not yet sent to it.
+    /// The queue position of the first write not yet sent to the peer.
     next: u64,
-    /// It has been sent all local writes up to this time.
+    /// The peer has been sent all local writes up to this time.
     told: HybridTimestamp,
-    /// It has confirmed all local writes up to this time.
+    /// The peer has confirmed all local writes up to this time.
     confirmed: HybridTimestamp,
     /// This node has all of the peer's writes up to this time.
     heard: HybridTimestamp,
-    /// A range of its writes that was received after a gap.
+    /// A range of the peer's writes that was received after a gap.
     ahead: Option<(HybridTimestamp, HybridTimestamp)>,
-    /// It has every node's writes up to this time.
+    /// The peer's watermark: it has every node's writes up to this time.
     knows: HybridTimestamp,
-    /// Some of its writes are missing here.
+    /// Whether some of the peer's writes are missing here.
     has_gap: bool,
-    /// Counts the events after which it may have other nodes' writes that are missing here. `cleared` is how
-    /// many of them anti-entropy has covered.
+    /// How often anti-entropy with the peer has been scheduled, because it may have other nodes' writes that
+    /// are missing here. `cleared` is how many of those requests have been completed.
     suspicions: u64,
     cleared: u64,
-    /// It extended the TTL of a row that has already expired here.
+    /// Whether the peer extended the TTL of a row that has already expired here.
     has_survivor: bool,
-    /// The last repair rejected its rows, because its clock is too far ahead.
+    /// Whether the last repair rejected the peer's rows, because its clock is too far ahead.
     is_ahead: bool,
-    /// It has tombstones and is waiting for the other nodes' watermarks.
+    /// Whether the peer has tombstones and is waiting for the other nodes' watermarks.
     waits: bool,
-    /// Whether it replied to the last message.
+    /// Whether the peer replied to the last message.
     answers: bool,
     sent: Option<Sent>,
-    /// The start number and send time of the latest message received from it.
+    /// The start number and send time of the latest message received from the peer.
     last_message: (u64, HybridTimestamp),
 }
 
@@ -130,7 +130,7 @@ struct State {
 
 /// The other nodes.
 pub(crate) struct Peers {
-    /// This node's start number.
+    /// This node's start number, which identifies its current run.
     pub(crate) start: u64,
     state: Mutex<State>,
     /// Counts replies, to wake waiters.
@@ -264,7 +264,7 @@ impl Peers {
         (peer.waits, peer.answers, peer.confirmed) = (waits, true, heard);
         if let Some(sent) = peer.sent.take() {
             if heard >= sent.until || heard < lost {
-                // It must fetch any missing writes that are no longer queued here.
+                // The peer is up to date, or must use anti-entropy for writes that are no longer queued here.
                 (peer.next, peer.told) = (sent.next, sent.until);
             } else {
                 (peer.next, peer.told) = (first, heard);
@@ -282,7 +282,8 @@ impl Peers {
         self.answers.send_modify(|answers| *answers += 1);
     }
 
-    /// Whether a later message from the peer has already arrived than the one sent at `sent_at`.
+    /// Whether the message sent at `sent_at` is stale, because the same or a later message from the peer has
+    /// already arrived.
     pub(crate) fn is_overtaken(&self, number: u64, start: u64, sent_at: HybridTimestamp) -> bool {
         let mut state = self.state.lock();
         let Some(peer) = state.peers.get_mut(&number) else { return false };
@@ -333,7 +334,7 @@ impl Peers {
     }
 
     /// Records that a peer extended the TTL of a row that has expired here. This can happen continually, so
-    /// it is not counted as a suspicion, which could keep anti-entropy from ever finishing.
+    /// it does not increment `suspicions`, which could keep anti-entropy from ever finishing.
     pub(crate) fn lack_survivor(&self, number: u64) {
         if let Some(peer) = self.state.lock().peers.get_mut(&number) {
             peer.has_survivor = true;

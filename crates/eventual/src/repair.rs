@@ -35,8 +35,8 @@ pub(crate) struct Digests {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Cursor {
     table: u32,
-    /// The position in the rows. `None` once they are done; tombstones then continue in `shard`, after
-    /// `hash`.
+    /// The scan position in the rows, or `None` once all rows are sent. The tombstones follow, starting in
+    /// `shard` after `hash`.
     rows: Option<Bound<Vec<u8>>>,
     shard: usize,
     hash: Option<KeyHash>,
@@ -272,7 +272,7 @@ enum Step {
 /// One anti-entropy session, which fetches missing rows from a peer one request at a time.
 pub struct Repair {
     peer: u64,
-    /// The peer's suspicion count when the repair began.
+    /// How often anti-entropy with the peer had been scheduled when this repair began.
     suspicions: u64,
     step: Step,
 }

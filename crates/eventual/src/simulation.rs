@@ -157,7 +157,7 @@ impl Cluster {
 
     fn restart(&mut self, place: usize) {
         self.starts += 1;
-        // Each operation takes time.
+        // Advance the clocks, because a restart takes time.
         self.nodes.iter().for_each(|node| node.clock.advance(1));
         let now_ms = self.nodes[place].clock.now_ms();
         self.nodes[place] = Node::start(place, self.starts, now_ms);
@@ -251,7 +251,7 @@ impl Cluster {
         match self.random.below(20) {
             0..11 => {
                 let (table, op) = self.random_op();
-                // Some are refused: the value may be of another type.
+                // The operation may fail, because the key may hold a value of another type.
                 let outcome = self.nodes[place].run(table, &op);
                 self.history.push(format!("{place}: {op:?} gives {outcome:?}"));
             }

@@ -19,7 +19,7 @@ use crate::key_timestamps::{KeyHash, KeyTimestamps, KnownKeys, Parts, hash_of};
 
 pub(crate) const SHARDS: usize = 64;
 
-/// Elements of a key; `None`: all.
+/// The names of some elements of a key, or `None` for all elements.
 pub(crate) type Names = Option<Arc<[Box<[u8]>]>>;
 
 /// A local write that is waiting to be replicated.
@@ -27,7 +27,7 @@ pub(crate) type Names = Option<Arc<[Box<[u8]>]>>;
 pub(crate) struct LocalWrite {
     /// The number of the table.
     pub(crate) table: u32,
-    /// `None`: the table was cleared.
+    /// The written key, or `None` if the table was cleared.
     pub(crate) key: Option<Arc<[u8]>>,
     pub(crate) timestamp: HybridTimestamp,
     pub(crate) names: Names,
@@ -52,7 +52,7 @@ pub(crate) struct Shard {
     pub(crate) gone: BTreeMap<KeyHash, Tombstone>,
 }
 
-/// A table.
+/// An eventual table's rows and replication metadata.
 pub(crate) struct Table {
     pub(crate) copy: Arc<TableReplica>,
     shards: Box<[Mutex<Shard>]>,
@@ -107,8 +107,8 @@ impl Table {
         self.cleared.fetch_max(timestamp.bits(), Ordering::SeqCst);
     }
 
-    /// Must be called before a write's timestamp is taken, so that a collector with a later timestamp sees
-    /// the flag. Returns whether the flag was clear before.
+    /// Flags the table as having writes to replicate, and returns whether the flag was clear before. Must be
+    /// called before the write's timestamp is taken, so that any later collection of writes sees the flag.
     pub(crate) fn expect_news(&self) -> bool {
         !self.has_news.load(Ordering::SeqCst) && !self.has_news.swap(true, Ordering::SeqCst)
     }
@@ -177,7 +177,7 @@ impl Table {
 }
 
 impl<'t> Locked<'t> {
-    /// `shard` must be the key's shard.
+    /// Wraps a key and its locked shard. `shard` must be the shard that the key belongs to.
     pub(crate) fn new(table: &'t Table, key: &'t [u8], shard: &'t mut Shard) -> Self {
         Self { table, key, hash: table.hash(key), shard }
     }

@@ -135,7 +135,8 @@ pub(crate) struct Before {
     is_there: bool,
     /// The expiry time, if the row is being deleted because it expired.
     ended_at: Option<u64>,
-    /// There is no row, but an expiry is recorded for a past or future one. A new row must not inherit it.
+    /// Whether an expiry is recorded for the key although it has no row. A new row must not inherit that
+    /// expiry.
     has_expiry_left: bool,
     /// The estimated length of the row after the operation.
     pub(crate) length: usize,
@@ -361,7 +362,8 @@ impl EventualReplica {
             (Op::FieldDelete { fields, .. }, Outcome::Int(1..)) => {
                 some(fields.iter().map(|field| &**field).collect())
             }
-            // As in a bag, a member that is there already is written again.
+            // As in a bag, an existing member is written again, so that it wins over an older deletion on
+            // another node.
             (Op::ChangeSet { step: SetStep::Add(members), .. }, _)
             | (Op::ChangeSet { step: SetStep::Remove(members), .. }, Outcome::Int(1..)) => {
                 some(members.iter().map(|member| &**member).collect())

@@ -1,6 +1,7 @@
 //! Writes that follow a clear, a restore or a deletion survive on every copy, for all value types.
 //!
-//! Equal copies can all have lost the same write, so the copies are compared with a single node that runs the same operations.
+//! Replicas could converge and still all have lost the same write, so they are compared with a single node
+//! that runs the same operations.
 
 use super::*;
 
@@ -48,8 +49,9 @@ impl History {
         }
     }
 
-    /// A deletion ends the running count of a node, including what the node adds before the deletion arrives. So nodes that may have a
-    /// running count receive the deletion at once. The remaining nodes continue without it.
+    /// Sends a deletion immediately to the nodes that may have a counter share. A deletion discards a node's
+    /// whole share, including increments made before the deletion arrives there, which the model would keep.
+    /// The other nodes continue without the deletion.
     fn notify_writers(&self, place: usize) {
         let writers = (0..3).filter(|other| *other != place && self.has_written[*other]);
         writers.for_each(|other| self.cluster.repair(other, place));
@@ -140,7 +142,7 @@ fn a_record_that_a_counter_creates_expires_on_every_copy() {
     cluster.settle();
     assert_all_have_record(&cluster, 5, expires_at);
 
-    // The second node counts in the old record, after a deletion that it has not received.
+    // The second node increments the old record, after a deletion that it has not received.
     cluster.nodes[0].run(RECORDS, &delete("k")).unwrap();
     cluster.nodes.iter().for_each(|node| node.clock.advance(1));
     let expires_at = Some(START_MS + 1_001);

@@ -32,7 +32,7 @@ fn no_count_is_lost_when_a_node_counts_again_before_it_has_the_rows_of_all() {
                 5..7 => drop(cluster.tell(place, other, true)),
                 7..9 => cluster.repair(place, other),
                 _ => {
-                    // Only one other copy has its last counts.
+                    // Before the restart, only one other replica receives this node's latest increments.
                     cluster.repair(other, place);
                     cluster.restart(place);
                 }

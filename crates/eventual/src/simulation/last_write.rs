@@ -1,5 +1,5 @@
-//! Copies end with the last write of each key, also when they are replaced: no deleted key comes back and no live one vanishes.
-//! Bugs are planted to show that the simulation would notice.
+//! Replicas converge on the last write of each key, even when replicas are replaced: no deleted key reappears
+//! and no live key is lost. Injected bugs verify that the simulation detects such failures.
 
 use super::*;
 use crate::messages::Message;
@@ -116,7 +116,7 @@ impl History {
     }
 }
 
-/// The first of some random histories after which a copy differs from the model.
+/// Runs random histories and describes the first one after which a replica differs from the model.
 fn first_failure(seed: &Seed, bug: Option<Bug>) -> Option<String> {
     let rounds = std::env::var("MNEMON_ROUNDS").ok().and_then(|text| text.parse().ok()).unwrap_or(300);
     (0..rounds).find_map(|round| {

@@ -1,4 +1,4 @@
-//! The steps of a copy whose node leaves: it pauses writes, and checks that the remaining copies have its rows.
+//! A replica on a leaving node pauses writes, and checks that the remaining replicas have its rows.
 
 use mnemon_store::{Commit, StoreError, TableOp};
 
