@@ -1,4 +1,5 @@
-//! A monotonic clock that runs while the machine is suspended. `Instant` stops then on Linux and macOS.
+//! A monotonic clock that runs while the machine is suspended. On Linux and macOS, `Instant` stops during a
+//! suspend.
 
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};

@@ -23,7 +23,8 @@ pub struct Sender<T> {
     simulated: Signal,
 }
 
-/// Wakes a simulated receiver, also when it is dropped, because the channel may then be disconnected.
+/// Wakes a simulated receiver. Dropping the signal wakes the receiver too, because the channel may then be
+/// disconnected.
 #[derive(Clone, Debug)]
 struct Signal(Option<Arc<Notify>>);
 
