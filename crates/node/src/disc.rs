@@ -49,7 +49,8 @@ impl DiscBytes {
         self.cache / 2
     }
 
-    /// The flush threshold. As much again may accumulate during a flush, for a total of half the memory.
+    /// The size of unflushed changes that triggers a flush. The same amount may accumulate during the flush,
+    /// so changes use up to half of the memory.
     fn changes(self) -> usize {
         usize::try_from(self.cache / 4).unwrap_or(usize::MAX)
     }
@@ -125,7 +126,9 @@ impl Disc {
         });
         let catalog = Arc::new(catalog.map_err(|Failure(cause)| cause)?);
         let Some((opened, loading)) = opened else {
-            return Err(NodeError::Data("the log was not opened".to_owned()));
+            return Err(NodeError::Data(
+                "internal error: recovery did not open the write-ahead log".to_owned(),
+            ));
         };
         let (log, workers, found) = opened.start().map_err(data)?;
         if let Some(torn) = &found.torn {
@@ -228,7 +231,8 @@ impl Disc {
         for look in 1_u64.. {
             ticks.tick().await;
             if look.is_multiple_of(LOOKS_A_TRY) {
-                // The last try may have failed because the log was reserving a segment at that moment.
+                // Force another attempt: the previous checkpoint may have failed only because the log was
+                // reserving a segment at that moment.
                 deleted_before = None;
             }
             if !self.is_loaded() {
@@ -305,7 +309,7 @@ impl Disc {
         // A stopped process may have left a flush or compaction running on a thread.
         self.catalog.local_store().end_rows_work();
         if let Err(cause) = workers.close() {
-            tracing::error!(%cause, "the log was not closed cleanly");
+            tracing::error!(%cause, "the write-ahead log was not closed cleanly");
         }
         lock_blocking(&self.directory).release();
     }

@@ -21,7 +21,8 @@ const SETTLE_WITHIN: Duration = Duration::from_secs(10);
 const CREATE_WITHIN: Duration = Duration::from_secs(30);
 /// Timeout for a forwarded command. A node failure is detected sooner.
 pub(super) const RUN_WITHIN: Duration = Duration::from_secs(600);
-/// How often the move of a group is proposed while tables are being created. After that, the table's rows are copied instead.
+/// Maximum number of attempts to move a group; creating a table cancels an attempt. After that, the table's
+/// rows are copied to another group instead.
 const MOVE_ATTEMPTS: usize = 5;
 pub(super) const ASK_EVERY: Duration = Duration::from_millis(100);
 
@@ -66,7 +67,7 @@ impl ClusterTables {
         let nodes = self.nodes(group);
         if nodes.is_empty() {
             return "all nodes that had the table are permanently gone, and its rows are lost; drop it with \
-             T.DROP (`Node::drop_table` in Rust), or restore it from a backup"
+                 T.DROP (in Rust, `Node::drop_table`), or restore it from a backup"
                 .to_owned();
         }
         format!(
@@ -116,7 +117,7 @@ fn chosen(
             if usize::from(*count) > members.len() {
                 let has = members.len();
                 return Err(TableError::BadSchema(format!(
-                    "{count} copies need as many nodes, but the cluster has {has}: {}",
+                    "{count} copies require one node each, but the cluster has {has}: {}",
                     names()
                 )));
             }
@@ -235,7 +236,7 @@ impl Placer for ClusterTables {
             let (mut kept, new): (Vec<u128>, Vec<u128>) = nodes.into_iter().partition(stays);
             kept.extend(new);
             for _ in 0..MOVE_ATTEMPTS {
-                // Another table would move with the group, and so lose the placement that was requested for it.
+                // Do not move a group that holds another table, which would lose its requested placement.
                 let as_of = main.member.position();
                 if controller.catalog.shares_group(&table, group)? {
                     break;
@@ -281,8 +282,8 @@ impl Placer for ClusterTables {
             (self.controller.peers.links().clone(), table.to_owned(), placement.to_string());
         Box::pin(async move {
             let Some(node) = both.first() else {
-                let cause = "none of the new nodes has its rows; first add a copy on one of them with \
-                     T.COPY ADD (`Node::place_table` with the old and new nodes in Rust)";
+                let cause = "none of the new nodes has a copy of the table; first add a copy on one of them with \
+                     T.COPY ADD (in Rust, call `Node::place_table` with both the old and the new nodes)";
                 return Err(TableError::Unsupported { table, cause });
             };
             let request = encode(&Request::PlaceTable { table, placement });
