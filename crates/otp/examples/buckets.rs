@@ -69,7 +69,7 @@ async fn tell(mut me: Context, events: EventManager<Event>) -> Result<(), Error>
     }
 }
 
-/// A handler that prints.
+/// An event handler that prints each event.
 struct Print;
 
 impl EventHandler<Event> for Print {

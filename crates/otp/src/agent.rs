@@ -142,7 +142,7 @@ impl<T: Send + 'static> Agent<T> {
     }
 }
 
-/// The server that implements an agent. Use it with [`Start`] for more start options.
+/// The server that implements an agent. Use it with [`Start`] to set options such as a name.
 pub struct AgentServer<T> {
     state: T,
 }

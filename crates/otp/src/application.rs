@@ -112,7 +112,7 @@ impl Applications {
     }
 
     async fn order(&self, order: Order) -> Result<Vec<String>> {
-        // Starting and stopping have no timeout.
+        // Wait indefinitely, because an application may take any time to start or stop.
         self.0.call_within(order, Duration::MAX).await?
     }
 
@@ -252,7 +252,10 @@ impl ApplicationSpec {
         if let Some(stopped) = &self.stopped
             && crate::panics::catch(|| stopped()).is_err()
         {
-            tracing::error!(application = self.name, "an application panicked after it had stopped");
+            tracing::error!(
+                application = self.name,
+                "the `when_stopped` callback of an application panicked"
+            );
         }
     }
 }
@@ -294,8 +297,9 @@ impl Controller {
         Ok(())
     }
 
-    /// Returns the applications that are not running among `name` and its transitive dependencies, in
-    /// topological order. The depth-first search is iterative because the names come from configuration.
+    /// Returns `name` and its transitive dependencies in topological order, omitting applications that are
+    /// already running. The depth-first search is iterative, so a long dependency chain in the configuration
+    /// cannot overflow the stack.
     fn missing(&self, name: String) -> Result<Vec<String>> {
         let mut order: Vec<String> = Vec::new();
         // The current search path, with the unvisited dependencies of each application on it.

@@ -1,4 +1,4 @@
-//! A process's handles to itself: its identity and its mailbox.
+//! The handles that a process uses to act on its own behalf and to read its mailbox.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -129,7 +129,7 @@ impl Me {
         Ok(self.spawn_with(SpawnOptions::new().link(), body)?.pid)
     }
 
-    /// Starts a process that this one monitors.
+    /// Spawns a process and monitors it from this process.
     ///
     /// # Errors
     /// As [`System::spawn`].
@@ -205,8 +205,8 @@ impl Context {
 
     fn poll_message(&mut self, cx: &mut TaskContext<'_>) -> Poll<Message> {
         loop {
-            // Drop system requests, which only behaviours handle. The requester then gets a "not supported"
-            // error.
+            // Only behaviours such as `GenServer` handle system requests. Dropping a request here gives its
+            // sender a "not supported" error.
             if let Envelope::Message(message) = ready!(self.poll_envelope(cx)) {
                 return Poll::Ready(message);
             }
@@ -325,8 +325,8 @@ impl Context {
 /// Awaits `work`, or returns `None` after `limit`. A ready result is returned even with a limit of zero.
 async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
     if limit.is_zero() {
-        // `work` is polled only once, so an exhausted tokio budget must not fail that poll. Yield first if
-        // needed.
+        // `work` is polled only once, and that poll would return `Pending` if the task had used up its tokio
+        // scheduling budget. Yield first if needed, then poll without a budget.
         tokio::task::consume_budget().await;
         return tokio::time::timeout(limit, unconstrained(work)).await.ok();
     }

@@ -13,12 +13,10 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[non_exhaustive]
 pub enum Error {
     /// The target process has exited or never existed.
-    #[error("no such process: it has exited; look up its name again")]
+    #[error("the process has exited or does not exist; if it has a name, look it up again")]
     NoProcess,
     /// The mailbox is full and stayed full for the time allowed.
-    #[error(
-        "the mailbox of {pid} is full ({capacity} messages); send more slowly, or wait for free capacity"
-    )]
+    #[error("the mailbox of process {pid} is full ({capacity} messages); send more slowly or retry later")]
     MailboxFull {
         /// The owner of the mailbox.
         pid: Pid,
@@ -35,13 +33,13 @@ pub enum Error {
     #[error("the process did not start: {0}")]
     Start(ExitReason),
     /// `init` returned `Ignore`, so the process was not started.
-    #[error("the process asked not to be started (ignore)")]
+    #[error("the process was not started because its `init` returned `Ignore`")]
     Ignored,
     /// The name is already registered to a process.
-    #[error("already started as {0}")]
+    #[error("a process with this name is already running as {0}")]
     AlreadyStarted(Pid),
     /// The key is already registered to a process in a registry with unique keys.
-    #[error("the key is already registered by {0}")]
+    #[error("the key is already registered by process {0}")]
     AlreadyRegistered(Pid),
     /// The system has reached its process limit.
     #[error("the system has reached its limit of {0} processes; raise `max_processes` or stop some")]
@@ -50,10 +48,10 @@ pub enum Error {
     #[error("the system has reached its limit of {0} timers; raise `max_timers` or cancel some")]
     TooManyTimers(usize),
     /// The process does not support this request: it is not a behaviour, or is a behaviour of another type.
-    #[error("{0} does not handle this kind of request")]
+    #[error("process {0} does not handle this kind of request")]
     NotSupported(Pid),
     /// The supervisor has no child with this ID.
-    #[error("no child `{0}`; `which_children` lists them")]
+    #[error("the supervisor has no child `{0}`; `which_children` lists its children")]
     ChildNotFound(String),
     /// The supervisor already has a child specification with this ID.
     #[error("child `{0}` already exists; restart it, or delete it first")]
@@ -65,7 +63,7 @@ pub enum Error {
     #[error("the supervisor has reached its limit of {0} children")]
     TooManyChildren(usize),
     /// An event manager has no such handler.
-    #[error("no handler `{0}` is installed")]
+    #[error("the event manager has no handler `{0}`")]
     HandlerNotFound(String),
     /// An event manager already has a handler with this name.
     #[error("handler `{0}` is already installed")]
@@ -77,10 +75,12 @@ pub enum Error {
     #[error("application `{0}` is already started")]
     ApplicationAlreadyStarted(String),
     /// The application, or one of its dependencies, is not running.
-    #[error("application `{0}` is not started; `ensure_all_started` also starts dependencies")]
+    #[error(
+        "application `{0}` is not started; use `ensure_all_started` to start an application with its dependencies"
+    )]
     ApplicationNotStarted(String),
     /// The application dependencies form a cycle.
-    #[error("application `{0}` depends on itself")]
+    #[error("application `{0}` has a circular dependency on itself")]
     ApplicationCycle(String),
 }
 

@@ -95,17 +95,17 @@ pub trait GenServer: Sized + Send + 'static {
         let pid = ctx.pid();
         drop(cast);
         async move {
-            tracing::warn!(%pid, "a server without a cast handler received a cast");
+            tracing::warn!(%pid, "dropped a cast: the server does not implement `handle_cast`");
             Next::Wait
         }
     }
 
-    /// Handles any other message: exits, downs, timers, an idle [`Info::Timeout`] and messages sent with
-    /// `send`. The default logs and drops it.
+    /// Handles a message that is not a call or a cast: an exit signal, a monitor's `Down`, a timer, an idle
+    /// [`Info::Timeout`] or a message sent with `send`. The default logs and drops it.
     fn handle_info(&mut self, info: Info, ctx: &mut Context) -> impl Future<Output = Next<Self>> + Send {
         let pid = ctx.pid();
         async move {
-            tracing::warn!(%pid, ?info, "a server without a message handler received a message");
+            tracing::warn!(%pid, ?info, "dropped a message: the server does not implement `handle_info`");
             Next::Wait
         }
     }

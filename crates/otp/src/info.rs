@@ -25,13 +25,14 @@ pub const MAX_TREE_DEPTH: usize = 64;
 pub struct ProcessInfo {
     /// Its pid.
     pub pid: Pid,
-    /// Its name in the system.
+    /// The name under which the process is registered, if any.
     pub name: Option<String>,
     /// Its child ID in its supervisor.
     pub child: Option<String>,
     /// The behaviour that it implements.
     pub kind: ProcessKind,
-    /// The name of its code: the type of its state, the function of its body, or the name set in its options.
+    /// A label for the code that the process runs. Unless set in the spawn options, it is the type name of
+    /// the state or the path of the function that spawned the process.
     pub module: String,
     /// The process that spawned it.
     pub parent: Option<Pid>,
@@ -160,7 +161,8 @@ fn assemble(nodes: Vec<ProcessInfo>, parents: &[Option<usize>]) -> Vec<ProcessTr
         }
     }
     let mut order: Vec<usize> = (0..nodes.len()).collect();
-    // Deepest first, and youngest first within a depth, so that each parent collects its oldest child last.
+    // Attach the deepest nodes first, so that each subtree is complete before it moves into its parent.
+    // Siblings are attached youngest first and reversed below.
     order.sort_by_key(|at| std::cmp::Reverse((depths.get(*at).copied().flatten(), *at)));
     let mut trees: Vec<Option<ProcessTree>> =
         nodes.into_iter().map(|process| Some(ProcessTree { process, children: Vec::new() })).collect();

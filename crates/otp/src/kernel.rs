@@ -125,8 +125,8 @@ impl Kernel {
         }
     }
 
-    /// Subscribes code outside any process to the exit of `process`. If it has already exited, the reason is
-    /// available immediately and no entry is added that the subscriber would have to remove.
+    /// Lets code outside any process wait for `process` to exit. If it has already exited, the receiver gets
+    /// the reason immediately and no monitor is created.
     pub(crate) fn watch(&self, process: &Process) -> (Option<Ref>, ReplyReceiver<ExitReason>) {
         let (guard, receiver) = slot();
         let mut state = process.lock();

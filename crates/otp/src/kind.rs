@@ -46,8 +46,8 @@ impl ProcessKind {
 }
 
 impl ProcessKind {
-    /// Whether the process is built into this crate, so that no user code could handle a shutdown signal for
-    /// it.
+    /// Whether this crate implements the process's message handling, so that user code cannot handle a
+    /// shutdown signal for it.
     pub(crate) fn is_own(self) -> bool {
         match self {
             Self::Supervisor | Self::DynamicSupervisor | Self::EventManager | Self::ApplicationController => {

@@ -35,7 +35,7 @@ impl Payload {
         Self(Box::new(value))
     }
 
-    /// Whether it is a `T`.
+    /// Whether the payload is a `T`.
     #[must_use]
     pub fn is<T: Any>(&self) -> bool {
         let content: &dyn Any = &*self.0;
@@ -61,7 +61,7 @@ impl Payload {
         Ok(*content.downcast().expect("its type was compared above"))
     }
 
-    /// The name of its type.
+    /// Returns the type name of the wrapped value.
     #[must_use]
     pub fn type_name(&self) -> &'static str {
         (*self.0).type_name()

@@ -27,7 +27,7 @@ impl Pid {
         self.0.get() as u32
     }
 
-    /// The number of times that the slot had been allocated.
+    /// The generation of the slot, which increases each time the slot is reused.
     pub(crate) fn generation(self) -> u32 {
         (self.0.get() >> 32) as u32
     }
@@ -56,7 +56,7 @@ impl FromStr for Pid {
 
 /// The error returned when a string is not a valid pid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a process is written as `<12.3>`")]
+#[error("invalid process ID: expected the form `<12.3>`")]
 pub struct NoPid;
 
 impl fmt::Debug for Pid {

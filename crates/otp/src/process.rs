@@ -33,13 +33,13 @@ pub(crate) enum Observer {
     Outside(Guard<ExitReason>),
 }
 
-/// A holder of process names that must remove them when a process exits.
+/// A registry that must remove a process's names when the process exits.
 pub(crate) trait ExitHook: Send + Sync {
     /// Called when `pid` exits, before links and monitors are notified and with no lock held.
     fn process_ended(&self, pid: Pid);
 }
 
-/// Fields that few processes use.
+/// Fields that few processes use. They are boxed to keep `State` small.
 #[derive(Default)]
 pub(crate) struct Rare {
     pub(crate) hooks: Vec<Arc<dyn ExitHook>>,
@@ -66,7 +66,7 @@ pub(crate) struct State {
     pub(crate) links: SmallMap<Pid, ()>,
     pub(crate) monitored_by: SmallMap<Ref, Observer>,
     pub(crate) monitoring: SmallMap<Ref, Pid>,
-    /// Its child ID in its supervisor.
+    /// The process's child ID in its supervisor.
     pub(crate) child: Option<Arc<str>>,
     pub(crate) rare: Option<Box<Rare>>,
 }
@@ -118,17 +118,17 @@ pub(crate) struct Process {
     pub(crate) parent: Option<Pid>,
     pub(crate) role: Role,
     pub(crate) started: Instant,
-    /// The mailbox capacity, in counted messages.
+    /// The maximum number of user messages in the mailbox.
     pub(crate) capacity: u32,
     /// The size of the task's future in bytes, set at spawn.
     pub(crate) task_bytes: crate::sync::AtomicU32,
-    /// Whether `doom` is set. Readable without the lock.
+    /// Whether the process has been ordered to exit (`doom` is set). Readable without the lock.
     doomed: AtomicBool,
     /// Whether `exit` is set. Readable without the lock.
     ended: AtomicBool,
     /// Whether a sender is waiting for mailbox space.
     room_wanted: AtomicBool,
-    /// Total counted messages received. Only the process itself writes this field and `handled`.
+    /// Total user messages received. Only the process itself writes this field and `handled`.
     received: AtomicU64,
     /// Total messages received, of all kinds.
     pub(crate) handled: AtomicU64,
@@ -195,7 +195,7 @@ impl Process {
         state.sent.saturating_sub(self.received.load(Ordering::SeqCst)) >= u64::from(self.capacity)
     }
 
-    /// Puts a counted message into the mailbox.
+    /// Puts a user message, which counts against the capacity, into the mailbox.
     pub(crate) fn post(&self, payload: Payload) -> Result<(), Refused> {
         let mut state = self.lock();
         if state.exit.is_some() {
@@ -211,8 +211,7 @@ impl Process {
         Ok(())
     }
 
-    /// Like [`post`](Self::post), but waits for space. Takes the payload once it is sent or the process has
-    /// exited.
+    /// Like [`post`](Self::post), but waits for space. `payload` stays `Some` while the result is `Pending`.
     pub(crate) fn poll_post(
         &self,
         payload: &mut Option<Payload>,

@@ -17,8 +17,8 @@ pub enum ExitReason {
     Shutdown,
     /// Like [`Shutdown`](Self::Shutdown), with an explanation: OTP's `{shutdown, Term}`.
     ShutdownWith(Detail),
-    /// The exit request that cannot be trapped. It appears as an exit reason only if a process exits with it
-    /// itself. A process that is killed exits with [`Killed`](Self::Killed).
+    /// An exit signal that cannot be trapped. Its target exits with [`Killed`](Self::Killed). `Kill` is an
+    /// exit reason only if a process body returns it.
     Kill,
     /// The process was killed.
     Killed,

@@ -76,7 +76,7 @@ struct Entry<V> {
 }
 
 impl<V> Entry<V> {
-    /// Whether the entry is valid. The entry of an exited process is about to be removed.
+    /// Whether the entry's process is alive. An entry briefly outlives its process.
     fn is_alive(&self) -> bool {
         self.process.is_alive()
     }
@@ -267,7 +267,8 @@ impl<K: Key, V: Clone + Send + Sync + 'static> Registry<K, V> {
 
 impl<K, V> Inner<K, V> {
     fn shard<Q: Hash + ?Sized>(&self, key: &Q) -> &RwLock<HashMap<K, Vec<Entry<V>>>> {
-        // Each map has its own hash seed, so the choice of shard does not skew its buckets.
+        // The shard is chosen with a different hash seed than the shard's map uses, so keys still spread
+        // evenly within that map.
         let hash = self.hasher.hash_one(key) as usize;
         &self.by_key[hash % SHARDS]
     }

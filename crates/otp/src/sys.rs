@@ -29,7 +29,7 @@ pub(crate) enum SysRequest {
     Suspend(Guard<()>),
     Resume(Guard<()>),
     Statistics(Guard<Statistics>),
-    /// Start keeping this many events.
+    /// Start tracing, and keep at most this many events.
     Trace(usize, Guard<()>),
     Traced(Guard<Vec<String>>),
 }

@@ -9,7 +9,7 @@ use crate::pid::Pid;
 use crate::process::Process;
 use crate::sync::{AtomicU32, Ordering, RwLock};
 
-/// A power of two.
+/// The number of shards. Must be a power of two.
 pub(crate) const SHARDS: u32 = 16;
 
 struct Place {

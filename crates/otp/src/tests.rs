@@ -1,5 +1,5 @@
-//! Unit tests for the files that the model test compiles with different locks, which therefore cannot contain
-//! tests.
+//! Unit tests for the kernel's modules. The model test compiles those modules a second time with different
+//! locks, so they cannot contain their own tests.
 
 mod slot {
     use std::task::{Context, Poll, Waker};

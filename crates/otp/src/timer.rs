@@ -27,7 +27,7 @@ pub struct TimerRef {
 }
 
 impl TimerRef {
-    /// The reference its message carries.
+    /// Returns the reference that identifies this timer in its message.
     #[must_use]
     pub fn reference(self) -> Ref {
         self.reference

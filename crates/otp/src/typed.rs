@@ -98,7 +98,7 @@ pub struct Inbox<M> {
 pub enum Received<M> {
     /// A message of the inbox's type.
     Message(M),
-    /// Anything else: an exit, a down, a timer, a message of another type.
+    /// Any other message: an exit signal, a monitor's `Down`, a timer, or a message of another type.
     Other(Message),
 }
 

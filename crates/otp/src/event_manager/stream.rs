@@ -54,7 +54,7 @@ impl<E: Clone + Send + 'static> EventHandler<E> for StreamHandler<E> {
     }
 }
 
-/// A handler and the stream it feeds.
+/// Creates a stream and the event handler that feeds it.
 pub(crate) fn pair<E: Clone + Send + 'static>(capacity: usize) -> (impl EventHandler<E>, EventStream<E>) {
     // The channel panics on a capacity of zero or above this maximum.
     let (sender, events) = channel(capacity.clamp(1, tokio::sync::Semaphore::MAX_PERMITS));

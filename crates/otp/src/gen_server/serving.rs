@@ -19,7 +19,7 @@ use crate::reason::ExitReason;
 use crate::slot::Guard;
 use crate::sys::{SysRequest, SysState};
 
-/// The minimum number of pending calls at which abandoned calls are pruned.
+/// Calls whose caller has stopped waiting are pruned only once at least this many calls are pending.
 const PRUNE_FROM: usize = 16;
 
 /// The loop's next step.
@@ -138,9 +138,9 @@ fn refuse(
     reason
 }
 
-/// Whether a trapped exit signal stops the server, which is the case if it comes from the parent. For a
-/// server without a parent process, code outside any process acts as the parent: its shutdown signal stops
-/// this crate's built-in servers, while a user's server receives the signal as a message and decides.
+/// Whether a trapped exit signal stops the server. A signal from the parent always does. If the server has no
+/// parent, a shutdown signal from outside any process stops it only if it is built into this crate. A
+/// user-defined server receives that signal as an ordinary message.
 fn is_farewell(me: &Me, from: Pid, reason: &ExitReason) -> bool {
     match me.parent() {
         Some(parent) => parent == from,
@@ -167,7 +167,8 @@ fn after<S: GenServer>(next: Result<Next<S>, ExitReason>) -> Result<Todo<S>, Exi
     }
 }
 
-/// Receives the next envelope or, while suspended, the next that [`passes`]. Returns `None` after `limit`.
+/// Receives the next envelope. A suspended server receives only envelopes that [`passes`] accepts. Returns
+/// `None` after `limit`.
 fn receive(
     ctx: &mut Context,
     sys_state: &SysState,
@@ -233,7 +234,7 @@ impl<R: Send + 'static> LoopState<R> {
             SysRequest::State(asker) => {
                 // Inspecting a server must not crash it.
                 let text = catch(|| server.state_text());
-                asker.fill(text.unwrap_or_else(|panic| format!("no state: {panic}")));
+                asker.fill(text.unwrap_or_else(|panic| format!("cannot show the state: {panic}")));
                 None
             }
             SysRequest::Stop(reason, asker) => {

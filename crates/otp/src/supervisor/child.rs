@@ -49,7 +49,7 @@ pub enum ChildKind {
     Supervisor,
 }
 
-/// How long to wait for an orphan to exit. Longer than a supervisor's children usually take to stop.
+/// How long to wait for a child of a killed supervisor to exit. Most children stop well within this time.
 const ORPHAN_LIMIT: Duration = Duration::from_secs(30);
 
 /// Whether `pid` or its parent has exited.
@@ -260,13 +260,13 @@ pub struct ChildInfo {
 /// How many children a supervisor has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Counts {
-    /// Specifications.
+    /// The number of children, whether or not they are running.
     pub specs: usize,
-    /// Running children.
+    /// The number of running children.
     pub active: usize,
-    /// Specifications of supervisors.
+    /// The number of children that are supervisors.
     pub supervisors: usize,
-    /// Specifications of workers.
+    /// The number of children that are workers.
     pub workers: usize,
 }
 

@@ -207,7 +207,7 @@ enum Answer {
     Children(Vec<ChildInfo>),
 }
 
-/// Kept small, because a server may have one child per client.
+/// A child of a dynamic supervisor. This struct is kept small because there may be one child per client.
 struct Child {
     spec: ChildSpec,
     /// The start sequence number, used to list children oldest first.
@@ -364,7 +364,7 @@ impl Dynamic {
     /// Restarts a child that has exited.
     async fn restart(&mut self, mut child: Child, ctx: &Me) -> Next<Self> {
         if !self.restarts.allow(Instant::now()) {
-            tracing::error!(supervisor = %ctx.pid(), "too many restarts: the supervisor gives up");
+            tracing::error!(supervisor = %ctx.pid(), "restart limit exceeded; the supervisor is stopping");
             return Next::Stop(ExitReason::Shutdown);
         }
         if let Some(history) = &mut child.history {
@@ -381,7 +381,7 @@ impl Dynamic {
                 child.note_exit(error.into());
                 let number = child.number;
                 self.failed.insert(number, child);
-                // Sent as an uncounted message, so that a full mailbox cannot prevent the retry.
+                // Send the retry as a timer message, which a full mailbox cannot reject.
                 let payload = Payload::new(TryAgain(number));
                 let reference = ctx.system().kernel().new_reference();
                 drop(ctx.process().signal(Envelope::Message(Message::Timer { reference, payload })));

@@ -207,7 +207,7 @@ impl Fixed {
     /// Restarts child `at` and the siblings that the strategy includes, if the restart limit allows.
     async fn restart(&mut self, at: usize, ctx: &mut Context) -> Next<Self> {
         if !self.restarts.allow(Instant::now()) {
-            tracing::error!(supervisor = %ctx.pid(), "too many restarts: the supervisor gives up");
+            tracing::error!(supervisor = %ctx.pid(), "restart limit exceeded; the supervisor is stopping");
             // Do not retry the failing child during shutdown.
             if let Some(child) = self.children.get_mut(at) {
                 child.restarting = false;
@@ -224,7 +224,7 @@ impl Fixed {
         {
             child.restarting = true;
             child.last_exit = Some(error.into());
-            // Sent as an uncounted message, so that a full mailbox cannot prevent the retry.
+            // Send the retry as a timer message, which a full mailbox cannot reject.
             let payload = Payload::new(TryAgain(child.spec.id.clone()));
             let reference = ctx.system().kernel().new_reference();
             drop(ctx.process().signal(Envelope::Message(Message::Timer { reference, payload })));

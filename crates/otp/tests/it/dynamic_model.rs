@@ -21,7 +21,7 @@ const WITHIN_MS: u64 = 1_000;
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Add(Restart),
-    /// A child exits, orderly or not, and its next `refusals` starts fail.
+    /// A child exits, normally or with a crash, and its next `refusals` starts fail.
     End {
         number: usize,
         orderly: bool,

@@ -38,7 +38,7 @@ struct ModelChild {
     runs: bool,
 }
 
-/// OTP's rules.
+/// A reference model of a supervisor that follows OTP's rules.
 struct Model {
     rule: Rule,
     limit: usize,

@@ -11,7 +11,7 @@ use crate::reason::ExitReason;
 use crate::registry::Registry;
 use crate::{check, drain};
 
-/// A registry, and processes for it.
+/// A registry under test, with a kernel for creating processes.
 pub(crate) struct Names {
     pub(crate) kernel: Arc<Kernel>,
     pub(crate) registry: Registry<u8>,

@@ -15,7 +15,7 @@ fn due(world: &World, timers: &Timers, process: &Arc<crate::process::Process>, v
     timers.add(reference, process.clone(), Duration::ZERO, Payload::new(value)).expect("room").0
 }
 
-/// Delivers until nothing is due.
+/// Fires timers until none is due.
 fn run(timers: &Timers) {
     while matches!(timers.next(), Step::Delivered) {}
 }
