@@ -51,11 +51,12 @@ pub(crate) fn bodies(row: &Row) -> impl Iterator<Item = &[u8]> {
 pub(crate) struct Codec {
     /// Positions of the type's fields in a record; `None` if they are in declaration order.
     order: Option<Arc<FieldOrder>>,
-    /// The shape of all of the table's records when the handle was created. For any other shape, the field
-    /// order is looked up per record.
+    /// The table's shape number (the version of its record layout) when the handle was created, or `None` if
+    /// a transformation was running. While the table's number differs, the field order is looked up per
+    /// record.
     shape: Option<u32>,
-    /// Whether the type defines a record structure (a list of terms does not). If so, its values are not
-    /// validated against the schema's record type, because a program may store several types in one table.
+    /// Whether the Rust type has fixed fields, unlike `Vec<Term>`. Values of such a type are not validated
+    /// against the schema's record type, because a program may store several types in one table.
     is_typed: bool,
     /// The type of the key field.
     key: FieldType,
@@ -108,7 +109,7 @@ impl Codec {
         read_as(record, self.order.as_deref()).map_err(|error| unreadable(table, version, record, &error))
     }
 
-    /// The first value under a key.
+    /// Decodes the first record of a row.
     #[inline]
     pub(crate) fn first<T: DeserializeOwned>(
         &self,
@@ -116,8 +117,8 @@ impl Codec {
         row: &Row,
     ) -> Result<Option<T>, TableError> {
         match row.value() {
-            // Fast path for all tables except bags: the iterator over both cases is larger than the record it
-            // yields.
+            // Fast path for all tables except bags. It avoids building the `bodies` iterator, which is larger
+            // than the record that it yields.
             Value::Bytes(body) => self.value(table, row.version(), RecordRef::trusted(body)).map(Some),
             Value::Collection(_) => {
                 let body = bodies(row).next();
@@ -126,7 +127,7 @@ impl Codec {
         }
     }
 
-    /// All values under a key.
+    /// Decodes all records of a row.
     pub(crate) fn all<T: DeserializeOwned>(&self, table: &Table, row: &Row) -> Result<Vec<T>, TableError> {
         bodies(row).map(|body| self.value(table, row.version(), RecordRef::trusted(body))).collect()
     }

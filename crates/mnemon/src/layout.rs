@@ -17,7 +17,7 @@ use crate::shape::{Shape, field_at, field_named, field_places, shape_of};
 /// The reason a table's records cannot be read as a type.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Misfit {
-    /// The type has all of the table's attributes, plus these fields.
+    /// The type has all of the table's attributes, plus these new fields.
     NewFields(Vec<&'static str>),
     /// Any other mismatch, with a description.
     Other(String),
@@ -28,9 +28,9 @@ impl Misfit {
     pub(crate) fn into_error(self, table: &str) -> Error {
         let cause = match self {
             Self::NewFields(names) => format!(
-                "the type has the new fields {}; open the table with `open_or_create`, which sets them to \
-                 their defaults in every record, or convert it with `transform_table`, which is safe to \
-                 call at every start",
+                "the type has the new fields {}. Open the table with `open_or_create` to fill them with \
+                 default values, or convert the records with `transform_table`, which is safe to call at \
+                 every start",
                 names.join(", ")
             ),
             Self::Other(cause) => cause,
@@ -62,13 +62,14 @@ pub(crate) fn order_of<T: DeserializeOwned>(schema: &Schema) -> Result<Option<Ar
         return Ok(None);
     }
     let is_reordered = listed.len() == names.len() && listed.iter().all(|name| names.contains(name));
-    // Aliases can be ruled out only if the names are a permutation of the attributes.
+    // serde lists aliases as if they were fields. If the names are just the attributes in another order,
+    // there are no aliases and the type need not be probed.
     let places = if is_reordered { (0..listed.len()).collect() } else { field_places::<T>(listed) };
     in_places(&names, listed, &places, schema.knows_fields())
 }
 
-/// `places` holds the field index of each listed name. `are_fields` is true if `names` came from a Rust
-/// type's fields.
+/// Matches the table's attribute `names` to the field names and aliases in `listed`. `places` holds the field
+/// index of each listed name. `are_fields` is true if `names` came from a Rust type's fields.
 fn in_places(
     names: &[&str],
     listed: &[&'static str],
@@ -92,7 +93,7 @@ fn in_places(
     let places: Vec<usize> = found.into_iter().flatten().collect();
     match (unknown.is_empty(), new.is_empty()) {
         (true, true) if places.len() != fields => {
-            Err(Misfit::Other("two of the table's attributes refer to the same field".to_owned()))
+            Err(Misfit::Other("two of the table's attributes are aliases of the same field".to_owned()))
         }
         (true, true) if places.is_sorted() => Ok(None),
         (true, true) => {

@@ -161,8 +161,9 @@
 //! and [`Subscription::recv`] waits for an event. A very large read, or a read of an uncached `disc_only`
 //! record, blocks its thread. If that matters, call the dirty variant in `tokio::task::spawn_blocking`.
 //!
-//! Like tokio's channels, each table operation and each transaction consumes a unit of the task's [cooperative budget](tokio::task::coop)
-//! and yields first if none is left, so a loop over them does not starve other tasks. Operations inside a transaction and the dirty forms do not.
+//! Like tokio's channels, each table operation and each transaction consumes a unit of the task's
+//! [cooperative budget](tokio::task::coop) and yields first if none is left, so a loop over them does not
+//! starve other tasks. Operations inside a transaction and the `dirty_` methods consume no budget.
 
 mod budget;
 pub mod cluster;

@@ -62,7 +62,7 @@ struct Running {
 }
 
 impl Running {
-    /// A view of a node that is started and stopped by its owner.
+    /// Copies the node's handles without taking ownership of the node.
     fn of(node: &mnemon_node::Node) -> Self {
         Self {
             name: node.name().to_owned(),

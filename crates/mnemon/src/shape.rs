@@ -34,7 +34,7 @@ pub(crate) enum Shape {
 pub(crate) fn shape_of<'de, T: Deserialize<'de>>() -> Shape {
     match T::deserialize(Probe { left: WRAPPERS_MAX }) {
         Err(Asked(shape)) => shape,
-        // The type made no request.
+        // The type deserialized without reading any input.
         Ok(_) => Shape::Open,
     }
 }
@@ -57,7 +57,7 @@ impl Shape {
                 "the type is a tuple of {expected} elements, but the table has the {found} attributes {}",
                 names.join(", ")
             )),
-            // `layout` matches the field names.
+            // Struct field names are checked in the `layout` module.
             Self::Struct(_) => Ok(()),
         }
     }

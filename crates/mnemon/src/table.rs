@@ -75,7 +75,7 @@ use crate::shape::{Shape, shape_of};
 pub struct Table<T> {
     table: Arc<mnemon_table::Table>,
     codec: Codec,
-    /// Neither owns a `T` nor borrows one.
+    /// Marks the record type without owning a `T`, so the handle is `Send` and `Sync` for any `T`.
     records: PhantomData<fn(T) -> T>,
 }
 
@@ -135,7 +135,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
                 Err(_) if self.table.is_remote() => {
                     return Ok(self.lookup_remote(key).await?.into_iter().next());
                 }
-                // The table moved to another group during the read. Retry to catch up with that group.
+                // The table moved to another replication group during the read. Retry, so that the read sees
+                // that group's latest commits.
                 _ if self.table.id() != asked => {}
                 found => return found,
             }
@@ -156,7 +157,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
             self.table.caught_up().await?;
             match codec::row(&self.table, key) {
                 Err(_) if self.table.is_remote() => return Ok(!self.lookup_remote(key).await?.is_empty()),
-                // As in `read`.
+                // The table moved during the read, so retry.
                 _ if self.table.id() != asked => {}
                 Ok(None) => return self.check_key(&codec::term(key)?).map(|()| false),
                 found => return found.map(|row| row.is_some()),
@@ -177,7 +178,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
             self.table.caught_up().await?;
             match self.dirty_lookup(key) {
                 Err(_) if self.table.is_remote() => return self.lookup_remote(key).await,
-                // As in `read`.
+                // The table moved during the read, so retry.
                 _ if self.table.id() != asked => {}
                 found => return found,
             }
@@ -314,8 +315,9 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         self.codec.record(&self.table, record)
     }
 
-    /// The current location of the rows. A write takes it before encoding: if the table moves in between, the old location
-    /// forwards the write, whereas the new one would reject it as outdated.
+    /// Returns the version of the table that currently holds the rows. Writes call this before encoding the
+    /// record. If the table moves during encoding, the old version forwards the write, whereas the new
+    /// version would reject it as outdated.
     fn version(&self) -> &TableVersion {
         &self.table
     }

@@ -42,7 +42,7 @@ impl Backend for Facts {
     }
 }
 
-/// An answer service.
+/// A backend that queries an HTTP service.
 pub(crate) struct Service {
     address: String,
 }
@@ -77,7 +77,7 @@ impl Backend for Service {
     }
 }
 
-/// Extracts the text of the pods that hold results or definitions.
+/// Extracts the text of the `<pod>` elements that hold results or definitions.
 fn texts(xml: &str) -> Vec<String> {
     let Ok(document) = roxmltree::Document::parse(xml) else { return Vec::new() };
     let holds = |title: &str| title.contains("Result") || title.contains("Definition");

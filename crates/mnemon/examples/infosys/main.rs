@@ -37,7 +37,7 @@ trait Backend: Send + Sync + 'static {
     fn ask(&self, query: &str, limit: usize) -> Answers;
 }
 
-/// Backend, query and limit.
+/// A cache key: the backend's name, the query and the result limit.
 type Key = (String, String, u64);
 
 /// Cached answers.
@@ -95,7 +95,7 @@ impl Infosys {
             }
         }
         drop(sender);
-        // `None`: every backend has answered, or has crashed.
+        // `recv` returns `None` once every backend has replied or crashed.
         while let Ok(Some(found)) = timeout_at(deadline, results.recv()).await {
             if let Some(cache) = self.cache.as_ref().filter(|_| !found.answers.is_empty()) {
                 drop(cache.write(&found).await);
@@ -103,7 +103,7 @@ impl Infosys {
             all.extend(found.answers);
         }
         for backend in asked {
-            // Backends that have finished are no longer children of the supervisor.
+            // This fails harmlessly if the backend has already finished.
             drop(self.supervisor.terminate_child(backend).await);
         }
         all.sort_by(|one, other| other.score.total_cmp(&one.score));
@@ -138,7 +138,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         node.create_table::<Found>("answers").max_entries(1_000).ttl(Duration::from_secs(600)).await?;
     let facts = Facts::new(&node, &[("one plus one", "2"), ("the answer", "42")]).await?;
     let mut backends: Vec<Arc<dyn Backend>> = vec![Arc::new(facts)];
-    // HOST:PORT of a service that returns Wolfram|Alpha XML.
+    // `ANSWERS` is the `host:port` of a service that returns Wolfram|Alpha XML.
     backends.extend(std::env::var("ANSWERS").ok().map(|at| Arc::new(Service::new(at)) as Arc<dyn Backend>));
     let system = System::new()?;
     let infosys = Infosys::start(&system, backends, Some(cache)).await?;

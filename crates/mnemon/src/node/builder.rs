@@ -56,9 +56,9 @@ impl NodeBuilder {
         Self(self.0.data(directory))
     }
 
-    /// The storage of `db0`…`db15` and of new tables that do not specify one, if there is a data directory:
-    /// [`Storage::Disc`] (the default) or [`Storage::Ram`]. Existing tables are not affected, and the
-    /// databases exist from the first start.
+    /// Sets the storage of `db0`…`db15` and of new tables that do not specify one: [`Storage::Disc`] (the
+    /// default) or [`Storage::Ram`]. Applies only if there is a data directory. Existing tables are not
+    /// affected, including `db0`…`db15` once the node's first start has created them.
     pub fn default_storage(self, storage: Storage) -> Self {
         Self(self.0.default_storage(storage))
     }

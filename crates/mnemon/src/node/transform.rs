@@ -15,7 +15,7 @@ use crate::shape::{Shape, field_places, shape_of};
 use crate::table::Table;
 use crate::trial::Trial;
 
-/// Pause before a transformation is retried after another schema change.
+/// The delay before retrying a transformation that conflicted with another schema change.
 const RETRY_EVERY: Duration = Duration::from_millis(20);
 
 impl Node {
@@ -69,13 +69,13 @@ impl Node {
         New: Serialize + DeserializeOwned,
         F: Fn(Old) -> New + Send + 'static,
     {
-        // Shared between attempts; the lock only makes it `Sync`.
+        // The closure is shared between attempts. The mutex exists only to make it `Sync`.
         let change = Arc::new(Mutex::new(change));
         loop {
             let change = change.clone();
             let change = move |old: Old| (change.lock().unwrap_or_else(PoisonError::into_inner))(old);
             match self.transform_unless_done(name, change).await {
-                // Another change came first, possibly the same transformation.
+                // Another schema change is running or has just finished. It may be this same transformation.
                 Err(Error::Transforming(_)) => tokio::time::sleep(RETRY_EVERY).await,
                 result => return result,
             }

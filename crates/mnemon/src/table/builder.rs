@@ -213,8 +213,8 @@ impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
                     // An existing table supplies the attribute names.
                     let Some(table) = self.catalog.table_anywhere(&self.name).ok().filter(|_| self.opens)
                     else {
-                        let cause = "the type has fields with aliases, which serde does not distinguish from field \
-                         names; name the attributes with `attributes(\"id, name\")`";
+                        let cause = "cannot infer attribute names because the Rust type has fields with aliases; \
+                             list the names explicitly, as in `attributes(\"id, name\")`";
                         return Err(Error::BadSchema(format!("table {:?}: {cause}", self.name)));
                     };
                     schema.attributes(table.schema().attributes().iter().cloned())
@@ -224,7 +224,7 @@ impl<T: Serialize + DeserializeOwned> TableBuilder<T> {
                 Shape::Tuple(2) => schema,
                 Shape::Tuple(_) | Shape::Open => {
                     let cause =
-                        "the type has no field names; name the attributes with `attributes(\"id, name\")`";
+                        "the Rust type has no field names; list them, as in `attributes(\"id, name\")`";
                     return Err(Error::BadSchema(format!("table {:?}: {cause}", self.name)));
                 }
                 Shape::Other(_) => schema,

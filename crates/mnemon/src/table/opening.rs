@@ -40,7 +40,7 @@ where
     let kind = table.kind();
     if let Some(wanted) = wanted.kind.filter(|wanted| *wanted != kind) {
         let cause =
-            format!("table {name:?} is of the kind {kind:?}, but the definition specifies {wanted:?}");
+            format!("table {name:?} already exists with kind {kind:?}, but kind {wanted:?} was requested");
         return Err(Error::BadSchema(cause));
     }
     let schema = Schema::clone(&table.schema());

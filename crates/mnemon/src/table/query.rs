@@ -56,8 +56,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Returns the records whose indexed attribute equals `value`. As with keys, 1 equals 1.0 only in an
     /// `ordered_set`. O(log n + records).
     ///
-    /// The unit variant of an enum equals the string of its name: `Kind::Book` also finds the records in which a Redis client
-    /// has written `"Book"`.
+    /// A unit enum variant matches its name as a string. For example, `Kind::Book` also finds records in
+    /// which a Redis client wrote `"Book"`.
     ///
     /// # Errors
     /// [`Error::NoIndex`].

@@ -93,7 +93,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
 }
 
 impl<T: DeserializeOwned> Subscription<T> {
-    /// The clock after which every commit is reported.
+    /// Returns the commit clock at which the subscription starts. Every later commit is reported.
     #[must_use]
     pub fn clock(&self) -> u64 {
         self.changes.clock()

@@ -56,7 +56,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     }
 }
 
-/// A key as a Rust value.
+/// Decodes a key into a Rust value.
 pub(crate) fn key<K: DeserializeOwned>(key: Option<Term>) -> Result<Option<K>, Error> {
     Ok(key.map(|term| from_term(&term)).transpose()?)
 }

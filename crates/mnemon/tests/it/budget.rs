@@ -7,7 +7,7 @@ use mnemon::query::{Pattern, Query, Slot};
 
 use crate::node;
 
-/// Far more operations than one budget allows.
+/// Far more operations than tokio's cooperative budget lets a task run without yielding.
 const ROUNDS: u32 = 1_000;
 
 #[tokio::test]

@@ -195,7 +195,7 @@ async fn nodes_that_come_back_at_other_addresses_find_each_other() {
     let (one, other) = (one.unwrap(), other.unwrap());
     kept.shutdown().await;
     let table = one.open_or_create::<(u8, String)>("t").copies(Placement::All).await.unwrap();
-    // On a busy machine they may take longer to find each other than a write waits.
+    // On a busy machine, the nodes may need longer than a write's timeout to reconnect, so retry.
     let find = async {
         while let Err(refused) = table.write(&(2, "there".to_owned())).await {
             assert!(matches!(refused, Error::NoQuorum(_) | Error::OutcomeUnknown(_)), "{refused}");

@@ -36,7 +36,7 @@ async fn waiters(
             pages.fetch("/", loader).await
         });
     }
-    // On a single thread, every other task runs until it blocks before this one is resumed twice.
+    // The runtime has one thread, so yielding a few times lets every other task run until it blocks.
     for _ in 0..4 {
         tokio::task::yield_now().await;
     }

@@ -41,7 +41,7 @@ async fn supervise(node: &Node) -> Result<Supervisor, OtpError> {
     SupervisorSpec::new(Strategy::OneForOne).child(child).start(node.system()).await
 }
 
-/// The node that runs the server, once one does.
+/// Returns the name of the node that runs the server, waiting until the server is running.
 async fn ask(node: &Node) -> String {
     node.cluster().global::<Where>("where").call_within(&(), LIMIT).await.expect("one of them runs it")
 }

@@ -23,7 +23,7 @@ struct Swapped {
     from: i64,
 }
 
-/// An ID that every write encodes.
+/// An ID whose serializer runs a test hook in the middle of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
 struct Id(u32);
 

@@ -278,7 +278,7 @@ async fn a_definition_that_a_table_contradicts_is_refused() {
     assert!(taken.contains("open_or_create") && !taken.contains("drop"), "{taken}");
 }
 
-/// Writes as another program would, or as one that ran before the type was registered.
+/// Writes an untyped record, as a program that does not know the table's Rust type would.
 async fn write_terms(table: &Table<impl Sized>, node: &Node, record: Vec<Term>) -> Result<(), Error> {
     let terms: Table<Vec<Term>> = node.table(table.untyped().name().as_str())?;
     terms.write(&record).await

@@ -199,7 +199,7 @@ async fn a_password_keeps_http_also_where_no_redis_clients_are_served() {
     let get = |login: &str| format!("GET /metrics HTTP/1.1\r\nhost: localhost\r\n{login}\r\n");
     ask(node.http_addr().unwrap(), &get(""), "HTTP/1.1 401 ");
     ask(node.http_addr().unwrap(), &get("authorization: Bearer sesame\r\n"), "HTTP/1.1 200 ");
-    // ada:hello
+    // The header holds `ada:hello` in Base64.
     ask(node.http_addr().unwrap(), &get("authorization: Basic YWRhOmhlbGxv\r\n"), "HTTP/1.1 200 ");
     node.shutdown().await;
 }

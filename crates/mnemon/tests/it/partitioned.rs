@@ -80,7 +80,7 @@ async fn programs_read_write_and_search_a_divided_table_as_any_other() {
 /// Writes and reads its own records until `end` is set. Returns their number.
 async fn use_table(table: Table<Visit>, first: u32, end: Arc<AtomicBool>) -> u32 {
     let mut id = first;
-    // Write a few more afterwards, to exercise the table at its final location.
+    // Write a few more records after `end` is set, to exercise the table after partitioning.
     let mut more = 50;
     while more > 0 && id < first + 90_000 {
         more -= u32::from(end.load(Ordering::SeqCst));

@@ -7,7 +7,7 @@ use mnemon::{Error, Kind, Node, Placement, Table, Transaction, TransactionOption
 use crate::cluster::cluster_with;
 use crate::{User, user};
 
-/// A standalone node or, in the second run of the suite, one with replicated tables.
+/// Starts a standalone node. When the suite is rerun for replication, the node's tables are replicated.
 async fn node() -> Node {
     if !mnemon_sim::is_late() {
         return crate::node().await;
@@ -51,7 +51,7 @@ async fn transfer(
     Ok(())
 }
 
-/// Runs on several threads, so its future must be `Send`.
+/// The transfers run on several threads, so the transaction's future must be `Send`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn spawned_transfers_keep_the_sum() {
     let node = node().await;
@@ -83,7 +83,7 @@ async fn spawned_transfers_keep_the_sum() {
     assert_eq!(accounts.fold(0, |sum, (_, amount)| sum + amount).await.unwrap(), 400);
 }
 
-/// The alternative closure form, which returns a future that owns everything it uses.
+/// A transaction body can also be a plain closure that returns an `async move` block.
 #[tokio::test]
 async fn a_closure_may_give_an_owned_future() {
     let node = node().await;
