@@ -80,7 +80,7 @@ impl DataDirectory {
         let node = if names.iter().any(|name| name == IDENTITY_NAME) {
             identity::read(&*disc)?
         } else if let Some(left) = names.iter().find(|name| holds_data(name)) {
-            let what = format!("{left} exists, so a node has used this directory");
+            let what = format!("this file must hold the node's ID, because the directory contains {left}");
             return Err(DiscError::Missing { file: IDENTITY_NAME.to_owned(), what });
         } else {
             let node = NodeId::from_random(random());
@@ -180,7 +180,7 @@ impl DataDirectory {
         if let Some(absent) = new.map(CheckpointRef::file).find(|file| !names.contains(file)) {
             return Err(DiscError::Missing {
                 file: absent,
-                what: "the new manifest would reference it".to_owned(),
+                what: "this checkpoint file was about to be added to the manifest".to_owned(),
             });
         }
         let newest = generations(&names).first().copied().unwrap_or(0).max(self.manifest.generation);
@@ -204,7 +204,8 @@ impl DataDirectory {
         }
     }
 
-    /// Releases the reserved space for the next writer. Returns `false` if there is no reserve.
+    /// Deletes the reserve file so that a checkpoint can use its disk space. Returns `false` if there is no
+    /// reserve.
     pub fn use_reserve(&mut self) -> bool {
         let is_given = self.disc.remove(RESERVE_NAME).is_ok();
         self.lacks_reserve |= is_given;

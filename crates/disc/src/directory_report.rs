@@ -44,7 +44,7 @@ pub struct FileReport {
     pub counts: bool,
     /// The number of readable entries.
     pub entries: u64,
-    /// Offset of a torn tail left by a crash. Recovery ignores the tail, which is expected.
+    /// The offset of an incomplete write left by a crash. This is not damage: recovery ignores it.
     pub torn_at: Option<u64>,
     /// The damage found in the file.
     pub damage: Vec<DiscError>,
@@ -139,7 +139,8 @@ impl Look<'_> {
             return report(name, FileKind::Unknown, false, Ok(0));
         };
         if let Some(generation) = parse_manifest_name(name) {
-            // A damaged manifest that is newer than the usable one is required: it should have been current.
+            // A manifest that is newer than the usable one counts as required, because it should have been
+            // the current one.
             let current = self.manifest.as_ref().map_or(0, |manifest| manifest.generation);
             let read = Manifest::read(self.disc, generation, node);
             return report(name, FileKind::Manifest, generation >= current, read.map(|_| 0));
@@ -195,11 +196,15 @@ impl Look<'_> {
         let checkpoints = manifest.checkpoints.iter().filter(|of| !names.contains(&of.file()));
         let mut found: Vec<FileReport> = checkpoints
             .map(|of| {
-                absent(of.file(), FileKind::Checkpoint { table: of.table }, "the manifest references it")
+                absent(
+                    of.file(),
+                    FileKind::Checkpoint { table: of.table },
+                    "the manifest lists it as a current checkpoint",
+                )
             })
             .collect();
         if manifest.log_from > 1 && self.segments.first().is_none_or(|first| *first > manifest.log_from) {
-            let what = "recovery needs the log from that entry on";
+            let what = "recovery must replay the log starting with this segment";
             found.push(absent(segment_name(manifest.log_from), FileKind::Segment, what));
         }
         found

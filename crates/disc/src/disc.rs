@@ -110,9 +110,13 @@ pub(crate) fn read_exact(file: &dyn DiscFile, offset: u64, buffer: &mut [u8]) ->
 /// declared length.
 pub(crate) fn read_whole(disc: &dyn Disc, name: &str, limit: u64) -> Result<Vec<u8>, DiscError> {
     let file = disc.open(name).map_err(DiscError::io("open", name))?;
-    let len = file.len().map_err(DiscError::io("measure", name))?;
+    let len = file.len().map_err(DiscError::io("read the size of", name))?;
     if len > limit {
-        return Err(DiscError::corrupt(name, limit, format!("{len} bytes exceed the limit of {limit}")));
+        return Err(DiscError::corrupt(
+            name,
+            limit,
+            format!("its size of {len} bytes exceeds the limit of {limit}"),
+        ));
     }
     let mut bytes = vec![0; usize::try_from(len).unwrap_or(usize::MAX)];
     let read = file.read_at(0, &mut bytes).map_err(DiscError::io("read", name))?;

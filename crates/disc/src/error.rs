@@ -21,7 +21,7 @@ pub enum DiscError {
     /// There is no disk space for the log to grow. Nothing was applied. The log retries the allocation
     /// automatically.
     #[error(
-        "no space for {bytes} more bytes of log ({cause}); writes resume automatically when disk space is freed"
+        "no disk space to write {bytes} bytes to the log ({cause}); writes resume automatically when space is freed"
     )]
     Full {
         /// The number of bytes requested.
@@ -30,13 +30,13 @@ pub enum DiscError {
         cause: String,
     },
     /// The write backlog is too large for the log to accept more entries now. Nothing was applied.
-    #[error("the log is behind: {buffered} bytes are waiting to be written; retry, or write less at once")]
+    #[error("the disk cannot keep up: {buffered} bytes are waiting to be written to the log; retry later")]
     Busy {
         /// Bytes waiting to be written.
         buffered: u64,
     },
     /// An entry is larger than allowed. Nothing was applied.
-    #[error("an entry of {bytes} bytes exceeds the limit of {limit}; split it or raise `max_entry_bytes`")]
+    #[error("cannot store an entry of {bytes} bytes: the limit is {limit} bytes; write less data at once")]
     TooLarge {
         /// The entry's size.
         bytes: u64,
@@ -61,7 +61,7 @@ pub enum DiscError {
     #[error("the log is closed; reopen the data directory")]
     Closed,
     /// The deadline passed. The awaited operation may still complete.
-    #[error("not durable within {waited_ms} ms; the disk is slow or stuck")]
+    #[error("the write was not synced to disk within {waited_ms} ms; the disk is slow or unresponsive")]
     Timeout {
         /// The time spent waiting.
         waited_ms: u64,
@@ -77,7 +77,7 @@ pub enum DiscError {
         what: String,
     },
     /// A required file is missing.
-    #[error("{file} is missing: {what}; restore it or start from a backup")]
+    #[error("{file} is missing: {what}. If you cannot recover it, restore a backup")]
     Missing {
         /// The file or files.
         file: String,
@@ -111,7 +111,7 @@ pub enum DiscError {
     #[error("{} is in use by another node; stop that node or choose another directory", .0.display())]
     Locked(PathBuf),
     /// The requested entries have been purged.
-    #[error("entry {sequence} is no longer in the log; start from a checkpoint")]
+    #[error("log entry {sequence} has been purged; read from a checkpoint instead")]
     Purged {
         /// The requested sequence number.
         sequence: u64,

@@ -53,7 +53,7 @@ impl FsDisc {
             Err(TryLockError::WouldBlock) => return Err(DiscError::Locked(path.to_owned())),
             Err(TryLockError::Error(cause)) => return Err(DiscError::io("lock", LOCK_NAME)(cause)),
         }
-        sync_name(path, &directory).map_err(DiscError::io("sync the parent directory", &shown))?;
+        sync_name(path, &directory).map_err(DiscError::io("sync the parent directory of", &shown))?;
         Ok(Self { path: path.to_owned(), directory, lock: Some(lock) })
     }
 
@@ -82,7 +82,10 @@ impl FsDisc {
 
     fn at(&self, name: &str) -> io::Result<PathBuf> {
         if name.is_empty() || name.contains(['/', '\\', '\0']) || name == "." || name == ".." {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a plain file name"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidInput,
+                "expected a file name without a directory",
+            ));
         }
         Ok(self.path.join(name))
     }
@@ -91,8 +94,9 @@ impl FsDisc {
 impl Disc for FsDisc {
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiscFile>> {
         let path = self.at(name)?;
-        // A preallocation that fails takes all free space until it is undone. That would fail the checkpoint
-        // that is about to free space, and a crash in between would leave an empty file.
+        // Check the free space first, because a failing preallocation briefly takes all of it. That could
+        // fail a checkpoint that is about to free space, and a crash at that moment would leave an empty
+        // file.
         if len > 0 && self.free_bytes().is_some_and(|free| free < len) {
             return Err(Errno::NOSPC.into());
         }
@@ -144,7 +148,7 @@ impl Disc for FsDisc {
     }
 }
 
-/// Makes the directory's entry in its parent durable, like its contents.
+/// Syncs the parent directory, so that a newly created directory survives a crash.
 fn sync_name(path: &Path, directory: &File) -> io::Result<()> {
     let path = path.canonicalize()?;
     let Some(above) = path.parent() else { return Ok(()) };

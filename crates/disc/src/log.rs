@@ -64,14 +64,15 @@ const LARGE_ENTRY: usize = 1 << 20;
 /// When an entry is synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Durability {
-    /// As soon as a caller waits for it, together with all other entries appended by then, and within a few
-    /// milliseconds at the latest.
+    /// The entry is synced as soon as a caller waits for it, and otherwise within a few milliseconds. The
+    /// sync covers all entries appended by then.
     #[default]
     Commit,
-    /// Within this many milliseconds. The entry is written to the operating system within a few milliseconds.
+    /// The entry is synced within this many milliseconds, and written to the operating system within a few
+    /// milliseconds.
     Interval(u32),
-    /// With the next sync requested for another reason. The entry is written to the operating system within a
-    /// few milliseconds.
+    /// The entry requests no sync, so it becomes durable with the next sync that happens anyway. It is
+    /// written to the operating system within a few milliseconds.
     None,
 }
 
@@ -124,7 +125,7 @@ impl Position {
 pub struct Reservation<'l> {
     shared: &'l Shared,
     bytes: u64,
-    /// Bytes still to be released.
+    /// The number of reserved bytes to release on drop.
     cost: u64,
 }
 
@@ -209,7 +210,7 @@ impl Log {
             return false;
         }
         self.shared.crowded.store(false, Relaxed);
-        // The flag is set again if this attempt finds no space.
+        // `try_reserve` sets the `crowded` flag again if it finds no space.
         matches!(self.try_reserve(bytes), Err(DiscError::Busy { .. }))
     }
 
@@ -230,7 +231,8 @@ impl Log {
         let cost = cost(bytes);
         let buffered = state.buffered();
         let most = self.shared.config.max_buffered_bytes;
-        // A large entry is charged at most half the limit, or a steady stream of others would starve it.
+        // Count a large entry as at most half the buffer limit. Otherwise a steady stream of small entries
+        // could block it indefinitely.
         let is_much = buffered > 0 && buffered + cost.min(most / 2) > most;
         if buffered + cost > most || state.room_for(purpose) < state.reserved + cost {
             self.shared.crowded.store(true, Relaxed);
@@ -310,8 +312,8 @@ impl Log {
         self.shared.durable.until()
     }
 
-    /// Returns the sequence number of the next entry. When read while all rows are locked, it is the position
-    /// from which replay does not repeat changes that the rows already contain.
+    /// Returns the sequence number of the next entry. If all rows are locked during the call, replay from
+    /// this number contains exactly the changes that the rows do not have yet.
     #[must_use]
     pub fn next(&self) -> u64 {
         self.shared.state.lock().next

@@ -135,7 +135,8 @@ impl Manifest {
         if format > MANIFEST_FORMAT {
             return Err(DiscError::UnknownFormat { file: name, found: format, known: MANIFEST_FORMAT });
         }
-        let (manifest, node) = Self::decode(content).ok_or_else(|| corrupt("it is inconsistent"))?;
+        let (manifest, node) =
+            Self::decode(content).ok_or_else(|| corrupt("its contents cannot be decoded"))?;
         if node != own {
             return Err(DiscError::Foreign { file: name, found: node.to_string(), own: own.to_string() });
         }

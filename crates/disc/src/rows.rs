@@ -38,7 +38,8 @@ pub struct RowSpan<'a> {
 }
 
 impl<'a> RowSpan<'a> {
-    /// Whether the bounds cross. `BTreeMap::range` panics on such bounds; here they denote an empty span.
+    /// Whether the span can contain no key, for example because `from` is above `to`. `BTreeMap::range`
+    /// panics on such bounds.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         match (self.from, self.to) {
@@ -49,8 +50,9 @@ impl<'a> RowSpan<'a> {
         }
     }
 
-    /// Returns an equivalent span whose bounds do not exceed the maximum key length. No key is as long as an
-    /// overlong bound, so a key equal to the truncated bound sorts before the original bound.
+    /// Returns an equivalent span whose bounds are truncated to the maximum key length. A key equal to a
+    /// truncated bound sorts before the original bound, so a truncated lower bound is exclusive and a
+    /// truncated upper bound is inclusive.
     fn within_keys(self) -> Self {
         let cut = |bound: Bound<&'a [u8]>| match bound {
             Bound::Included(key) | Bound::Excluded(key) if key.len() > MAX_ROW_KEY_BYTES => {
@@ -172,8 +174,8 @@ pub trait RowTrees: Debug + Send + Sync + 'static {
     }
 
     /// Removes all trees except `kept` (pairs of table and generation). A tree that is still open remains
-    /// available to its readers. If `kept` has a newer generation of it, it is removed when the last reader
-    /// drops it. Otherwise it is left for the next call, which may list it.
+    /// available to its readers. If `kept` has a newer generation of the same table, the open tree is removed
+    /// when its last reader drops it. Otherwise it stays until a later call.
     ///
     /// # Errors
     /// `Io`.

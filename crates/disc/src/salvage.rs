@@ -56,8 +56,8 @@ impl Salvage {
         let mut names = disc.list().map_err(DiscError::io("list", "the data directory"))?;
         names.sort_unstable();
         let node = node_of(&*disc, &names).ok_or_else(|| DiscError::Missing {
-            file: "the data directory".to_owned(),
-            what: "it contains no Mnemon files".to_owned(),
+            file: "the node's data".to_owned(),
+            what: "the data directory contains no Mnemon files".to_owned(),
         })?;
         let good = |generation: u64| Manifest::read(&*disc, generation, node).ok();
         let manifest = generations(&names).into_iter().find_map(good);

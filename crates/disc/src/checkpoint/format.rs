@@ -70,7 +70,7 @@ pub(super) fn meta_len(fixed: &[u8; HEADER], name: &str) -> Result<usize, DiscEr
     }
     match usize::try_from(len) {
         Ok(len) if len <= MAX_META_BYTES => Ok(len),
-        _ => Err(DiscError::corrupt(name, 12, "its header declares a length above the limit")),
+        _ => Err(DiscError::corrupt(name, 12, "the metadata length in its header exceeds the limit")),
     }
 }
 

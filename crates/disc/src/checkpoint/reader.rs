@@ -48,7 +48,7 @@ impl Checkpoint {
                 _ => DiscError::io("read", name)(cause),
             })
         };
-        let len = file.len().map_err(DiscError::io("measure", name))?;
+        let len = file.len().map_err(DiscError::io("read the size of", name))?;
         let mut fixed = [0; HEADER];
         read(0, &mut fixed)?;
         let mut meta = vec![0; meta_len(&fixed, name)?];
@@ -88,14 +88,15 @@ impl Checkpoint {
     /// `Corrupt` if nothing can be recovered, `Io`.
     pub(crate) fn open_without_index(disc: &dyn Disc, name: &str, own: NodeId) -> Result<Self, DiscError> {
         let file = disc.open(name).map_err(DiscError::io("open", name))?;
-        let len = file.len().map_err(DiscError::io("measure", name))?;
+        let len = file.len().map_err(DiscError::io("read the size of", name))?;
         let mut fixed = [0; HEADER];
         read_exact(&*file, 0, &mut fixed).map_err(DiscError::io("read", name))?;
         let mut meta = vec![0; meta_len(&fixed, name)?];
         read_exact(&*file, HEADER as u64, &mut meta).map_err(DiscError::io("read", name))?;
         let begin = (HEADER + meta.len()) as u64;
         let salt = Fields(&fixed[HEADER - 4..]).u32().unwrap_or_default();
-        // Only the salt of a damaged header is used, because each block's checksum confirms it.
+        // If the header is damaged, use placeholder values. Its salt is still safe to use, because a wrong
+        // salt fails every block's checksum.
         let header = decode_header(&fixed, meta, name)
             .map(|(header, _)| header)
             .unwrap_or(CheckpointHeader { table: 0, clock: 0, node: own, meta: Vec::new() });
@@ -151,7 +152,8 @@ impl Checkpoint {
     /// `Corrupt`, `Io`, or `Missing` if `number` is past the last block.
     pub fn read_block(&self, number: usize) -> Result<Block, DiscError> {
         let (Some(from), Some(to)) = (self.offsets.get(number), self.offsets.get(number + 1)) else {
-            let what = format!("there are {} blocks, not {number}", self.blocks());
+            let what =
+                format!("the checkpoint has only {} blocks, but block {number} was requested", self.blocks());
             return Err(DiscError::Missing { file: self.name.clone(), what });
         };
         let bad = |what: &str| DiscError::corrupt(&self.name, *from, format!("block {number} {what}"));
@@ -171,13 +173,13 @@ impl Checkpoint {
             let raw = lz4_flex::block::decompress(payload, raw_len);
             raw.ok().filter(|raw| raw.len() == raw_len).ok_or_else(|| bad("cannot be decompressed"))?
         } else {
-            return Err(bad("declares a length above the limit"));
+            return Err(bad("declares an impossible uncompressed size"));
         };
         let block = Block { raw };
         let mut entries = block.entries();
         let count = entries.by_ref().count();
         if usize::try_from(header.entries) != Ok(count) || !entries.rest.is_empty() {
-            return Err(bad("does not hold the expected entries"));
+            return Err(bad("does not contain the number of entries that its header declares"));
         }
         Ok(block)
     }

@@ -42,7 +42,7 @@ pub struct Committer {
 pub(crate) enum End {
     /// The log was closed, or has failed.
     Done(Result<(), DiscError>),
-    /// The committer was recalled and can resume on another thread.
+    /// The committer was asked to leave its thread, and can resume on another.
     Recalled(Box<Committer>),
 }
 
@@ -104,8 +104,8 @@ impl Committer {
         }
     }
 
-    /// Takes the batch. The decision to sync is made here because frames appended from now on may depend on
-    /// it.
+    /// Takes the pending batch and decides whether to sync it. Both happen under one lock, because frames
+    /// appended afterwards record which earlier frames were synced.
     fn plan(&mut self) -> Result<Option<Plan>, DiscError> {
         let now_us = self.shared.monotonic_clock.now_us();
         let durable = self.shared.durable.until();
@@ -270,7 +270,8 @@ impl Committer {
             };
             match nap {
                 Some(nap) => {
-                    // While a distant sync is pending, new entries must still be written promptly.
+                    // With an empty batch, the committer may wait a long time for the next sync deadline.
+                    // Mark it as asleep so that a new entry wakes it.
                     state.committer_state = if state.batch.pieces.is_empty() {
                         CommitterState::Asleep
                     } else {

@@ -73,9 +73,9 @@ pub(crate) struct FrameHeader {
     pub(crate) payload_checksum: u32,
     pub(crate) sequence: u64,
     pub(crate) length: u32,
-    /// The number of preceding frames that may not have been durable when this one was written, starting at
-    /// `sequence - unsynced`. All earlier frames had been synced, so an invalid one among them indicates
-    /// corruption and not a torn write.
+    /// The number of preceding frames that may not have been durable when this one was written. All frames
+    /// below `sequence - unsynced` had been synced, so an invalid frame among those indicates corruption and
+    /// not a torn write.
     pub(crate) unsynced: u32,
     pub(crate) kind: FrameKind,
     pub(crate) stream: StreamId,
@@ -89,7 +89,7 @@ impl FrameHeader {
         bytes[16..20].copy_from_slice(&self.length.to_le_bytes());
         bytes[20..24].copy_from_slice(&self.unsynced.to_le_bytes());
         bytes[24..].copy_from_slice(&self.stream.0.to_le_bytes());
-        // The stream's top byte is free: numbers are below 2^24.
+        // Stream IDs are below 2^24, so the frame kind is stored in the ID's top byte.
         bytes[27] = self.kind as u8;
         let checksum = crc32c::crc32c_append(salt, &bytes[4..]);
         bytes[..4].copy_from_slice(&checksum.to_le_bytes());

@@ -94,7 +94,7 @@ pub struct Found {
     pub torn: Option<Torn>,
 }
 
-/// A tail that a crash had left incomplete.
+/// An incomplete write that a crash left at the end of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Torn {
@@ -144,10 +144,11 @@ pub fn open<E: From<DiscError>>(
     let found = walk.found;
     if state.next < from {
         let what =
-            format!("the log ends before entry {}, but recovery needs it from entry {from} on", state.next);
+            format!("recovery must start at entry {from}, but the log ends before entry {}", state.next);
         return Err(DiscError::Missing { file: "the end of the log".to_owned(), what }.into());
     }
-    // Do this even if the log has a close mark: a readable mark has not necessarily reached the disk.
+    // Sync the last segment even if it has a clean-shutdown mark, because the mark may have been read from
+    // the page cache.
     if let Some((first, good)) = last {
         settle(&*disc, first, &good)?;
     }
@@ -218,9 +219,10 @@ fn first_needed(firsts: &[u64], from: u64) -> Result<usize, DiscError> {
     match (firsts.first(), firsts.partition_point(|first| *first <= from.max(1)).checked_sub(1)) {
         (_, Some(place)) => Ok(place),
         (None, None) if from <= 1 => Ok(0),
-        (None, None) => missing("the log".to_owned(), format!("recovery needs it from entry {from} on")),
+        (None, None) => missing("the log".to_owned(), format!("recovery must replay it from entry {from}")),
         (Some(first), None) => {
-            let what = format!("entries {from} to {} are needed, but no segment contains them", first - 1);
+            let what =
+                format!("recovery needs log entries {from} to {}, but no log file has them", first - 1);
             missing(segment_name(from), what)
         }
     }

@@ -25,14 +25,14 @@ pub struct Preparer {
 }
 
 enum Job {
-    /// Reuse this file's blocks.
+    /// Turn this obsolete file into a spare segment, keeping its disk blocks.
     Recycle(String),
     Remove(String),
     Create,
 }
 
 impl Preparer {
-    /// All state is kept in `shared`, so a new preparer can replace this one at any time.
+    /// Creates a preparer. All state is kept in `shared`, so a new preparer can replace this one at any time.
     pub(crate) fn over(shared: Arc<Shared>) -> Self {
         Self { shared }
     }
@@ -112,7 +112,7 @@ impl Preparer {
     fn create(&self) -> Result<Spare, DiscError> {
         let name = self.new_name();
         let file = self.shared.disc.create(&name, self.shared.config.segment_bytes);
-        file.map(|file| Spare { name: name.clone(), file }).map_err(DiscError::io("reserve", &name))
+        file.map(|file| Spare { name: name.clone(), file }).map_err(DiscError::io("preallocate", &name))
     }
 
     fn new_name(&self) -> String {
@@ -134,7 +134,7 @@ impl Preparer {
             }
             let more = !state.retired.is_empty() || is_short(&mut state, self.shared.config.spares);
             if outcome.is_err() {
-                // Back off while the disk is full. If every event ended this wait, it would be a busy loop.
+                // Wait before retrying, so that a full disk does not cause a busy loop.
                 self.shared.prepare.wait_for(&mut state, retry);
             } else if !more {
                 self.shared.prepare.wait(&mut state);

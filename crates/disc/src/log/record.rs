@@ -1,4 +1,4 @@
-//! The records that a log reader returns: reassembled entries, and marks.
+//! The records that a log reader returns: entries, and control records (marks) such as truncate and purge.
 
 use std::borrow::Cow;
 
@@ -55,8 +55,8 @@ pub enum Content<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Assembler {
     partial: Option<Partial>,
-    /// Whether the start of a record has been seen. Until then, a part may belong to an entry that starts
-    /// before the reader's position.
+    /// Whether the first frame of any record has been seen. Until then, a continuation frame is skipped,
+    /// because its entry may start before the reader's position.
     begun: bool,
 }
 
@@ -82,7 +82,7 @@ impl Assembler {
         }
         self.begun = true;
         if self.partial.take().is_some() && !leads {
-            return Err("an entry is incomplete");
+            return Err("a split log entry is incomplete");
         }
         let content = match header.kind {
             FrameKind::First => {
@@ -100,10 +100,10 @@ impl Assembler {
     fn go_on<'a>(&mut self, frame: Frame<'a>) -> Result<Option<Record<'a>>, &'static str> {
         let stream = frame.header.stream;
         let Some(partial) = &mut self.partial else {
-            return if self.begun { Err("an entry's first part is missing") } else { Ok(None) };
+            return if self.begun { Err("the first part of a split log entry is missing") } else { Ok(None) };
         };
         if partial.stream != stream {
-            return Err("parts of an entry belong to different streams");
+            return Err("the parts of a split log entry have different stream IDs");
         }
         partial.bytes.extend_from_slice(frame.payload);
         if frame.header.kind == FrameKind::Middle {
@@ -116,5 +116,5 @@ impl Assembler {
 }
 
 fn argument(payload: &[u8]) -> Result<u64, &'static str> {
-    payload.try_into().map(u64::from_le_bytes).map_err(|_| "a mark has no valid argument")
+    payload.try_into().map(u64::from_le_bytes).map_err(|_| "a truncate or purge record has an invalid length")
 }

@@ -112,8 +112,8 @@ impl<'a> Scan<'a> {
         FrameHeader::decode(bytes, self.salt)
     }
 
-    /// Whether the next `len` bytes contain a missing (zeroed) sector. The remainder of the sector in which
-    /// the valid frames end also counts as one.
+    /// Whether the next `len` bytes contain an all-zero sector, as a torn write leaves. The first sector is
+    /// checked only from the end of the valid frames.
     fn lacks_a_sector(&self, len: usize) -> bool {
         let end = self.offset + len;
         let mut from = self.offset;

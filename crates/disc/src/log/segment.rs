@@ -14,7 +14,8 @@ pub(crate) const HEADER: usize = 64;
 pub(crate) const FORMAT: u16 = 1;
 /// Maximum size of a segment.
 pub(crate) const MAX_LEN: u64 = 1 << 30;
-/// Minimum size of a segment. A smaller one could not hold the margins that space accounting sets aside.
+/// Minimum size of a segment. A smaller segment would leave too little space after its header and safety
+/// margin.
 pub(crate) const MIN_LEN: u64 = 1 << 10;
 
 const MAGIC: [u8; 8] = *b"MNEMNLOG";

@@ -17,7 +17,7 @@ use crate::identity::NodeId;
 /// Bytes per segment excluded from space accounting. They cover the frame header that continues a split
 /// entry, and a remainder too short for a frame.
 const MARGIN: u64 = 64;
-/// If fewer bytes than this remain in a segment, no further part is written to it.
+/// A part of a split entry is written to a segment only if at least this many bytes remain.
 const SHORTEST_PART: u64 = frame::HEADER as u64 + 4;
 
 /// The last sequence number of each stream that has entries in a segment.
@@ -69,9 +69,10 @@ pub(crate) struct LogState {
     pub(crate) awaited: u64,
     /// The shortest sync interval requested since the last sync.
     pub(crate) interval_ms: Option<u32>,
-    /// The deadline for that sync, set when the committer sees the request.
+    /// The deadline of the next interval sync. The committer sets it from `interval_ms`.
     pub(crate) due_us: Option<u64>,
-    /// Space requested in excess of the usual spare segments.
+    /// The free space, in bytes, that rejected reservations need. The preparer adds segments until it is
+    /// available.
     pub(crate) demand: u64,
     /// The error from allocating a segment. Cleared when allocation succeeds.
     pub(crate) no_space: Option<String>,
@@ -91,11 +92,11 @@ pub(crate) struct LogState {
 /// The committer's activity, which lets writers avoid unnecessary wakeups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CommitterState {
-    /// It will check the batch without being woken.
+    /// The committer is working and will check the batch without being woken.
     Busy,
-    /// It will check the batch within a few milliseconds. Wake it only for urgent work.
+    /// The committer will check the batch within a few milliseconds. Wake it only for urgent work.
     Napping,
-    /// It is waiting for a wakeup or for a distant sync deadline.
+    /// The committer is waiting for a wakeup or for a distant sync deadline.
     Asleep,
 }
 
@@ -160,7 +161,8 @@ impl LogState {
         self.left().saturating_sub(MARGIN) + self.spares.len() as u64 * self.segment_room()
     }
 
-    /// Like `room`, but excludes the space reserved for purposes that free more space than `purpose`.
+    /// Like `room`, but excludes the space that is held back from entries with this `purpose` so that
+    /// deletions still fit on a full disk.
     pub(crate) fn room_for(&self, purpose: Purpose) -> u64 {
         self.room().saturating_sub(self.kept_from(purpose))
     }
@@ -215,8 +217,8 @@ impl LogState {
         }
     }
 
-    /// Appends a mark whose space has been reserved. A mark pins no segment, because it refers only to
-    /// earlier entries.
+    /// Appends a control frame (truncate, purge or close) whose space has been reserved. Such a frame refers
+    /// only to earlier entries, so it does not keep its segment from being freed.
     pub(crate) fn mark(&mut self, kind: FrameKind, stream: StreamId, argument: u64) -> u64 {
         let payload = argument.to_le_bytes();
         if (frame_len(payload.len()) as u64) > self.left() {
@@ -276,10 +278,10 @@ impl LogState {
         self.retire();
     }
 
-    /// Retires the segments that no stream needs. The last segment on disk is always kept because it records
-    /// the end of the log; a segment that exists only in memory does not qualify as the last. A segment that
-    /// extends past the next startup's replay position is also kept, even if only marks lie past it, because
-    /// recovery could not know that the missing frames were marks.
+    /// Retires the segments that no stream needs. Two kinds of segment are always kept. The newest segment on
+    /// disk records the end of the log; a segment that exists only in memory cannot replace it. A segment
+    /// that extends past the next startup's replay position stays even if it has only control frames there,
+    /// because recovery could not tell that the missing frames held no data.
     fn retire(&mut self) {
         let read_from = self.next_start_reads_from();
         while let Some(oldest) = self.sealed.front()
@@ -295,8 +297,9 @@ impl LogState {
         }
     }
 
-    /// Returns the floor of the local stream, or the highest floor if the log has no local stream. Before any
-    /// purge, returns the position at which the last replay started.
+    /// Returns the sequence number from which the next startup replays the log. This is the purge position of
+    /// the local stream or, if it has none, the highest purge position of any stream. Before any purge, it is
+    /// the position at which the last replay started.
     fn next_start_reads_from(&self) -> u64 {
         let floor = self.floors.get(&StreamId::LOCAL).or_else(|| self.floors.values().max());
         floor.map_or(self.opened_from, |floor| self.opened_from.max(*floor))

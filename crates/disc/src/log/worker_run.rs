@@ -1,4 +1,4 @@
-//! A run of a log worker, held by the worker's monitor.
+//! The handle through which a supervising process keeps a log worker running and observes its exit.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -20,7 +20,7 @@ pub(crate) enum WorkerKind {
 pub(crate) struct WorkerWatch {
     /// Whether the worker must leave its thread, to resume later on another.
     pub(crate) recalled: bool,
-    /// Whether it has panicked.
+    /// Whether the worker has panicked.
     pub(crate) crashed: bool,
     /// The number of live `WorkerRun` handles.
     runs: usize,
@@ -50,14 +50,14 @@ pub enum WorkerExit {
     Closed,
     /// The log failed with this cause. A panic in the committer also fails the log.
     Failed(Arc<str>),
-    /// The preparer panicked. The log continues with the segments already prepared, and taking the next run
-    /// starts a new preparer.
+    /// The preparer panicked. The log continues with the segments already prepared, and the next call to
+    /// `take_preparer` starts a new preparer.
     Crashed,
 }
 
-/// A run of the committer or the preparer; see [`Workers::take_committer`](super::Workers::take_committer).
-/// As a future, it completes when the worker exits. Dropping the last handle recalls the worker from its
-/// thread.
+/// A handle that keeps the committer or the preparer running; see
+/// [`Workers::take_committer`](super::Workers::take_committer). As a future, it completes when the worker
+/// exits. Dropping the last handle stops the worker's thread.
 #[derive(Debug)]
 #[must_use = "dropping a run recalls the worker from its thread"]
 pub struct WorkerRun {
@@ -66,7 +66,7 @@ pub struct WorkerRun {
 }
 
 impl WorkerRun {
-    /// While this handle exists, dropping an older one does not recall the worker.
+    /// Creates a handle. The worker keeps running until all of its handles are dropped.
     pub(crate) fn new(shared: Arc<Shared>, worker_kind: WorkerKind) -> Self {
         shared.state.lock().watch(worker_kind).runs += 1;
         Self { shared, worker_kind }

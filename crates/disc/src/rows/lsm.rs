@@ -34,8 +34,8 @@ const DESCRIPTORS: usize = 256;
 const BLOCK_BYTES: u32 = 4 << 10;
 /// Compactions write files of about this size.
 const RUN_BYTES: u64 = 32 << 20;
-/// Reads always use the newest state, so compaction need not keep older states, nor keep their files until
-/// the next compaction.
+/// The sequence number passed to all reads and compactions. Reads always use the newest state, so compaction
+/// can drop older versions and their files immediately.
 const NEWEST: SeqNo = SeqNo::MAX;
 /// The file that identifies the newest list of runs by its number, checksum and checksum type.
 const CURRENT_NAME: &str = "current";
@@ -157,8 +157,8 @@ impl RowTrees for LsmTrees {
             let Some(of) = name.to_str().and_then(parse_tree_name) else { continue };
             let is_kept = kept.contains(&of);
             if let Some(tree) = open.get(&of).and_then(Weak::upgrade) {
-                // A tree that is not listed at all may be newer than the kept ones, and be listed in the next
-                // call.
+                // Discard an open tree only if a newer generation is kept. Otherwise it may have been created
+                // after the caller built `kept`.
                 let is_outdated = kept.iter().any(|(table, newer)| *table == of.0 && *newer > of.1);
                 tree.discarded.store(is_outdated, Ordering::SeqCst);
             } else if !is_kept {
@@ -365,7 +365,8 @@ pub(super) fn check_current(path: &Path, name: &str) -> Result<String, DiscError
         let mut bytes = Vec::new();
         let opened = fs::File::open(path.join(file)).and_then(|mut file| file.read_to_end(&mut bytes));
         opened.map(|_| bytes).map_err(|cause| {
-            let (file, what) = (format!("rows/{name}/{file}"), "it lists the table's rows".to_owned());
+            let (file, what) =
+                (format!("rows/{name}/{file}"), "it lists the data files of a disk-only table".to_owned());
             match cause.kind() {
                 io::ErrorKind::NotFound => DiscError::Missing { file, what },
                 _ => DiscError::io("read", &file)(cause),

@@ -80,7 +80,7 @@ fn pop_if_same(heads: &mut BinaryHeap<Reverse<(Vec<u8>, usize)>>, key: &[u8]) ->
 fn listed(path: &Path, name: &str, list: &str) -> Result<Vec<Listed>, DiscError> {
     let file = path.join(list);
     let shown = format!("rows/{name}/{list}");
-    let bad = || DiscError::corrupt(&shown, 0, "its list of runs is invalid");
+    let bad = || DiscError::corrupt(&shown, 0, "its list of data files is invalid");
     let all = contents::sections(&file, &shown)?;
     let section = contents::section(&all, b"tables").ok_or_else(bad)?;
     let bytes = std::fs::read(&file).map_err(DiscError::io("read", &shown))?;
@@ -91,7 +91,7 @@ fn listed(path: &Path, name: &str, list: &str) -> Result<Vec<Listed>, DiscError>
 }
 
 fn parse_list(bytes: &[u8]) -> Option<Vec<Listed>> {
-    /// Number, kind of checksum, checksum, sequence number.
+    /// The size of one list entry: file number, checksum type, checksum and sequence number.
     const LISTED: usize = 8 + 1 + 16 + 8;
     let mut runs = Vec::new();
     let (levels, mut rest) = bytes.split_first()?;

@@ -189,7 +189,7 @@ impl FaultyDisc {
             }
             Some(Fault::Error(kind)) => StepOutcome::Fail(io::Error::new(kind, "injected")),
             None if grows > 0 && state.capacity.is_some_and(|capacity| state.used() + grows > capacity) => {
-                StepOutcome::Fail(io::Error::new(io::ErrorKind::StorageFull, "the disc in memory is full"))
+                StepOutcome::Fail(io::Error::new(io::ErrorKind::StorageFull, "the simulated disk is full"))
             }
             None => StepOutcome::Go,
         }
@@ -197,7 +197,7 @@ impl FaultyDisc {
 }
 
 fn stopped() -> io::Error {
-    io::Error::other("the power is off")
+    io::Error::other("simulated power failure")
 }
 
 fn missing() -> io::Error {
@@ -351,8 +351,8 @@ impl Keep {
         self.random.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 63 == 1
     }
 
-    /// Calls `keep` if a change survives: with `None` if it survives in full, or with a coin-flip function if
-    /// only parts do.
+    /// Decides the fate of one unsynced change. `keep` is not called if the change is lost. It receives
+    /// `None` if the whole change survives, or a coin-flip function that picks the surviving parts.
     pub(super) fn decide(&mut self, keep: impl FnOnce(Option<&mut dyn FnMut() -> bool>)) {
         match self.fate {
             Fate::Lost => {}

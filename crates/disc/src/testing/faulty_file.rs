@@ -99,7 +99,7 @@ impl Change {
     }
 }
 
-/// A file's states.
+/// A file's visible contents, durable contents and unsynced changes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Content {
     /// The contents that readers see.
@@ -109,7 +109,7 @@ pub(super) struct Content {
 }
 
 impl Content {
-    /// A durable file.
+    /// Creates a file whose contents are already durable.
     pub(super) fn durable(bytes: Bytes) -> Self {
         Self { seen: bytes.clone(), durable: bytes, pending: Vec::new() }
     }
@@ -119,7 +119,7 @@ impl Content {
         self.pending.push(change);
     }
 
-    /// Applies a part of a change that failed in the middle.
+    /// Simulates a write that fails midway by applying only its first half.
     pub(super) fn change_in_part(&mut self, change: &Change) {
         if let Change::Write { offset, bytes } = change {
             let half = bytes[..bytes.len() / 2].to_vec();

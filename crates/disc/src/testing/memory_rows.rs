@@ -11,7 +11,7 @@ use parking_lot::{Condvar, Mutex};
 use crate::error::DiscError;
 use crate::rows::{Entries, RowChange, RowSpan, RowTree, RowTrees, VisitKey};
 
-/// Values and tombstones.
+/// The rows of one tree. A value of `None` is a tombstone.
 type Rows = Arc<Mutex<BTreeMap<Vec<u8>, Option<Vec<u8>>>>>;
 
 /// In-memory trees that treat ingested data as durable. Clones refer to the same trees.
@@ -91,7 +91,7 @@ impl MemoryTrees {
         self.0.lock().steps
     }
 
-    /// Batches that were written.
+    /// Returns the number of batches written.
     #[must_use]
     pub fn ingested(&self) -> u64 {
         self.0.lock().ingested
@@ -131,7 +131,7 @@ impl RowTrees for MemoryTrees {
 
     fn open(&self, table: u64, generation: u64) -> Result<Arc<dyn RowTree>, DiscError> {
         let Some(rows) = self.0.lock().trees.get(&(table, generation)).cloned() else {
-            let what = "it was to be opened".to_owned();
+            let what = "the simulated disk has no such tree".to_owned();
             return Err(DiscError::Missing { file: format!("rows/{table}.{generation}"), what });
         };
         Ok(Arc::new(MemoryTree { rows, trees: self.clone() }))
@@ -158,7 +158,7 @@ impl State {
 
     fn check_read(&self) -> Result<(), DiscError> {
         if self.damaged {
-            return Err(DiscError::corrupt("rows", 0, "a test damaged it"));
+            return Err(DiscError::corrupt("rows", 0, "damage injected by a test"));
         }
         self.fail_reads.map_or(Ok(()), |kind| Err(DiscError::io("read", "rows")(kind.into())))
     }
@@ -191,7 +191,8 @@ impl RowTree for MemoryTree {
                 break;
             }
         }
-        // `restart` takes the two locks in the opposite order.
+        // Release `rows` first to avoid a deadlock with `restart`, which takes the two locks in the opposite
+        // order.
         drop(rows);
         self.trees.0.lock().walked += walked;
         Ok(())

@@ -36,7 +36,7 @@ fn a_disc_that_is_full_at_any_step_of_a_commit_takes_all_of_it_when_there_is_roo
         while opened.preparer.step().unwrap() {}
         let position = append(&opened.log, &late, Durability::Commit).unwrap();
         let first = disc.steps() + step;
-        // Three attempts fail.
+        // Make the committer's first three attempts fail with a full disk.
         disc.fail_at(first, Fault::Error(ErrorKind::StorageFull));
         let Err(cause) = opened.committer.step() else {
             assert!(step >= 5, "a commit over two segments takes only {step} steps");

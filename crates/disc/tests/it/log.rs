@@ -74,7 +74,7 @@ fn an_entry_longer_than_many_segments_is_taken_when_room_was_made_for_it() {
     let (disc, mut opened, mut entries) = filled(&[vec![1; 10]]);
     let large = vec![7; 50_000];
     assert!(matches!(append(&opened.log, &large, Durability::Commit), Err(DiscError::Busy { .. })));
-    // The rejected reservation has recorded the demand for the preparer.
+    // The rejected reservation has recorded how much space the preparer must add.
     prepare(&mut opened);
     let position = append(&opened.log, &large, Durability::Commit).unwrap();
     opened.committer.step().unwrap();
@@ -135,7 +135,7 @@ fn on_a_full_disc_entries_that_free_room_still_find_some_and_so_they_do_after_a_
     assert!(use_up(&opened.log, Purpose::Clear) > 0);
     assert_eq!(use_up(&opened.log, Purpose::Delete), 0);
 
-    // Freed space goes first to the entries that free more space.
+    // When space becomes available, it is first reserved for entries that delete data.
     disc.set_capacity(None);
     step(&mut opened);
     assert!(append(&opened.log, &[7; 10], Durability::None).is_ok());
@@ -383,7 +383,7 @@ fn damage_that_looks_like_a_torn_write_is_told_by_what_was_written_after_its_syn
     let open_at = |disc: &FaultyDisc| open(place(disc), 1, |_| Ok::<(), DiscError>(()));
     let mut opened = open_at(&disc).unwrap();
     prepare(&mut opened);
-    // Its zeroes look like sectors that were never written.
+    // The zeros in this entry look like sectors that were never written.
     append(&opened.log, &[0; 4096], Durability::Commit).unwrap();
     append(&opened.log, b"together with it", Durability::Commit).unwrap();
     opened.committer.step().unwrap();

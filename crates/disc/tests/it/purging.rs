@@ -15,7 +15,7 @@ fn a_log_that_was_purged_to_its_end_opens_from_there_after_it_has_gone_on() {
     opened.log.close();
     while opened.committer.step().unwrap() {}
     drop(opened);
-    // Only marks follow the purge position, and later entries go into a new segment.
+    // Only control records follow the purge position, and later entries go into a new segment.
     for payload in [[3; 10], [4; 10]] {
         let (mut opened, _) = open_log(Arc::new(disc.clone()), from).unwrap();
         prepare(&mut opened);
@@ -29,7 +29,8 @@ fn a_log_that_was_purged_to_its_end_opens_from_there_after_it_has_gone_on() {
 
 #[test]
 fn the_segment_where_reading_begins_stays_though_it_has_only_marks() {
-    // A checkpoint's purge record may be lost, and a group's log purges a different stream.
+    // Cover three cases: the local stream is purged, a Raft group's stream is purged, or the purge record is
+    // lost.
     for purged in [Some(StreamId::LOCAL), StreamId::new(2), None] {
         let (disc, opened, _) = filled(&[vec![1; 10]]);
         let from = opened.log.next();

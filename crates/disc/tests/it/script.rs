@@ -41,7 +41,7 @@ pub(crate) enum Step {
     Commit,
     /// Run the preparer until it is idle.
     Prepare,
-    /// Purge all durable entries except the last this many.
+    /// Purge all durable entries except this number of the most recent ones.
     Purge(usize),
     /// Reopen the log, as after the process was killed.
     Reopen,
@@ -116,7 +116,7 @@ impl Run {
             }
             Step::Commit => drop(committer.step()),
             Step::Prepare => {
-                // An error ends this round, as it does between two retries of the preparer thread.
+                // Stop at the first error, as the preparer thread does until its next retry.
                 while let Ok(true) = preparer.step() {}
             }
             Step::Purge(keep) => {

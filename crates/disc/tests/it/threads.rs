@@ -284,14 +284,14 @@ fn writers_lose_nothing_while_the_committer_changes_its_thread() {
             let before = told.load(Ordering::Relaxed);
             let shift = workers.take_committer().unwrap();
             shifts += 1;
-            // Most runs are recalled at once, which on a busy machine is before they start, so let some make
-            // progress.
+            // On a busy machine, a committer thread may be stopped before it does any work. Let every fourth
+            // one make progress first.
             while shifts % 4 == 0 && told.load(Ordering::Relaxed) == before && at_work() {
                 std::thread::yield_now();
             }
             drop(shift);
         }
-        // The last run was recalled, so start another.
+        // The last committer thread was stopped, so start another.
         drop(workers.take_committer().unwrap());
     });
     // Close the log while the committer is recalled and not yet restarted.
