@@ -48,7 +48,7 @@ pub(crate) fn call(lua: &Lua, name: &str, arguments: &Variadic<Value>) -> mlua::
         "arshift" => shifted(arguments, |value, by| value >> by),
         "rol" => shifted(arguments, i32::rotate_left),
         "ror" => shifted(arguments, i32::rotate_right),
-        _ => Err("there is no such function".to_owned()),
+        _ => Err("unknown function in the bit library".to_owned()),
     };
     match result {
         Ok(value) => good(lua, value),

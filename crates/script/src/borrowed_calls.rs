@@ -21,7 +21,8 @@ unsafe impl Send for BorrowedCalls {}
 
 impl BorrowedCalls {
     pub(crate) fn get(&mut self) -> Option<&mut dyn Calls> {
-        // SAFETY: see the top of the file. The reference cannot outlive the lock, which `lend` needs before it returns.
+        // SAFETY: the pointer is valid while `lend` runs (see the module documentation). The reference cannot
+        // outlive the lock guard, and `lend` must take that lock before it returns.
         self.0.map(|mut calls| unsafe { calls.as_mut() } as &mut dyn Calls)
     }
 }
@@ -45,7 +46,7 @@ pub(crate) fn lend<T>(
     random: u64,
     work: impl FnOnce() -> T,
 ) -> T {
-    // SAFETY: only the lifetime changes, and the loan ends before that does.
+    // SAFETY: this only erases the lifetime. `Loan` clears the pointer before the borrow of `calls` ends.
     let calls = unsafe { std::mem::transmute::<NonNull<dyn Calls + '_>, NonNull<dyn Calls>>(calls.into()) };
     let _loan = Loan(running);
     let mut locked = running.lock();

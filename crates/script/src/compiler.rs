@@ -7,9 +7,10 @@ use mlua::{Function, Lua, LuaString};
 use crate::script::LONGEST;
 use crate::signals::{STOPPED, Signals};
 
-/// The name of all chunks.
+/// The chunk name given to every script. Lua shows it in error messages.
 pub(crate) const CHUNK: &str = "@user_script";
-/// Bytes that the parser reads between two checks for a stop. It takes quadratic time for a long chain of `and` or `elseif`.
+/// The number of bytes that the parser reads between checks of the stop signal. The checks are needed because
+/// parsing a long chain of `and` or `elseif` takes quadratic time.
 const PIECE: usize = 1 << 10;
 
 /// The only way to compile source text into a function.
@@ -17,7 +18,8 @@ const PIECE: usize = 1 << 10;
 pub(crate) struct Compiler {
     /// Lua's own `load`.
     load: Function,
-    /// The parser does not protect the name of a chunk from the collector (CVE-2025-49844). This reference does.
+    /// Keeps the chunk name alive. Lua's parser does not protect it from the garbage collector
+    /// (CVE-2025-49844).
     name: LuaString,
     signals: Arc<Signals>,
 }
@@ -27,7 +29,7 @@ impl Compiler {
         Ok(Self { load: lua.globals().get("load")?, name: lua.create_string(CHUNK)?, signals })
     }
 
-    /// Compiles a text. Bytecode is refused.
+    /// Compiles Lua source text. Bytecode is rejected.
     pub(crate) fn compile(&self, lua: &Lua, text: &[u8]) -> Result<Function, String> {
         if text.len() > LONGEST {
             return Err(format!("a script must not exceed {LONGEST} bytes"));

@@ -15,7 +15,7 @@ use crate::signals::{STOPPED, Signals, Stop};
 use crate::stack::{self, Context};
 use crate::{Calls, Script, ScriptError, Value, native};
 
-/// Instructions between checks for a stop.
+/// The number of Lua instructions between checks of the stop signal.
 const LOOK_EVERY: u32 = 1_000;
 /// Maximum number of compiled scripts that are cached.
 const KEPT: usize = 1_000;
@@ -50,8 +50,8 @@ pub struct Interpreter {
     /// The seed of the last run's random numbers.
     random: u64,
     compiler: Compiler,
-    /// The interpreter's functions hold its address. It is the last field, so it is dropped after the
-    /// interpreter.
+    /// The interpreter's C functions hold a pointer to this context. It must be the last field, so that it is
+    /// dropped after `lua`.
     _context: Box<Context>,
 }
 
@@ -131,7 +131,7 @@ impl Interpreter {
         let compiled = self.compiler.compile(&self.lua, script.text());
         let function = compiled.map_err(|cause| match self.signals.stopped() {
             Some(Stop::Killed) => ScriptError::Stopped(Stop::Killed),
-            Some(Stop::TimedOut) => invalid("it takes too long; split it into smaller scripts"),
+            Some(Stop::TimedOut) => invalid("compiling it takes too long; split it into smaller scripts"),
             None => invalid(&cause),
         })?;
         if self.functions.len() >= KEPT {
@@ -203,7 +203,8 @@ fn raised_error(raised: &mlua::Value, script: &Script) -> ScriptError {
     let only_line = (!script.text().contains(&b'\n')).then_some(1);
     let line = raised.raw_get::<Option<usize>>("line").ok().flatten().or(only_line);
     let line = line.map_or(String::new(), |line| format!(":{line}"));
-    // A C function names its caller, which may be a wrapper that the author of the script does not know.
+    // An error from a C function names the calling line, which may be in one of our Lua wrappers. Report the
+    // line of the user's script instead.
     let text = match text.strip_prefix(b"ERR prelude:") {
         Some(rest) => {
             let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();

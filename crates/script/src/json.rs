@@ -82,7 +82,7 @@ fn set(options: &mut Options, name: &str, values: &[Value]) -> Result<(), String
                 .and_then(|ratio| Ok((ratio, natural(2, options.sparse.1)?)))
                 .map(|sparse| options.sparse = sparse)
         }
-        // Numbers that JSON cannot represent are always rejected, and the buffer option has no effect.
+        // Other options are ignored: NaN and infinity are always rejected, and there is no reusable buffer.
         _ => Ok(()),
     }
 }
@@ -392,7 +392,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Four hexadecimal digits.
+    /// Reads the four hexadecimal digits of a `\u` escape as a UTF-16 code unit.
     fn unit(&mut self) -> Option<u32> {
         let digits = self.text.get(self.at..self.at + 4)?;
         let unit = u32::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?;

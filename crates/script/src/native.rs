@@ -12,9 +12,10 @@ use crate::{bit, json, msgpack, number_text, pack, search};
 
 /// The Redis version reported to scripts.
 const VERSION: (&str, u32) = ("7.0.15", 0x0007_000f);
-/// Lua's error when memory is short.
+/// Lua's out-of-memory error message.
 pub(crate) const NO_MEMORY: &str = "not enough memory";
-/// Bytes that `cjson`, `cmsgpack` and `struct` encode in one call. The interpreter's memory limit does not cover their buffers.
+/// The maximum output size, in bytes, of one `cjson`, `cmsgpack` or `struct` call. The interpreter's memory
+/// limit does not cover their buffers.
 pub(crate) const LONGEST_ENCODED: usize = 64 << 20;
 /// Maximum number of values that one `cmsgpack` or `struct` call returns.
 pub(crate) const MOST_RESULTS: usize = 7_000;
@@ -93,7 +94,7 @@ fn random(running: &mut Running) -> f64 {
     (mixed >> 11) as f64 / (1_u64 << 53) as f64
 }
 
-/// Runs work whose duration depends on its arguments, unless the script must stop.
+/// Runs potentially slow `work` with a stop check, or fails immediately if the script must already stop.
 fn unless_stopped<T>(
     signals: &Signals,
     work: impl FnOnce(&StopCheck<'_>) -> Result<T, String>,

@@ -21,8 +21,8 @@ enum Part {
     Double,
     /// A NUL-terminated string.
     Terminated,
-    /// A fixed number of bytes. 0 means the whole string when packing, and the preceding number when
-    /// unpacking.
+    /// A string of this many bytes. A length of 0 packs the whole string, and takes the length from the
+    /// previous value when unpacking.
     Bytes(usize),
     Padding,
 }
@@ -50,7 +50,7 @@ struct Item {
 /// The parts of a format.
 fn items(format: &[u8]) -> Result<Vec<Item>, String> {
     if format.len() > LONGEST_FORMAT {
-        return Err("the format is too long".to_owned());
+        return Err("the struct format string is too long".to_owned());
     }
     let (mut is_big, mut widest_align, mut at, mut items) = (false, 1, 0, Vec::new());
     while let Some(letter) = format.get(at) {

@@ -1,4 +1,4 @@
-//! Lua 5.1's patterns, matched by a search that can be stopped.
+//! A matcher for Lua 5.1 patterns that can be interrupted.
 //!
 //! A search can take exponential time, and Lua's own matcher calls no hook. This one reports all its work to a [`StopCheck`]. It
 //! does not recurse: it keeps at most one alternative for each item of the pattern. As in Lua, a malformed item is an error only
@@ -18,7 +18,7 @@ type Result<T> = std::result::Result<T, &'static str>;
 /// The value of a capture.
 pub(crate) enum Capture<'t> {
     Text(&'t [u8]),
-    /// A `()` capture, counted from 1.
+    /// A position capture, `()`. Positions start at 1.
     Position(usize),
 }
 
@@ -29,9 +29,9 @@ struct State {
     at: usize,
     /// The offset in the pattern.
     item: usize,
-    /// How many captures have begun.
+    /// The number of captures opened so far.
     captures: usize,
-    /// One bit for each capture that has not ended.
+    /// A bit mask of the captures that are still open.
     open: u32,
 }
 
@@ -49,13 +49,13 @@ pub(crate) struct Matcher<'t> {
     pattern: &'t [u8],
     is_anchored: bool,
     state: State,
-    /// The start and end of each capture. A position has no end.
+    /// The start and end offset of each capture. A position capture has no end.
     spans: [(usize, Option<usize>); MOST_CAPTURES],
     alternatives: Vec<(State, Alternative<'t>)>,
     stop: &'t StopCheck<'t>,
 }
 
-/// A pattern of Lua 5.1 ends at its first zero byte.
+/// Truncates a pattern at its first zero byte, as Lua 5.1 does.
 fn before_zero(pattern: &[u8]) -> &[u8] {
     &pattern[..memchr::memchr(0, pattern).unwrap_or(pattern.len())]
 }
@@ -66,7 +66,7 @@ pub(crate) fn is_plain(pattern: &[u8]) -> bool {
 }
 
 impl<'t> Matcher<'t> {
-    /// `may_anchor`: whether a leading `^` is an anchor, which it is not for `gmatch`.
+    /// Creates a matcher. If `may_anchor` is false, as for `gmatch`, a leading `^` is an ordinary character.
     pub(crate) fn new(
         text: &'t [u8],
         pattern: &'t [u8],
@@ -112,7 +112,8 @@ impl<'t> Matcher<'t> {
         self.state.captures
     }
 
-    /// A capture of the last match, which is `whole`. A match without captures is its own first capture.
+    /// Returns capture `index` of the last match, whose range is `whole`. If the pattern has no captures,
+    /// index 0 returns the whole match.
     pub(crate) fn capture(&self, index: usize, whole: &Range<usize>) -> Result<Capture<'t>> {
         match self.spans[..self.state.captures].get(index) {
             None if index == 0 => Ok(Capture::Text(&self.text[whole.clone()])),
@@ -224,7 +225,7 @@ impl<'t> Matcher<'t> {
         Ok(())
     }
 
-    /// The length of what `%b` matches.
+    /// Matches a balanced `%b` item at the current offset and returns the length of the match.
     fn balanced(&self, open: u8, close: u8) -> Result<Option<usize>> {
         let Some(inside) = self.text[self.state.at..].strip_prefix(&[open]) else { return Ok(None) };
         let mut depth = 0_usize;
@@ -246,7 +247,7 @@ impl<'t> Matcher<'t> {
         Ok(!contains(before.last()) && contains(after.first()))
     }
 
-    /// The length of what `%1` to `%9` match.
+    /// Matches a back reference (`%1` to `%9`) at the current offset and returns the length of the match.
     fn back_reference(&self, digit: u8) -> Result<Option<usize>> {
         let index = usize::from(digit.wrapping_sub(b'1'));
         if index >= self.state.captures || self.is_open(index) {
@@ -266,7 +267,7 @@ fn first_class(pattern: &[u8]) -> Result<&[u8]> {
         [b'[', ..] => 1,
         _ => return Ok(&pattern[..1]),
     };
-    // The first member may be `]`.
+    // A `]` at the start of a set is a member, not the end of the set.
     while let Some(member) = pattern.get(end) {
         end += if *member == b'%' { 2 } else { 1 };
         if pattern.get(end) == Some(&b']') {
@@ -286,7 +287,7 @@ fn is_in_class(class: &[u8], byte: u8) -> bool {
     }
 }
 
-/// `members` ends with the closing bracket.
+/// Whether `byte` is in a `[…]` set. `members` is the set's text, including the closing bracket.
 fn is_in_set(mut members: &[u8], byte: u8) -> bool {
     loop {
         let (len, is_member) = match members {

@@ -23,7 +23,7 @@ pub(crate) struct Running {
     pub(crate) has_called: bool,
     /// The command that the script calls.
     pub(crate) words: Words,
-    /// The reply to it.
+    /// The reply to the current command.
     pub(crate) reply: Option<Value>,
     /// The payload of a panic in a command. The panic resumes after the script ends.
     pub(crate) panic: Option<Box<dyn Any + Send>>,

@@ -4,7 +4,8 @@ use sha1::{Digest, Sha1};
 
 use crate::ScriptError;
 
-/// The longest script. The lexer's 32-bit arithmetic overflows on a long-string delimiter of 1 GiB (CVE-2025-46819).
+/// The maximum script length in bytes. It keeps out long-string delimiters of 1 GiB, which overflow the
+/// lexer's 32-bit arithmetic (CVE-2025-46819).
 pub(crate) const LONGEST: usize = 64 << 20;
 
 /// A script.
@@ -68,7 +69,7 @@ impl Script {
         &self.digest
     }
 
-    /// Whether it may write.
+    /// Whether the script may write, which is true unless it has the `no-writes` flag.
     #[must_use]
     pub fn writes(&self) -> bool {
         self.writes

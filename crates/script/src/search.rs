@@ -12,7 +12,7 @@ use crate::signals::{Signals, StopCheck};
 
 type Results = Result<MultiValue, &'static str>;
 
-/// One call of a function.
+/// The text and pattern of one call to a search function.
 struct Search<'s> {
     lua: &'s Lua,
     text: &'s [u8],
@@ -20,7 +20,7 @@ struct Search<'s> {
     stop: StopCheck<'s>,
 }
 
-/// `memory` is the interpreter's memory limit in bytes.
+/// Adds the search functions to `native`. `memory` is the interpreter's memory limit in bytes.
 pub(crate) fn add(lua: &Lua, native: &Table, signals: &Arc<Signals>, memory: usize) -> mlua::Result<()> {
     native.set("find", function(lua, signals, |search, (first, plain)| search.find(first, plain))?)?;
     native.set("match", function(lua, signals, |search, first| search.first_match(first))?)?;
@@ -64,7 +64,8 @@ impl Search<'_> {
         Matcher::new(self.text, self.pattern, may_anchor, &self.stop)
     }
 
-    /// The offset of a position, which counts from 1, or from the end if it is negative.
+    /// Converts a Lua string position to a byte offset. Positions start at 1, and negative positions count
+    /// from the end.
     fn offset(&self, position: f64) -> usize {
         let offset = if position < 0.0 { position + self.text.len() as f64 } else { position - 1.0 };
         (offset as usize).min(self.text.len())
@@ -138,7 +139,8 @@ impl Search<'_> {
             let mut rest = template;
             while let Some(escape) = memchr::memchr(b'%', rest) {
                 append(&rest[..escape])?;
-                // After a final `%`, Lua 5.1 copies the zero that ends its strings.
+                // If the template ends with `%`, Lua 5.1 appends the string's terminating zero byte. Do the
+                // same.
                 match rest.get(escape + 1).copied().unwrap_or(0) {
                     b'0' => append(&self.text[found.clone()])?,
                     digit @ b'1'..=b'9' => match matcher.capture(usize::from(digit - b'1'), &found)? {

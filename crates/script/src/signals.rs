@@ -15,7 +15,7 @@ pub enum Stop {
 
 /// The error raised in a script that must stop.
 pub(crate) const STOPPED: &str = "the script was stopped";
-/// Steps between two checks for a stop. A step is about the work on one byte.
+/// The number of work steps between checks of the stop signal. Processing one byte is about one step.
 const STEPS: usize = 4_096;
 /// Number of steps that one Lua value counts as.
 const VALUE_STEPS: usize = 64;
@@ -28,7 +28,7 @@ const TIMED_OUT: u8 = 2;
 pub struct Signals {
     made: Instant,
     stop: AtomicU8,
-    /// In microseconds after `made`, like `until`.
+    /// The script's start time, in microseconds after `made`. The deadline `until` uses the same scale.
     begun: AtomicU64,
     until: AtomicU64,
 }
@@ -90,7 +90,8 @@ impl Signals {
     }
 }
 
-/// Lets a function written in Rust notice a stop: the interpreter's hook does not run inside it.
+/// Lets a long-running Rust function check the stop signal, because Lua's instruction hook does not run
+/// inside Rust code.
 pub(crate) struct StopCheck<'s> {
     signals: &'s Signals,
     steps: Cell<usize>,

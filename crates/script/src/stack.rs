@@ -40,7 +40,7 @@ use crate::{Value, number_text};
 const ENVIRONMENT: c_int = lua_upvalueindex(2);
 const GLOBALS: c_int = lua_upvalueindex(3);
 const DESCRIBE: c_int = lua_upvalueindex(4);
-/// Upvalues that hold the names each run needs, as Lua strings.
+/// Upvalues that hold the Lua strings `KEYS` and `ARGV`.
 const KEYS_NAME: c_int = lua_upvalueindex(5);
 const ARGV_NAME: c_int = lua_upvalueindex(6);
 
@@ -73,15 +73,16 @@ pub(crate) fn run_function(
     closure(lua, context, (environment, globals, describe, "KEYS", "ARGV"), run)
 }
 
-/// Replaces `pcall` and `xpcall`. Lua's versions push their first result last, and twenty other results leave
-/// no stack space for it. A build with Lua's assertions, such as a debug build, then aborts the process.
+/// Replaces `pcall` and `xpcall`. Lua's own versions push the status after the function's results, and there
+/// is no stack space for it if the function returned twenty values. A build with Lua's assertions, such as a
+/// debug build, then aborts the process.
 pub(crate) fn replace_protected_calls(lua: &Lua, context: &Context) -> mlua::Result<()> {
     lua.globals().set("pcall", closure(lua, context, (), pcall)?)?;
     lua.globals().set("xpcall", closure(lua, context, (), xpcall)?)
 }
 
 unsafe extern "C-unwind" fn pcall(state: *mut lua_State) -> c_int {
-    // SAFETY: nothing in here has to be dropped, and the stack has room for twenty values besides the arguments.
+    // SAFETY: no local needs dropping if Lua raises an error, and Lua guarantees twenty free stack slots.
     unsafe {
         luaL_checkany(state, 1);
         call_protected(state, 0)
@@ -126,7 +127,8 @@ fn closure(
     function: lua_CFunction,
 ) -> mlua::Result<Function> {
     let address = std::ptr::from_ref(context).cast_mut().cast();
-    // SAFETY: nothing in here has to be dropped; the values are few, and the stack has room for twenty.
+    // SAFETY: no local needs dropping if Lua raises an error, and the few values pushed fit in the twenty
+    // free stack slots that Lua guarantees.
     unsafe {
         lua.exec_raw(values, |state| {
             lua_pushlightuserdata(state, address);
@@ -147,13 +149,15 @@ unsafe fn context<'c>(state: *mut lua_State) -> &'c Context {
 /// The run's state must not be modified while the reference lives. This holds between command calls, because
 /// everything that could modify it runs on this thread, as a function of this interpreter.
 unsafe fn running<'r>(context: &Context) -> &'r Running {
-    // SAFETY: as above; the address is that of a value which lives as long as the context.
+    // SAFETY: the caller guarantees that the state is not modified, and the state lives as long as the
+    // context.
     unsafe { &*context.running.data_ptr() }
 }
 
 /// Runs a script with its keys and arguments.
 unsafe extern "C-unwind" fn run(state: *mut lua_State) -> c_int {
-    // SAFETY: nothing in here has to be dropped, no command runs before the script does, and the stack has room for twenty values.
+    // SAFETY: no local needs dropping if Lua raises an error. No command can modify `running` before the
+    // script starts, and Lua guarantees twenty free stack slots.
     unsafe {
         let running = running(context(state));
         let script = 1;
@@ -193,15 +197,16 @@ unsafe extern "C-unwind" fn call<const RAISES: bool>(state: *mut lua_State) -> c
 /// Runs the command on the stack and stores its reply in [`Running`].
 ///
 /// # Safety
-/// `state` must be running `call`. Nothing in this function may make Lua jump.
+/// `state` must be running `call`. This function must make no Lua call that can raise an error (`longjmp`).
 unsafe fn perform(state: *mut lua_State, context: &Context) {
     let mut running = context.running.lock();
     running.reply = None;
     running.words.clear();
-    // SAFETY: asking for the number of values, their types and numbers changes nothing.
+    // SAFETY: reading the stack size, a value's type or a number cannot raise a Lua error.
     let count = unsafe { lua_gettop(state) };
     for place in 1..=count {
-        // SAFETY: as above. A string stays where it is while it is on the stack; only a number would be converted, which may jump.
+        // SAFETY: these reads cannot raise a Lua error. `lua_tolstring` could if it had to convert a number,
+        // but it is called only on strings, which do not move while they are on the stack.
         match unsafe { lua_type(state, place) } {
             LUA_TSTRING => unsafe {
                 let mut len = 0;
@@ -237,7 +242,8 @@ fn word_of(number: f64) -> String {
 }
 
 fn answer(running: &mut Running, signals: &Signals) -> Value {
-    // Until the first call, the interpreter's hook has already been checking the clock.
+    // The first command skips the deadline check, because the instruction hook has been checking the clock
+    // until now.
     let stop =
         if std::mem::replace(&mut running.has_called, true) { signals.look() } else { signals.stopped() };
     if stop.is_some() {
@@ -252,14 +258,14 @@ fn answer(running: &mut Running, signals: &Signals) -> Value {
         // A panic must not unwind through Lua's frames, so it resumes after they have returned.
         running.panic = Some(panic);
         signals.kill();
-        refused("the command has failed")
+        refused("internal error in a command called by the script")
     })
 }
 
 /// Pushes a list of words onto the stack.
 ///
 /// # Safety
-/// The caller must have nothing to drop.
+/// The caller must hold no values that need dropping, because Lua may raise an error with `longjmp`.
 unsafe fn push_words(state: *mut lua_State, words: &Words, places: Range<usize>) {
     // SAFETY: guaranteed by the caller, and a function's stack has room for twenty values.
     unsafe {
@@ -292,7 +298,7 @@ unsafe fn push(state: *mut lua_State, reply: &Value, version: u8) {
     // SAFETY: guaranteed by the caller, nothing here needs dropping, and stack space is checked for each
     // level.
     unsafe {
-        luaL_checkstack(state, 4, c"the reply is too deep".as_ptr());
+        luaL_checkstack(state, 4, c"the command's reply is nested too deeply".as_ptr());
         match reply {
             Value::Nil if version == 2 => lua_pushboolean(state, 0),
             Value::Nil => lua_pushnil(state),

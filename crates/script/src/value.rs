@@ -12,7 +12,7 @@ const MOST: usize = 1 << 22;
 /// Maximum total string bytes in a result or a command. One string may occur many times.
 pub(crate) const MOST_BYTES: usize = 512 << 20;
 
-/// A reply to a call, or the answer of a script.
+/// A command's reply, or a script's result.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// No value.
@@ -23,17 +23,17 @@ pub enum Value {
     Bulk(Vec<u8>),
     /// A short status.
     Status(Vec<u8>),
-    /// An error, with its code word.
+    /// An error message that starts with its error code, such as `ERR`.
     Error(Vec<u8>),
     /// Values in order.
     Array(Vec<Value>),
-    /// Keys with their values; version 3 only.
+    /// A map. RESP3 only.
     Map(Vec<(Value, Value)>),
-    /// Values without order; version 3 only.
+    /// A set. RESP3 only.
     Set(Vec<Value>),
-    /// A floating point number; version 3 only.
+    /// A floating-point number. RESP3 only.
     Double(f64),
-    /// True or false; version 3 only.
+    /// A boolean. RESP3 only.
     Bool(bool),
 }
 
@@ -45,7 +45,7 @@ struct Size<'s> {
 }
 
 impl Size<'_> {
-    /// Counts a string and copies it.
+    /// Copies a string and adds its length to the result's size.
     fn copy(&mut self, text: &LuaString) -> Result<Vec<u8>, String> {
         let text = text.as_bytes();
         self.bytes += text.len();

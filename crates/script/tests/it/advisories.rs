@@ -72,7 +72,7 @@ fn cve_2025_46819_the_lexer_sees_no_long_string_delimiter_that_overflows() {
 
 #[test]
 fn cve_2025_49844_the_name_of_a_chunk_outlives_collections_while_it_is_read() {
-    // The fault needs a name that nothing else refers to. Scripts cannot choose one.
+    // The bug needs a chunk name that nothing else references, and scripts cannot choose the chunk name.
     let script = "
         for round = 1, 50 do
             local pieces = {'error(\"here\")', (' '):rep(1e5)}

@@ -21,7 +21,7 @@ fn bytes() -> impl Strategy<Value = Vec<u8>> {
     vec(prop_oneof![any::<u8>(), 0..4_u8, 0xC0..0xE0_u8], 0..48)
 }
 
-/// Each call succeeds, or raises the library's own error: a panic would be no string.
+/// Asserts that each call succeeds or raises an error string. A Rust panic would not appear as a string.
 fn assert_survives(calls: &[&str], arguments: &[&[u8]]) {
     let mut interpreter = interpreter();
     for call in calls {

@@ -45,7 +45,7 @@ fn run(script: &str) -> Result<Value, ScriptError> {
     run_in(&mut interpreter(), script)
 }
 
-/// The text of an answer, which is one string.
+/// Runs a script that returns one string, and returns that string.
 fn text(script: &str) -> String {
     match run(script) {
         Ok(Value::Bulk(text)) => String::from_utf8(text).unwrap(),

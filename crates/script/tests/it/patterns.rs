@@ -21,10 +21,10 @@ const SEARCHES: &str = "
         .. try(string.gsub, text, pattern, show) .. try(string.gsub, text, pattern, show, number)
         .. try(string.gsub, text, pattern, {a = 'A', b = false, ab = {}, [''] = 1.5, [2] = 'two'})";
 
-/// Items that often match.
+/// Well-formed pattern items that are likely to match the generated text.
 const LIKELY: &str =
     "a b . a* b+ .- .* a? .? (a*) (.-) (.) ((a)b?) (.(.*)) () %1 %2 [ab]+ [^a]- %bab %f[a] ( ) ^ $";
-/// Parts of items, which are often malformed together.
+/// Fragments of pattern items. Random sequences of them are often malformed.
 const PARTS: &str =
     "a b 1 . * + - ? ( ) [ [^ ] ] % ^ $ %b %b() %baa %f %f[%z] %0 %1 %a %W %z %] [a-b] [a- \0 é";
 

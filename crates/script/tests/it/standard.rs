@@ -1,4 +1,5 @@
-//! The guarded functions of the standard library: the same as Lua's for ordinary arguments, and harmless for extreme ones.
+//! Tests of the sandbox's wrappers around Lua's standard library. They must behave like Lua's functions for
+//! ordinary arguments, and must not crash or hang for extreme ones.
 
 use std::time::Duration;
 
@@ -47,7 +48,7 @@ fn guarded_functions_give_what_those_of_lua_give() {
         "string.gfind('ab', '.')()",
         "coroutine.wrap(show)(1)",
     ] {
-        // The elements of the longer table are moved by Lua code.
+        // For the longer table, the wrappers move elements in Lua code instead of calling the C function.
         for len in [3, 70_000] {
             let table = format!("local t = {{}} for i = 1, {len} do t[i] = i * 7 % 11 end");
             let call = format!("try(function() return show({call}) end)");
