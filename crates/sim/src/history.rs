@@ -34,15 +34,15 @@ pub enum Read {
 /// One run of a transaction's closure.
 #[derive(Clone, Debug)]
 pub struct Attempt {
-    /// The kind of run, for failure messages.
+    /// A label for the run in failure messages.
     pub(crate) label: String,
     pub(crate) began: u64,
     pub(crate) ended: u64,
     /// Each read, with the number of this run's writes that preceded it.
     pub(crate) reads: Vec<(usize, Read)>,
-    /// `None`: deleted.
+    /// The rows written, in order. `None` is a deletion.
     pub(crate) writes: Vec<(Place, Option<Cell>)>,
-    /// The version of its writes, if it committed.
+    /// The commit version of the run's writes, if it committed.
     pub(crate) version: Option<u64>,
 }
 

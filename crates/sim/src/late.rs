@@ -33,7 +33,7 @@ struct Group {
     deletes_expired: AtomicBool,
     proposals: Mutex<VecDeque<Proposal>>,
     rival: Mutex<Option<Rival>>,
-    /// The thread in which a rival runs.
+    /// The thread that is currently running the `before_next` callback, if any.
     rival_thread: Mutex<Option<ThreadId>>,
     /// Held while a proposal is applied.
     applying: Mutex<()>,
@@ -94,7 +94,7 @@ impl Late {
         *self.0.rival.lock() = Some(Box::new(rival));
     }
 
-    /// Sets whether this node deletes expired rows and evicts rows.
+    /// Sets whether this node is responsible for deleting expired rows and evicting rows.
     pub fn set_deletes_expired(&self, deletes_expired: bool) {
         self.0.deletes_expired.store(deletes_expired, Ordering::SeqCst);
     }

@@ -1,5 +1,4 @@
-//! Shared test support for Mnemon, including a replica that verifies that commits are plain data, and a
-//! history checker.
+//! Shared test support for Mnemon: test replicas, test clocks and a checker for transaction histories.
 //!
 //! - [`Triple`] sends every commit as bytes to three stores that hash and shard differently, and compares
 //!   them.

@@ -18,7 +18,7 @@ impl Seed {
     #[must_use]
     pub fn of(test: &'static str) -> Self {
         let value = match std::env::var("MNEMON_SEED") {
-            Ok(text) => text.parse().expect("MNEMON_SEED is a number of 64 bits"),
+            Ok(text) => text.parse().expect("MNEMON_SEED must be an unsigned 64-bit integer"),
             Err(_) => RandomState::new().hash_one(test),
         };
         Self { value, test }
@@ -69,7 +69,7 @@ impl Random {
     /// # Panics
     /// When `limit` is 0.
     pub fn below(&mut self, limit: u64) -> u64 {
-        assert!(limit > 0, "there is no number below 0");
+        assert!(limit > 0, "the limit must be greater than 0");
         self.next() % limit
     }
 

@@ -63,14 +63,16 @@ pub fn check(first: &State, last: &State, attempts: &[Attempt]) -> Result<Summar
         let Some(writer) = writers.get(place) else { break };
         if let Some(mismatch) = mismatch(writer, &state) {
             return Err(Violation(format!(
-                "the commit with version {:?} read what was not there at its place: {mismatch}\n  {writer:?}",
+                "the reads of commit {:?} do not match the state just before it: {mismatch}\n  {writer:?}",
                 writer.version
             )));
         }
         write(&mut state, &writer.writes);
     }
     if state != *last {
-        return Err(Violation(format!("the commits leave {state:?}, but the tables hold {last:?}")));
+        return Err(Violation(format!(
+            "replaying the commits gives {state:?}, but the tables hold {last:?}"
+        )));
     }
     place_others(&mut others, &|run| holding(run, first, &writers))?;
     Ok(Summary { writers: writers.len(), others: others.len() })
@@ -80,7 +82,7 @@ fn check_versions(writers: &[&Attempt]) -> Result<(), Violation> {
     for pair in writers.windows(2) {
         if pair[0].version == pair[1].version {
             return Err(Violation(format!(
-                "two commits have one version:\n  {:?}\n  {:?}",
+                "two commits have the same version:\n  {:?}\n  {:?}",
                 pair[0], pair[1]
             )));
         }
@@ -96,7 +98,7 @@ fn check_real_time(writers: &[&Attempt]) -> Result<(), Violation> {
             && writer.ended < before.began
         {
             return Err(Violation(format!(
-                "a commit has an older version than one that began after its end:\n  {before:?}\n  {writer:?}"
+                "real-time order violated: the first commit began after the second ended, but has a lower version:\n  {before:?}\n  {writer:?}"
             )));
         }
         if latest_begin.is_none_or(|before| before.began < writer.began) {
@@ -142,8 +144,8 @@ fn place_others(
         }
         let Some(place) = other.places.iter().find(|place| **place >= least) else {
             return Err(Violation(format!(
-                "a run ({}) saw what was never all there at one time: it may stand between {} and {} of the writers, \
-                 not before {least}, and its reads hold together at {:?}\n  {:?}\neach alone:\n  {}",
+                "a run ({}) read no consistent state: real time allows positions {} to {} in the commit order, earlier \
+                 runs require at least {least}, and its reads match at {:?}\n  {:?}\nmatches of each read:\n  {}",
                 other.run.label,
                 other.window.0,
                 other.window.1,

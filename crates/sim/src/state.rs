@@ -27,7 +27,7 @@ impl TableState {
         let mut rows = scan(store, copy, Source::Rows);
         if copy.spec().kind == Kind::OrderedSet {
             let sorted = rows.windows(2).all(|pair| pair[0].key() < pair[1].key());
-            assert!(sorted, "an ordered_set gives its rows out of order: {rows:?}");
+            assert!(sorted, "an ordered_set returned its rows out of order: {rows:?}");
         } else {
             rows.sort_by(|one, other| one.key().cmp(other.key()));
         }
@@ -71,7 +71,9 @@ impl TableState {
             expected.sort_by(|one, other| one.0.cmp(&other.0));
             let expected: Vec<Row> = expected.into_iter().map(|(_, row)| row.clone()).collect();
             if let Some(difference) = difference(&expected, found) {
-                return Err(format!("the index on attribute {attribute} and its rows: {difference}"));
+                return Err(format!(
+                    "the index on attribute {attribute} differs from the rows: {difference}"
+                ));
             }
         }
         Ok(())
@@ -85,7 +87,7 @@ impl TableState {
         }
         if self.counts != other.counts {
             return Some(format!(
-                "rows, rows with a time to live, bytes: {:?} here, {:?} there",
+                "counts of (rows, expiring rows, bytes) differ: {:?} here, {:?} there",
                 self.counts, other.counts
             ));
         }
@@ -128,7 +130,7 @@ fn difference(here: &[Row], there: &[Row]) -> Option<String> {
         let same = one.zip(other).is_some_and(|(one, other)| same_row(one, other));
         (!same).then(|| {
             format!(
-                "row {at} of {} and {}:\n  here  {}\n  there {}",
+                "row {at} differs ({} rows here, {} there):\n  here  {}\n  there {}",
                 here.len(),
                 there.len(),
                 text(one),

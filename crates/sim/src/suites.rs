@@ -8,10 +8,10 @@ use mnemon_table::Catalog;
 
 use crate::Late;
 
-/// Set in the second run.
+/// The environment variable that marks a test process started by `run_again_late`.
 const LATE: &str = "MNEMON_TEST_LATE";
 
-/// Whether this is the run of [`run_again_late`].
+/// Whether this test process was started by [`run_again_late`].
 #[must_use]
 pub fn is_late() -> bool {
     std::env::var_os(LATE).is_some()

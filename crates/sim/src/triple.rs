@@ -24,10 +24,10 @@ use crate::difference::{answer_text, same_answer};
 use crate::late::Late;
 use crate::state::TableState;
 
-/// The bytes of pending changes at which the on-disk store flushes: only a few rows.
+/// The on-disk store flushes once this many bytes of changes are pending, which is only a few rows.
 const PENDING_BYTES: usize = 600;
 
-/// Three stores under one order of commits.
+/// A test replica that applies the same commits, in the same order, to three stores.
 pub struct Triple {
     first: Store,
     others: [Store; 2],
@@ -36,7 +36,8 @@ pub struct Triple {
     late: bool,
     /// Tables with at least this ID keep their rows on disk in one of the stores.
     on_disc_from: u32,
-    /// Commits that only the first store has seen. Held during a whole commit unless `concurrent`.
+    /// Commits that only the first store has applied. Unless `concurrent` is set, this lock also serialises
+    /// commits.
     log: Mutex<Vec<Entry>>,
     /// Table drops that must wait until the log is replayed.
     drops: Mutex<Vec<SchemaChange>>,

@@ -47,7 +47,7 @@ fn a_lost_update_is_found() {
     }
     history.committed(one, 1);
     history.committed(two, 2);
-    assert!(violation(&State::new(), &state(&[(A, 2)]), &history).contains("not there at its place"));
+    assert!(violation(&State::new(), &state(&[(A, 2)]), &history).contains("do not match the state"));
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn write_skew_is_found() {
     two.wrote(B, cell(2));
     history.committed(one, 1);
     history.committed(two, 2);
-    assert!(violation(&State::new(), &state(&[(A, 1), (B, 2)]), &history).contains("not there at its place"));
+    assert!(violation(&State::new(), &state(&[(A, 1), (B, 2)]), &history).contains("do not match the state"));
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn a_stale_read_is_found() {
     let mut late = history.begin("test", history.now());
     late.saw(Read::Key(A, None));
     history.end(late);
-    assert!(violation(&State::new(), &state(&[(A, 1)]), &history).contains("never all there"));
+    assert!(violation(&State::new(), &state(&[(A, 1)]), &history).contains("no consistent state"));
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn reads_that_go_back_in_time_are_found() {
     history.end(old);
     slow.wrote(A, cell(1));
     history.committed(slow, 1);
-    assert!(violation(&State::new(), &state(&[(A, 1)]), &history).contains("not before 1"));
+    assert!(violation(&State::new(), &state(&[(A, 1)]), &history).contains("require at least 1"));
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn half_of_a_commit_seen_by_a_lost_run_is_found() {
     lost.saw(Read::Key(B, cell(1)));
     history.committed(both, 1);
     history.end(lost);
-    assert!(violation(&State::new(), &state(&[(A, 1), (B, 1)]), &history).contains("never all there"));
+    assert!(violation(&State::new(), &state(&[(A, 1), (B, 1)]), &history).contains("no consistent state"));
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn versions_against_real_time_are_found() {
         history.committed(run, version);
     }
     let last = state(&[((0, 1), 1), ((0, 2), 2)]);
-    assert!(violation(&State::new(), &last, &history).contains("older version"));
+    assert!(violation(&State::new(), &last, &history).contains("lower version"));
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn a_version_used_twice_is_found() {
         run.wrote(place, cell(place.1));
         history.committed(run, 7);
     }
-    assert!(violation(&State::new(), &state(&[(A, 1), (B, 2)]), &history).contains("one version"));
+    assert!(violation(&State::new(), &state(&[(A, 1), (B, 2)]), &history).contains("same version"));
 }
 
 #[test]
