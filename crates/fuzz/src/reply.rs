@@ -11,7 +11,7 @@ const NARROW: DecodeLimits =
 /// The minimum length of a value: its type byte and a line break.
 const LEAST_LEN: usize = 3;
 
-/// The reply decoder, under wide and narrow limits.
+/// Fuzzes the reply decoder, with both default and very low limits.
 ///
 /// Checks that the replies, the error and the leftover bytes do not depend on how the input is chunked. A
 /// reply must not have more values or levels than the input and the limits allow, and must round-trip to the

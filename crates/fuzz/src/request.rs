@@ -4,7 +4,8 @@ use mnemon_resp::protocol::{Args, Limits, Parser, Progress, ProtocolError, write
 
 use crate::arrival::{Arrival, Cuts};
 
-/// The minimum upper bound on a read hint; see [`Progress::Incomplete`].
+/// The parser may hint at a read of up to this many bytes, however short its input; see
+/// [`Progress::Incomplete`].
 const MIN_READ: usize = 16 * 1024;
 
 /// The minimum line length limit; see [`Limits::max_inline_len`].
@@ -16,7 +17,8 @@ const NARROW: Limits = Limits { max_bulk_len: 16, max_args: 4, max_inline_len: 2
 /// Unrealistically low limits that reject almost everything.
 const TINY: Limits = Limits { max_bulk_len: 2, max_args: 1, max_inline_len: 1, max_request_len: 12 };
 
-/// The request parser, for clients that have and have not authenticated, under wide and narrow limits.
+/// Fuzzes the request parser for authenticated and unauthenticated clients, with both default and very low
+/// limits.
 ///
 /// Checks that the commands, the error and the leftover bytes do not depend on how the input is chunked.
 /// Arguments must be within the input's size and the limits, a read hint must not exceed the missing bytes,

@@ -20,7 +20,7 @@ pub(crate) fn spell(condition: &Condition, schema: &Schema, out: &mut Vec<u8>) {
     }
 }
 
-/// An object of one member.
+/// Writes a JSON object with a single member.
 fn member(name: &str, out: &mut Vec<u8>, value: impl FnOnce(&mut Vec<u8>)) {
     out.push(b'{');
     json::write(name, out);

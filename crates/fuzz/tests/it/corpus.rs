@@ -20,7 +20,7 @@ fn fuzz_directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz")
 }
 
-/// The files of a target by name.
+/// Returns the name and contents of each file in a target's corpus.
 fn corpus(target: Target) -> Vec<(String, Vec<u8>)> {
     let directory = fuzz_directory().join("corpus").join(target.name);
     let entries = fs::read_dir(&directory).expect("each target has a corpus");
