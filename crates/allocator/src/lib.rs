@@ -29,10 +29,10 @@ const ARENA_PURGE_MULT: Setting = Setting { option: 24, default: 10, ours: 1 };
 /// this first in `main`. It does nothing and returns `false` if other threads exist or the thread count is
 /// unavailable. `MIMALLOC_PURGE_DELAY`, in milliseconds, takes precedence if it is set.
 ///
-/// The default delay is ten milliseconds. That is slow under snapshots, for example: the copies that writers
-/// make are freed together when the snapshot closes, and faulting in memory for the next copies took up to a
-/// third of a write's time. After the delay, memory is purged during later frees, not by a timer, so an idle
-/// process keeps it.
+/// mimalloc's default delay of ten milliseconds slows down writes while snapshots are taken. The row copies
+/// made during a snapshot are freed together when it closes, and the page faults for the next copies took up
+/// to a third of a write's time. After the delay, memory is purged during later frees, not by a timer, so an
+/// idle process keeps it.
 ///
 /// ```
 /// mnemon_allocator::keep_freed_memory();
